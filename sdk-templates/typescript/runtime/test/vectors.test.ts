@@ -30,12 +30,12 @@ const values: ReadonlyMap<string, string> = new Map(
 
 /** What this client has no descriptors of. */
 const FOREIGN =
-  /^((Audit|Backup|Change|Cluster|Control|History|Lane|Message(?!Status)|Record|Schedule|Status|Stored|Token)\w*|DeadLetterKinds|Dump|Find|Found|PeekDelayed|Refusals|SchemaChanged)$/;
+  /^((Audit|Backup|Change|Cluster|Control|History|Lane|Message(?!Status)|Record|Schedule|Status|Stored|Token)\w*|DeadLetterKinds|Dump|Find|Found|Parts|PeekDelayed|Refusals|SchemaChanged|SetRelease)$/;
 
 /** The fields that its descriptors leave out, by message. The program that writes them has the list. */
 const unused: ReadonlyMap<string, string[]> = new Map(
-  [...readFileSync(new URL("../../../../../codegen/tests/typescript.rs", import.meta.url), "utf8").matchAll(/^ +\("(\w+)", &(\[.*\])\),$/gm)].map(
-    ([, message = "", fields = ""]) => [message, JSON.parse(fields) as string[]],
+  [...readFileSync(new URL("../../../../../codegen/tests/typescript.rs", import.meta.url), "utf8").matchAll(/^ +\(\s*"(\w+)",\s+&(\[[^\]]*\]),?\s*\),$/gm)].map(
+    ([, message = "", fields = ""]) => [message, JSON.parse(fields.replace(/,\s*\]/, "]")) as string[]],
   ),
 );
 
