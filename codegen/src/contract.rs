@@ -1,5 +1,4 @@
-//! What the compiler is asked for: contracts as a broker or a folder states them, and a target
-//! language.
+//! The compiler's input: contracts from a broker or a folder, and a target language.
 //!
 //! Nothing is checked here; [`crate::ir`] resolves it. Bytes are raw descriptor sets, as SCHEMA_GET
 //! returns them.
@@ -36,9 +35,9 @@ pub const UNKNOWN_FINGERPRINT: [u8; 32] = [0; 32];
 /// A target language.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Language {
-    /// The messages of protoc-gen-go, clients, and the runtime.
+    /// Go: protoc-gen-go compatible messages, typed clients and the runtime.
     Go(GoOptions),
-    /// The messages of protoc, their types, and clients over a runtime.
+    /// Python: protoc compatible messages, type stubs and typed clients.
     Python(Runtime),
     /// prost types and clients over the crate `qwerq`.
     Rust,
@@ -46,19 +45,19 @@ pub enum Language {
     TypeScript(TypeScriptOptions),
 }
 
-/// What TypeScript wants to know.
+/// Options for TypeScript output.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TypeScriptOptions {
-    /// How files are imported.
+    /// The file extension used in TypeScript import paths.
     pub import_suffix: ImportSuffix,
-    /// Enums are constant objects, as protoc-gen-es writes them with its option `erasable_syntax`:
-    /// what is left when the types are taken out is JavaScript.
+    /// Generates enums as constant objects, like protoc-gen-es's `erasable_syntax` option, so that
+    /// stripping the types leaves valid JavaScript.
     pub erasable_syntax: bool,
-    /// For .proto files, by name or by a pattern in which `*` is any text, where their `_pb` files
-    /// are already: a folder relative to the output, such as `../gen`, or a package. Below it they
-    /// lie as imports name them. Such files are imported and not emitted.
+    /// Maps .proto names or `*` patterns to the location of existing `_pb` files, which are
+    /// imported instead of generated. A location is a package or a folder relative to the output,
+    /// such as `../gen`. Its layout must match the .proto import paths.
     pub files: BTreeMap<String, String>,
-    /// Where the runtime is.
+    /// Selects whether the client runtime is copied into the output or imported as a package.
     pub runtime: Runtime,
 }
 
@@ -72,22 +71,22 @@ pub enum ImportSuffix {
     Js,
     /// `./order_pb.ts`: for Deno, Bun, and Node that strips types.
     Ts,
-    /// `./order_pb`: for bundlers that want none.
+    /// `./order_pb`: for bundlers that expect no extension.
     None,
 }
 
-/// Where an output has the client's runtime.
+/// Selects whether the client runtime is copied into the output or imported as a package.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Runtime {
-    /// It is part of the output.
+    /// Copy the runtime into the output folder.
     Copy,
-    /// It is a package that the program depends on.
+    /// Import the runtime from a package that the program depends on.
     Package,
 }
 
 impl Runtime {
-    /// What an output has that does not say. `Copy` until the packages are in the registries.
+    /// The default for an output. It is `Copy` until the packages are published.
     pub const DEFAULT: Runtime = Runtime::Copy;
 }
 
@@ -97,31 +96,30 @@ impl Default for Runtime {
     }
 }
 
-/// What Go wants to know.
+/// Options for Go output.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GoOptions {
     /// The import path of the output folder, such as `example.com/shop/queues`.
     pub module: String,
-    /// For .proto files, by name or by a pattern in which `*` is any text, the import path of their
-    /// Go package, with the package's name behind a semicolon where it is another than the path's
-    /// last part: what protoc-gen-go's option `M` says. A package that is not below the module is
-    /// imported and not emitted.
+    /// Maps .proto names or `*` patterns to Go import paths, like protoc-gen-go's `M` option.
+    /// Append `;name` if the package name differs from the last path element. Packages outside
+    /// `module` are imported instead of generated.
     pub files: BTreeMap<String, String>,
-    /// Where the runtime is.
+    /// Selects whether the client runtime is copied into the output or imported as a package.
     pub runtime: Runtime,
-    /// Whether the hooks for OpenTelemetry are part of the output, beside a runtime that is.
+    /// Whether to include the OpenTelemetry hooks with a copied runtime.
     pub otel: bool,
 }
 
 impl GoOptions {
-    /// An output folder of that import path, and otherwise what an output has that says nothing.
+    /// Returns the default options for an output folder with this import path.
     #[must_use]
     pub fn of(module: impl Into<String>) -> GoOptions {
         GoOptions { module: module.into(), ..GoOptions::default() }
     }
 }
 
-/// One run of the compiler.
+/// The input to one compiler run.
 #[derive(Debug, Clone)]
 pub struct Request {
     /// The target language.
@@ -139,7 +137,7 @@ pub struct TypeSource {
     pub roots: Vec<String>,
     /// A `google.protobuf.FileDescriptorSet` with all imports.
     pub descriptor_set: Bytes,
-    /// By full name: which file counts for a type that several define. Without an entry it is the
+    /// The file to use for each type that has several definitions, by full name. Defaults to the
     /// first.
     pub definitions: BTreeMap<String, String>,
 }

@@ -1,5 +1,4 @@
-//! What the compiler has to say to the person who wrote the schema: a place, a sentence, the next
-//! step.
+//! Compiler errors and warnings, each with a location, a message and a suggested fix.
 //!
 //! Stages collect diagnostics and go on, so that one run reports everything. Nothing here prints;
 //! the command line does.
@@ -8,20 +7,19 @@ use std::fmt;
 
 use qwerq_proto::printable;
 
-/// How bad it is.
+/// Whether a diagnostic is a warning or an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// Output is made; the reader should know something about it.
+    /// A problem that does not prevent code generation.
     Warning,
-    /// No output is made.
+    /// A problem that prevents code generation.
     Error,
 }
 
-/// Where in the schema's text.
+/// A location in a source file.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
-    /// The file as the reader can open it: a path when one is known, else the name that imports
-    /// use.
+    /// The file system path if known, or else the import name.
     pub file: String,
     /// 1-based line and column; absent when only the file is known.
     pub line_column: Option<(usize, usize)>,
@@ -37,33 +35,33 @@ impl fmt::Display for Place {
     }
 }
 
-/// One finding. Its text is `file:line:column: message`, then the next step on a line of its own.
+/// An error or warning. Displays as `file:line:column: message`, with the hint on the next line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Diagnostic {
-    /// Whether output is made all the same.
+    /// Whether a diagnostic is a warning or an error.
     pub severity: Severity,
-    /// Where, if the finding has a place.
+    /// The source location, if any.
     pub place: Option<Place>,
-    /// What is wrong, naming the things involved.
+    /// A description of the problem.
     pub message: String,
-    /// What to do about it.
+    /// A suggested fix.
     pub help: Option<String>,
 }
 
 impl Diagnostic {
-    /// An error without a place or a next step yet.
+    /// Creates an error with no location or hint.
     #[must_use]
     pub fn error(message: impl Into<String>) -> Diagnostic {
         Diagnostic { severity: Severity::Error, place: None, message: message.into(), help: None }
     }
 
-    /// A warning without a place or a next step yet.
+    /// Creates a warning with no location or hint.
     #[must_use]
     pub fn warning(message: impl Into<String>) -> Diagnostic {
         Diagnostic { severity: Severity::Warning, ..Diagnostic::error(message) }
     }
 
-    /// The same finding, placed in a file, at a 1-based line and column if they are known.
+    /// Sets the file and, optionally, the 1-based line and column.
     #[must_use]
     pub fn at(
         mut self,
@@ -74,7 +72,7 @@ impl Diagnostic {
         self
     }
 
-    /// The same finding with the next step.
+    /// Sets the suggested fix.
     #[must_use]
     pub fn help(mut self, help: impl Into<String>) -> Diagnostic {
         self.help = Some(help.into());
@@ -95,19 +93,20 @@ impl fmt::Display for Diagnostic {
     }
 }
 
-/// Everything that one run found.
+/// The errors and warnings from one run.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Diagnostics(pub Vec<Diagnostic>);
 
 impl Diagnostics {
-    /// Adds a finding, once: a broken file that many files import is broken once.
+    /// Adds a diagnostic, ignoring duplicates such as those from a file that is imported many
+    /// times.
     pub fn push(&mut self, diagnostic: Diagnostic) {
         if !self.0.contains(&diagnostic) {
             self.0.push(diagnostic);
         }
     }
 
-    /// Whether any of them forbids output.
+    /// Returns whether any diagnostic is an error.
     #[must_use]
     pub fn has_errors(&self) -> bool {
         self.0.iter().any(|d| d.severity == Severity::Error)
@@ -130,7 +129,7 @@ impl fmt::Display for Diagnostics {
                 Severity::Warning => "warning",
                 Severity::Error => "error",
             };
-            // The same advice is given once.
+            // Print a repeated hint only once.
             let repeated = at > 0 && self.0[at - 1].help == diagnostic.help;
             let shown = if repeated {
                 Diagnostic { help: None, ..diagnostic.clone() }
@@ -143,7 +142,7 @@ impl fmt::Display for Diagnostics {
     }
 }
 
-/// For people too: cargo shows the error that a build script's `main` returns by this.
+/// Human-readable, because an error returned from a build script's `main` is printed with `Debug`.
 impl fmt::Debug for Diagnostics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "\n{self}")

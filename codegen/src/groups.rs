@@ -1,8 +1,8 @@
 //! The declared groups of queues, and the names of their constants.
 //!
-//! A constant must never stand for another group after a change of the list, because its program
-//! would then take that group's messages. So where names would be the same in code, none of them
-//! gets the plain one: each gets a suffix that depends on its own name alone.
+//! Adding or removing a group must never make a constant refer to a different group, or a program
+//! would consume the wrong messages. So when identifiers collide, each gets a suffix derived only
+//! from its own name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,9 +21,9 @@ pub type Groups = BTreeMap<String, BTreeSet<String>>;
 
 /// A queue or a group in code.
 struct Named<'g> {
-    /// As the broker knows it.
+    /// The name on the broker.
     name: &'g str,
-    /// In snake case; each language cases it its own way.
+    /// The name in snake case, which each language converts to its own convention.
     words: String,
 }
 
@@ -33,8 +33,8 @@ pub(crate) struct QueueGroups<'g> {
     groups: Vec<Named<'g>>,
 }
 
-/// Names the constants, in the order of queues and groups. A name that no broker takes is an error,
-/// since it becomes part of the code.
+/// Names the constants, ordered by queue and group. Invalid names are errors, since they would end
+/// up in generated code.
 pub(crate) fn constants<'g>(
     groups: &'g Groups,
     contracts: &[QueueContract],
@@ -45,14 +45,17 @@ pub(crate) fn constants<'g>(
         .flat_map(|(queue, groups)| groups.iter().chain([queue]))
         .filter(|name| !qwerq_proto::name::is_valid(name))
     {
-        let error = Diagnostic::error(format!("{name:?} is not the name of a queue or a group"));
-        diagnostics.push(error.help("1 to 251 of A-Z a-z 0-9 . _ -, not starting with . _ or -"));
+        let error = Diagnostic::error(format!("{name:?} is not a valid queue or group name"));
+        diagnostics.push(error.help(
+            "use 1 to 251 characters from A-Z a-z 0-9 . _ -, starting \
+            with a letter or a digit",
+        ));
     }
     let queues: BTreeSet<&String> =
         groups.keys().chain(contracts.iter().map(|contract| &contract.queue)).collect();
-    let alike_queues = alike(queues);
+    let alike_queues = colliding_keys(queues);
     let of_queue = |(queue, groups): (&'g String, &'g BTreeSet<String>)| {
-        let (alike_groups, what) = (alike(groups), format!("a group of queue {queue}"));
+        let (alike_groups, what) = (colliding_keys(groups), format!("a group of queue {queue}"));
         let groups =
             groups.iter().map(|group| named(group, &alike_groups, &what, diagnostics)).collect();
         QueueGroups { queue: named(queue, &alike_queues, "a queue", diagnostics), groups }
@@ -60,8 +63,7 @@ pub(crate) fn constants<'g>(
     groups.iter().filter(|(_, groups)| !groups.is_empty()).map(of_queue).collect()
 }
 
-/// What the templates print. The two functions make a language's identifiers of the words of a
-/// queue and of a group.
+/// Builds the template view. The two functions convert queue and group names to identifiers.
 pub(crate) fn view(
     all: &[QueueGroups<'_>],
     of_queue: impl Fn(&str) -> String,
@@ -79,8 +81,8 @@ pub(crate) fn view(
     all.iter().map(constants).collect()
 }
 
-/// The letters that more than one of these names has.
-fn alike<'n>(names: impl IntoIterator<Item = &'n String>) -> BTreeSet<String> {
+/// Returns the collision keys shared by more than one name.
+fn colliding_keys<'n>(names: impl IntoIterator<Item = &'n String>) -> BTreeSet<String> {
     let mut seen = BTreeSet::new();
     names
         .into_iter()
@@ -91,16 +93,17 @@ fn alike<'n>(names: impl IntoIterator<Item = &'n String>) -> BTreeSet<String> {
 
 fn named<'g>(
     name: &'g str,
-    alike: &BTreeSet<String>,
+    colliding_keys: &BTreeSet<String>,
     what: &str,
     diagnostics: &mut Diagnostics,
 ) -> Named<'g> {
     let mut words = naming::words(name);
-    if alike.contains(&naming::key(&words)) {
+    if colliding_keys.contains(&naming::key(&words)) {
         let hash = Sha256::digest(name);
         words = format!("{words}_x{:02x}{:02x}{:02x}", hash[0], hash[1], hash[2]);
         let warning = Diagnostic::warning(format!(
-            "{name} is `{words}` in the constants of groups, because {what} has the same letters"
+            "{name} is `{words}` in the group constants, because it would collide with the name \
+             of {what}"
         ));
         diagnostics.push(
             warning.help("choose names that differ in more than their case and `.`, `-` and `_`"),

@@ -1,10 +1,11 @@
 //! The QWER-Q compiler: contracts in, typed clients out.
 //!
-//! `.proto` text becomes a descriptor set in [`compile`]; contracts become a language-neutral
-//! schema in `ir`, the decisions of a target language are made in `lower/`, templates print them,
-//! and [`output`] writes or checks the files. Everything that can go wrong is a
-//! [`diagnostic::Diagnostic`] with a place. The crate knows no socket: whoever calls it brings the
-//! contracts, from a broker or from a folder ([`folder`]).
+//! [`compile`] turns `.proto` source into descriptor sets, `ir` merges contracts into a
+//! language-neutral schema, and `lower/` maps that schema to a target language. Templates render
+//! the code, and [`output`] writes or checks the files. Problems are reported as
+//! [`diagnostic::Diagnostic`]s.
+//!
+//! The crate does no network I/O. The caller supplies contracts from a broker or a [`folder`].
 
 pub mod compile;
 pub mod config;
@@ -61,15 +62,16 @@ use output::{Output, Registered};
 /// ```
 ///
 /// # Errors
-/// Everything that forbids output, and the warnings found on the way.
+/// Returns all errors that prevent generation, along with any warnings.
 pub fn generate(request: &Request) -> Result<Output, Diagnostics> {
     generate_again(request, &KnownMembers::default(), &BTreeMap::new())
 }
 
-/// The same, where an earlier run has named members: they keep their names, whatever queues have
-/// come since. [`KnownMembers::read`] has them from the output's folder. `subset` has the fields
-/// that consumers tell the broker they read, by queue, as paths such as `lines.article`. It is for
-/// Go, Python and TypeScript; a Rust program says it with `subset` on its own types.
+/// Like [`generate`], but preserves the member names of an earlier run, even if queues were added
+/// since. Load them with [`KnownMembers::read`].
+///
+/// `subset` lists the field paths that consumers read, such as `lines.article`, by queue. It
+/// applies to Go, Python and TypeScript. Rust programs declare `subset` on their own types.
 ///
 /// # Errors
 /// As [`generate`].
@@ -81,8 +83,8 @@ pub fn generate_again(
     generate_with_groups(request, known, subset, &Groups::new())
 }
 
-/// The same, with a constant for each of these groups. [`folder::Folder::groups`] has those of a
-/// folder.
+/// Like [`generate_again`], but also emits a constant for each consumer group, such as those in
+/// [`folder::Folder::groups`].
 ///
 /// # Errors
 /// As [`generate`].
@@ -95,8 +97,8 @@ pub fn generate_with_groups(
     generate_with_rules(request, known, subset, groups, false)
 }
 
-/// The same. With `validates`, the code checks the value rules of its messages: by protovalidate,
-/// or in Rust by `qwerq::ValueRules`.
+/// Like [`generate_with_groups`], but if `validates` is set, the generated code checks value rules,
+/// using protovalidate or, in Rust, `qwerq::ValueRules`.
 ///
 /// # Errors
 /// As [`generate`].
@@ -152,12 +154,12 @@ pub fn generate_with_rules(
     Ok(Output { files, members: clients.names(reserved), warnings: diagnostics, registered })
 }
 
-/// The oldest runtime that generated code works with. A release whose code needs something new of
-/// its runtime names itself here.
+/// The oldest runtime that generated code supports. Raise it when the code needs a new runtime
+/// feature.
 const RUNTIME_SINCE: &str = "0.1.1";
 
-/// The oldest runtime whose macros read the lock. It does not follow the code's: `gen --locked`
-/// refuses a lock that would change.
+/// The oldest runtime whose macros can read the lock file. It is independent of [`RUNTIME_SINCE`],
+/// because `gen --locked` fails if the lock file would change.
 const LOCK_RUNTIME_SINCE: &str = "0.1.0";
 
 /// The versions of the runtime that generated code works with, for its header.
@@ -165,7 +167,7 @@ fn runtime_range() -> String {
     range_since(RUNTIME_SINCE)
 }
 
-/// A version and the later ones of its line.
+/// Formats the range of releases compatible with `version`.
 fn range_since(version: &str) -> String {
     let mut parts = version.split('.').map(|part| part.parse::<u64>().unwrap_or_default());
     match (parts.next().unwrap_or_default(), parts.next().unwrap_or_default()) {

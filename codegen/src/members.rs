@@ -1,9 +1,9 @@
-//! What the clients' members are called, and how that is remembered from run to run.
+//! Keeps the names of generated client members stable between runs.
 //!
-//! Code names a queue by its member, so a member must not change hands because another queue has
-//! come. An output's manifest lists the names of its members; the lock has those that its contracts
-//! alone would not give. Both do so in comments, which older versions skip. How names are chosen is
-//! in [`crate::naming`].
+//! Programs access a queue through its member, so adding a queue must never reassign an existing
+//! name. The output manifest lists all member names, and the lock file lists those that cannot be
+//! derived from its contracts. Both use comments, which older versions ignore. See
+//! [`crate::naming`] for how names are chosen.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,17 +12,18 @@ use std::{
 
 use crate::output::{self, MANIFEST, OutputError};
 
-/// What an earlier run called the members of an output.
+/// The member names assigned by an earlier run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KnownMembers {
     /// Names in snake case, by queue.
     pub names: BTreeMap<String, String>,
-    /// Queues that had a member whose name is not written down: the one that it got among these.
+    /// The queues of an earlier run, from which unrecorded member names are recomputed.
     pub queues: BTreeSet<String>,
 }
 
 impl KnownMembers {
-    /// What the manifest of an output folder remembers; nothing, where there is none.
+    /// Reads member names from an output folder's manifest. The result is empty if there is no
+    /// manifest.
     ///
     /// # Errors
     /// When the manifest cannot be read.
@@ -37,23 +38,23 @@ impl KnownMembers {
     }
 }
 
-/// A queue's member in an output that has just been made.
+/// The generated field or method that accesses a queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
     /// The queue's name.
     pub queue: String,
-    /// The member's name in snake case; each language cases it its own way.
+    /// The name in snake case, which each language converts to its own convention.
     pub name: String,
-    /// Whether the same contracts give this name also when nothing is remembered.
+    /// Whether the name can be derived from the contracts alone, without a record of earlier runs.
     pub is_plain: bool,
 }
 
-/// The line that remembers a name: a comment in a manifest and in a lock.
+/// Formats the comment that records a member name in a manifest or lock file.
 pub(crate) fn line(queue: &str, name: &str) -> String {
     format!("# {name} is queue {queue}")
 }
 
-/// Queue and name, if the line remembers one. What follows the queue comes with it.
+/// Parses a member name comment into (queue, name). The queue includes any trailing text.
 pub(crate) fn parse(line: &str) -> Option<(&str, &str)> {
     let (name, queue) = line.trim_end().strip_prefix("# ")?.split_once(" is queue ")?;
     let is_name = !name.is_empty()

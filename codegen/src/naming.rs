@@ -1,5 +1,5 @@
-//! How a queue's name becomes a member's: `.`, `-` and `_` break words, and what clashes gets a
-//! number and a warning.
+//! Derives member names from queue names. `.`, `-` and `_` separate words, and colliding names get
+//! a suffix and a warning.
 //!
 //! The words are joined by `_`; each language cases them its own way. Members that existed before
 //! keep their names ([`crate::members`]).
@@ -18,8 +18,8 @@ pub(crate) fn words(name: &str) -> String {
     name.replace(['.', '-'], "_").to_snake_case()
 }
 
-/// The names that a client has given out, with who has them. They are told apart by their letters
-/// alone, because `a_1` and `a1` are one name in camel case.
+/// The assigned names and their owners. Comparison ignores underscores, because `a_1` and `a1`
+/// collide in camel case.
 pub(crate) struct Names {
     taken: BTreeMap<String, String>,
 }
@@ -38,7 +38,7 @@ impl Names {
         !self.taken.contains_key(&key(name))
     }
 
-    /// Gives a name out, if it is free.
+    /// Claims a name. Returns false if it is taken.
     pub(crate) fn take(&mut self, name: &str, owner: impl FnOnce() -> String) -> bool {
         let is_free = self.is_free(name);
         if is_free {
@@ -55,10 +55,10 @@ impl Names {
         reserved: &[&str],
     ) -> BTreeMap<&'q str, String> {
         let before: Vec<&str> = known.queues.iter().map(String::as_str).collect();
-        let by_rule = by_rule(&before, reserved);
+        let default_names = default_names(&before, reserved);
         let mut kept = BTreeMap::new();
         for queue in queues {
-            let name = known.names.get(*queue).or_else(|| by_rule.get(queue));
+            let name = known.names.get(*queue).or_else(|| default_names.get(queue));
             if let Some(name) = name.filter(|name| self.take(name, || owner(queue, name))) {
                 kept.insert(*queue, name.clone());
             }
@@ -73,11 +73,11 @@ impl Names {
             if names.contains_key(queue) {
                 continue;
             }
-            let wish = words(queue);
-            let mut name = wish.clone();
-            if !self.is_free(&wish) {
-                let candidates = std::iter::once(format!("{wish}_queue"))
-                    .chain((2..).map(|n| format!("{wish}_queue_{n}")));
+            let preferred = words(queue);
+            let mut name = preferred.clone();
+            if !self.is_free(&preferred) {
+                let candidates = std::iter::once(format!("{preferred}_queue"))
+                    .chain((2..).map(|n| format!("{preferred}_queue_{n}")));
                 let free = |candidate: &String| {
                     self.is_free(candidate) && !wishes.contains(&key(candidate))
                 };
@@ -88,30 +88,34 @@ impl Names {
         }
     }
 
-    /// Says which queues could not be called as they are.
+    /// Warns about queues that were renamed because of a collision.
     pub(crate) fn warn(&self, names: &BTreeMap<&str, String>, diagnostics: &mut Diagnostics) {
         for (queue, name) in names {
-            let wish = words(queue);
-            if let Some(other) = self.taken.get(&key(&wish)).filter(|_| key(name) != key(&wish)) {
+            let preferred = words(queue);
+            if let Some(other) =
+                self.taken.get(&key(&preferred)).filter(|_| key(name) != key(&preferred))
+            {
                 let message = format!("queue {queue} is emitted as `{name}`, because {other}");
-                diagnostics.push(
-                    Diagnostic::warning(message).help(
-                        "a queue's name cannot be changed; a filter can leave one of them out",
-                    ),
-                );
+                diagnostics.push(Diagnostic::warning(message).help(
+                    "queues cannot be renamed, but a queue filter can exclude one of them \
+                         from this output",
+                ));
             }
         }
     }
 }
 
-/// The names of queues of which nothing is remembered. The order of the queues decides.
-pub(crate) fn by_rule<'q>(queues: &[&'q str], reserved: &[&str]) -> BTreeMap<&'q str, String> {
+/// Assigns names without regard to earlier runs. Earlier queues win collisions.
+pub(crate) fn default_names<'q>(
+    queues: &[&'q str],
+    reserved: &[&str],
+) -> BTreeMap<&'q str, String> {
     let mut names = BTreeMap::new();
     Names::new(reserved).name(queues, &mut names);
     names
 }
 
-/// The letters by which names in snake case are told apart.
+/// Returns the key used to detect collisions between snake case names.
 pub(crate) fn key(name: &str) -> String {
     name.replace('_', "")
 }
@@ -178,7 +182,7 @@ mod tests {
                 ..KnownMembers::default()
             };
             assert_eq!(names(&queues, &known).0, expected);
-            // Nor does one that goes.
+            // Removing a queue does not rename the others either.
             assert_eq!(
                 names(&["orders-created"], &known),
                 (vec!["orders_created_queue".to_owned()], vec![])

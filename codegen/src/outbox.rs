@@ -1,5 +1,4 @@
-//! Which queues have an outbox in generated code, and whose value rules that code checks. `lower/`
-//! says how a language writes a queue.
+//! Selects the queues that get an outbox or value rule checks in generated code.
 
 use qwerq_contracts::{Contract, bundled};
 use qwerq_sdk_templates::outbox::{OutboxQueue, OutboxView};
@@ -28,7 +27,7 @@ impl Member<'_> {
     }
 }
 
-/// The view of a language. `written` has a queue for each member, in their order.
+/// Builds the template view. `written` must have one entry per member, in the same order.
 pub(crate) fn view(
     model: &ClientModel<'_>,
     written: impl IntoIterator<Item = OutboxQueue>,

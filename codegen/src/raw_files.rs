@@ -10,21 +10,21 @@ pub(crate) struct RawFiles {
     pub(crate) file: Vec<Bytes>,
 }
 
-/// Of a FileDescriptorProto only the name.
+/// A FileDescriptorProto that decodes only the name.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct FileName {
     #[prost(string, tag = "1")]
     pub(crate) name: String,
 }
 
-/// Of a FileDescriptorProto only the files of `import option`.
+/// A FileDescriptorProto that decodes only the `import option` list.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct OptionImports {
     #[prost(string, repeated, tag = "15")]
     pub(crate) names: Vec<String>,
 }
 
-/// Whether two files are one; that they lie in one place is seen at once.
+/// Compares two encoded files, with a fast path for identical pointers.
 pub(crate) fn is_same(a: &Bytes, b: &Bytes) -> bool {
     a.len() == b.len() && (a.as_ptr() == b.as_ptr() || a == b)
 }

@@ -1,11 +1,11 @@
-//! Text that we have written, as it may be found again: Git changes line ends where it is told to,
-//! and editors add a byte order mark or save UTF-16. Knows no file.
+//! Normalizes generated text that Git or an editor has re-saved with other line endings, a byte
+//! order mark, or UTF-16.
 
-/// U+FEFF, by which a text begins that was saved with a byte order mark.
+/// The byte order mark.
 const MARK: char = '\u{feff}';
 
-/// The text as it was written. UTF-16, which compilers do not read, keeps its mark: it is never the
-/// same text.
+/// Returns the normalized text. UTF-16 keeps its byte order mark so that it never compares equal,
+/// since compilers cannot read it.
 pub(crate) fn plain(bytes: &[u8]) -> String {
     let text = match bytes {
         [0xff, 0xfe, ..] => utf16(bytes, u16::from_le_bytes),

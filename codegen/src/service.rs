@@ -1,7 +1,6 @@
-//! A service as queues: each rpc becomes the contract of a queue of its own that can be called.
+//! Maps each RPC of a service to its own request/reply queue.
 //!
-//! A call has one request and one reply, so rpcs that stream are left out; whoever asks is told
-//! which.
+//! A call has one request and one reply, so streaming RPCs are skipped and reported to the caller.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +8,10 @@ use qwerq_proto::name;
 
 use crate::{compile::Service, diagnostic::Diagnostic};
 
-/// What a service becomes.
+/// The queues derived from a service.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ServiceQueues {
-    /// Sorted by queue; never empty.
+    /// The queue for each unary RPC, sorted by name. Never empty.
     pub rpcs: Vec<RpcQueue>,
     /// The names of the rpcs that stream, in the order of the text.
     pub streaming: Vec<String>,
@@ -30,10 +29,12 @@ pub struct RpcQueue {
 }
 
 impl ServiceQueues {
-    /// `GetQuote` of `shop.v1.Pricing` goes to `pricing.get_quote`, or to `<prefix>.get_quote`.
+    /// Maps RPCs to queues. For example, `GetQuote` in `shop.v1.Pricing` becomes
+    /// `pricing.get_quote`, or `<prefix>.get_quote`.
     ///
     /// # Errors
-    /// When nothing is left, or two rpcs would share a queue, or one would have none.
+    /// Fails if there are no unary RPCs, two RPCs map to the same queue, or a queue name is
+    /// invalid.
     pub fn of(service: &Service, prefix: Option<&str>) -> Result<ServiceQueues, Diagnostic> {
         let prefix = prefix.map_or_else(|| service.queue_prefix(), str::to_owned);
         let mut rpcs: BTreeMap<String, RpcQueue> = BTreeMap::new();
@@ -43,7 +44,7 @@ impl ServiceQueues {
             let queue = method.queue(&prefix);
             if !name::is_valid(&queue) {
                 return Err(Diagnostic::error(format!(
-                    "rpc {} would go to {queue}, which is not a valid queue name",
+                    "rpc {} maps to {queue}, which is not a valid queue name",
                     method.name
                 ))
                 .help("choose another prefix"));
@@ -55,7 +56,7 @@ impl ServiceQueues {
             };
             if rpcs.insert(queue.clone(), rpc).is_some() {
                 return Err(Diagnostic::error(format!(
-                    "two rpcs of {} would go to {queue}, {} among them",
+                    "two rpcs of {} map to the queue {queue}, including {}",
                     service.name, method.name
                 ))
                 .help("rename one of them"));
@@ -73,7 +74,7 @@ impl ServiceQueues {
         }
     }
 
-    /// Says which rpcs of the service are left out, if any are.
+    /// Returns a warning that lists the skipped streaming RPCs, if any.
     #[must_use]
     pub fn warning(&self, service: &str) -> Option<Diagnostic> {
         let is_whole = self.streaming.is_empty();
@@ -94,5 +95,5 @@ fn left_out(service: &str, streaming: &[String]) -> Diagnostic {
         "{rpcs} {} of {service} {verbs} no queue: a call has one request and one reply",
         streaming.join(", ")
     ))
-    .help("publish what streams to a queue of its own")
+    .help("publish the streamed messages to a separate queue instead")
 }

@@ -1,16 +1,16 @@
-//! A protobuf message as the fields that stand in its bytes, for descriptors whose options are
-//! nowhere declared and must survive.
+//! Splits an encoded protobuf message into raw fields, so that descriptors can be edited without
+//! losing custom options.
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
-/// One field as it stands in the bytes, key included, and what it holds if it is length-delimited.
+/// An encoded field, including its tag, and its payload if it is length-delimited.
 pub(crate) struct WireField<'a> {
     pub(crate) number: u32,
     pub(crate) whole: &'a [u8],
     pub(crate) content: Option<&'a [u8]>,
 }
 
-/// The fields of a message, in their order; `None`: the bytes are none.
+/// Returns a message's fields in order, or `None` if it is malformed.
 pub(crate) fn split(bytes: &[u8]) -> Option<Vec<WireField<'_>>> {
     let mut fields = Vec::new();
     let mut rest = bytes;

@@ -232,7 +232,7 @@ fn types_that_no_queue_carries_may_grow_and_may_not_contradict_each_other() {
         "{text}"
     );
     assert!(
-        warnings.contains("paid.proto holds an older shop.Money than refunded.proto"),
+        warnings.contains("paid.proto has an older version of shop.Money than refunded.proto"),
         "{warnings}"
     );
     let error = read("string cents = 1;").expect_err("it contradicts").to_string();
@@ -262,8 +262,10 @@ fn of_two_texts_of_a_file_one_must_hold_all_of_the_other() {
         .expect_err("each has what the other lacks")
         .to_string();
     assert!(
-        error
-            .contains("shop/v1/order.proto and in image.binpb, and neither holds all of the other"),
+        error.contains(
+            "shop/v1/order.proto and in image.binpb, and neither is a superset of the \
+                other"
+        ),
         "{error}"
     );
     assert_eq!(

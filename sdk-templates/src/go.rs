@@ -1,8 +1,7 @@
-//! What is printed for Go: one file per .proto file, one with the clients, and the runtime as it
-//! is.
+//! Go template views for the message files and the clients file, and the embedded runtime sources.
 //!
-//! Every text is as gofmt leaves it. `qwerq_codegen::lower::go` fills these views; blocks that
-//! gofmt aligns come as finished lines, indented relative to where they stand.
+//! All output is gofmt-formatted. `qwerq_codegen::lower::go` fills these views. Aligned blocks are
+//! passed as finished lines with relative indentation.
 
 use askama::Template;
 
@@ -10,31 +9,31 @@ use askama::Template;
 #[derive(Debug, Template)]
 #[template(path = "messages.go.jinja")]
 pub struct MessagesFile {
-    /// By which `gen` knows its own files.
+    /// The first-line marker by which `gen` recognizes generated files.
     pub mark: &'static str,
-    /// The version of protoc-gen-go whose text this is.
+    /// The protoc-gen-go version that the output matches.
     pub protobuf_version: &'static str,
     /// Which .proto file it is made from.
     pub source: Vec<String>,
-    /// Comments that stand for themselves at the head of the file.
+    /// Detached comments at the top of the file.
     pub comments: Vec<Vec<String>>,
     /// The Go package's name.
     pub package: String,
     /// `name "path"`, sorted by path.
     pub imports: Vec<String>,
-    /// The version of the runtime's interface that the text needs.
+    /// The `protoimpl` API version that the generated code requires.
     pub generation: u32,
-    /// Names of package protoimpl as the file writes them.
+    /// `protoimpl.EnforceVersion`, qualified with this file's import alias.
     pub enforce_version: String,
-    /// See `enforce_version`.
+    /// `protoimpl.MinVersion`.
     pub min_version: String,
-    /// See `enforce_version`.
+    /// `protoimpl.MaxVersion`.
     pub max_version: String,
-    /// See `enforce_version`.
+    /// `protoimpl.X`.
     pub protoimpl_x: String,
-    /// See `enforce_version`.
+    /// `protoimpl.TypeBuilder`.
     pub type_builder: String,
-    /// See `enforce_version`.
+    /// `protoimpl.DescBuilder`.
     pub desc_builder: String,
     /// `protoreflect.FileDescriptor`.
     pub file_descriptor: String,
@@ -42,31 +41,31 @@ pub struct MessagesFile {
     pub type_of: String,
     /// `sync.Once`; empty where nothing needs it.
     pub once: String,
-    /// Aliases, enums, messages and extensions, without a line end behind.
+    /// Aliases, enums, messages and extensions, without trailing newlines.
     pub declarations: Vec<String>,
     /// The exported variable with the file's descriptor.
     pub descriptor: String,
-    /// What the file's other variables begin with.
+    /// The name prefix of the file's other variables.
     pub prefix: String,
     /// The descriptor's bytes as an expression.
     pub raw: String,
-    /// The expression that makes a byte slice of them.
+    /// The expression that converts `raw` to a byte slice.
     pub raw_bytes: String,
-    /// Some declaration gives the descriptor out compressed.
+    /// Whether any declaration needs the getter for the compressed descriptor.
     pub has_raw_getter: bool,
-    /// The variables behind the descriptor: what Go types there are, and which refers to which.
+    /// The declarations of the Go type and dependency tables.
     pub tables: Vec<String>,
-    /// The function that the program starts with.
+    /// The lines of the `init` function.
     pub init: Vec<String>,
-    /// What the file's own init function does before it builds the file.
+    /// Statements that run before the file descriptor is built.
     pub inits: Vec<String>,
-    /// How many there are.
+    /// The number of enums.
     pub enums: usize,
-    /// How many there are.
+    /// The number of messages.
     pub messages: usize,
-    /// How many there are.
+    /// The number of extensions.
     pub extensions: usize,
-    /// How many there are.
+    /// The number of services.
     pub services: usize,
 }
 
@@ -74,15 +73,15 @@ pub struct MessagesFile {
 #[derive(Debug, Template)]
 #[template(path = "enum.go.jinja")]
 pub struct EnumDeclaration {
-    /// Its comment.
+    /// The doc comment lines.
     pub doc: Vec<String>,
     /// Its Go name.
     pub name: String,
     /// Its values as constants, with their comments.
     pub values: Vec<String>,
-    /// Number to name.
+    /// The entries of the number-to-name map.
     pub numbers: Vec<String>,
-    /// Name to number.
+    /// The entries of the name-to-number map.
     pub names: Vec<String>,
     /// `protoimpl.X`.
     pub protoimpl_x: String,
@@ -92,13 +91,13 @@ pub struct EnumDeclaration {
     pub enum_descriptor: String,
     /// `protoreflect.EnumType`.
     pub enum_type: String,
-    /// Its place in the file's table.
+    /// The expression for this type's entry in the file's type table.
     pub variable: String,
-    /// It has the method that proto2 enums had once.
+    /// Whether to emit the legacy proto2 `UnmarshalJSON` method.
     pub legacy_json: bool,
     /// The function with the file's compressed descriptor.
     pub raw: String,
-    /// Its place in the descriptor.
+    /// The type's index path in the file descriptor.
     pub path: String,
 }
 
@@ -106,7 +105,7 @@ pub struct EnumDeclaration {
 #[derive(Debug, Template)]
 #[template(path = "message.go.jinja")]
 pub struct MessageDeclaration {
-    /// Its comment.
+    /// The doc comment lines.
     pub doc: Vec<String>,
     /// Its Go name.
     pub name: String,
@@ -120,15 +119,15 @@ pub struct MessageDeclaration {
     pub pointer: String,
     /// `protoreflect.Message`.
     pub reflect_message: String,
-    /// Its place in the file's table.
+    /// The expression for this type's entry in the file's type table.
     pub variable: String,
     /// The function with the file's compressed descriptor.
     pub raw: String,
-    /// Its place in the descriptor.
+    /// The type's index path in the file descriptor.
     pub path: String,
     /// The method `ProtoMessage`.
     pub proto_message: Vec<String>,
-    /// In the order of the fields; a oneof's before its first field's.
+    /// The getters in field order. A oneof's getter precedes that of its first field.
     pub getters: Vec<Getter>,
     /// Its oneofs.
     pub oneofs: Vec<OneofDeclaration>,
@@ -137,11 +136,11 @@ pub struct MessageDeclaration {
 /// A getter.
 #[derive(Debug)]
 pub struct Getter {
-    /// Its comment.
+    /// The doc comment lines.
     pub doc: Vec<String>,
-    /// What follows `Get`.
+    /// The method name without the `Get` prefix.
     pub name: String,
-    /// Its type.
+    /// The return type.
     pub returns: String,
     /// Its statements.
     pub body: Vec<String>,
@@ -173,22 +172,22 @@ pub struct Wrapper {
 #[derive(Debug, Template)]
 #[template(path = "extensions.go.jinja")]
 pub struct Extensions {
-    /// The table's name.
+    /// The name of the extension table variable.
     pub variable: String,
     /// `protoimpl.ExtensionInfo`.
     pub extension_info: String,
     /// The table's entries.
     pub entries: Vec<ExtensionEntry>,
-    /// The variables, by what they extend.
+    /// The extension variables, grouped by extended message.
     pub variables: Vec<ExtensionVariables>,
 }
 
 /// An entry of the table of extensions; texts are quoted.
 #[derive(Debug)]
 pub struct ExtensionEntry {
-    /// What it extends.
+    /// The extended message type.
     pub extended_type: String,
-    /// Its own type.
+    /// The extension's value type.
     pub extension_type: String,
     /// Its field number.
     pub number: i32,
@@ -203,7 +202,7 @@ pub struct ExtensionEntry {
 /// The variables of the extensions of one message.
 #[derive(Debug)]
 pub struct ExtensionVariables {
-    /// The message.
+    /// The extended message type.
     pub target: String,
     /// The variables, with their comments.
     pub lines: Vec<String>,
@@ -213,13 +212,13 @@ pub struct ExtensionVariables {
 #[derive(Debug, Template)]
 #[template(path = "clients.go.jinja")]
 pub struct ClientsFile {
-    /// By which `gen` knows its own files.
+    /// The first-line marker by which `gen` recognizes generated files.
     pub mark: &'static str,
-    /// `orders v3, invoices v1`.
+    /// A summary of contract versions, such as `orders v3, invoices v1`.
     pub contracts: String,
     /// Whether the runtime is part of the output, in the folder `qwerq`.
     pub has_runtime: bool,
-    /// The generation of the runtime's interface that the text needs; see `generation.go`.
+    /// The runtime API generation that the generated code requires. See `generation.go`.
     pub generation: u32,
     /// The Go package's name.
     pub package: String,
@@ -227,7 +226,7 @@ pub struct ClientsFile {
     pub imports: Vec<String>,
     /// The fields of `Queues`, with their comments.
     pub members: Vec<String>,
-    /// Their values.
+    /// The field initializers of `Queues`.
     pub values: Vec<String>,
     /// The contracts' variables.
     pub contract_variables: Vec<ContractVariable>,
@@ -239,10 +238,10 @@ pub struct ClientsFile {
     pub outbox: crate::outbox::OutboxView,
 }
 
-/// A service: what calls its rpcs, and what serves them all.
+/// The client and server declarations for a service.
 #[derive(Debug)]
 pub struct RpcGroup {
-    /// What the queues' names begin with.
+    /// The common prefix of the service's queue names.
     pub service: String,
     /// Its name in Go.
     pub method: String,
@@ -253,7 +252,7 @@ pub struct RpcGroup {
 /// An rpc of a service.
 #[derive(Debug)]
 pub struct RpcMember {
-    /// Its name in Go.
+    /// The RPC's Go method name.
     pub method: String,
     /// The member of `Queues` that is its queue.
     pub member: String,
@@ -277,10 +276,10 @@ pub struct ContractVariable {
 macro_rules! print_as_text {
     ($($view:ident: $end:literal;)*) => {
         $(impl $view {
-            /// The text.
+            /// Renders the template.
             #[must_use]
             pub fn text(&self) -> String {
-                let printed = self.render().expect("strings print into a string without fail");
+                let printed = self.render().expect("writing to a String cannot fail");
                 format!(concat!("{}", $end), printed.trim())
             }
         })*

@@ -5,9 +5,9 @@
 pub struct GroupConstants {
     /// The queue's name.
     pub queue: String,
-    /// What stands for the queue in code.
+    /// The queue's identifier in generated code.
     pub identifier: String,
-    /// In the order of the groups' names.
+    /// The constants, sorted by group name.
     pub constants: Vec<GroupConstant>,
 }
 
@@ -16,6 +16,6 @@ pub struct GroupConstants {
 pub struct GroupConstant {
     /// The group's name.
     pub group: String,
-    /// What stands for it in code.
+    /// The group's identifier in generated code.
     pub identifier: String,
 }

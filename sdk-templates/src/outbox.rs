@@ -1,5 +1,4 @@
-//! What is printed for outboxes and for checks of value rules. Go, Python and TypeScript share
-//! these views.
+//! Template views for outboxes and value rule checks, shared by Go, Python and TypeScript.
 
 /// The queues that have an outbox, and those whose value rules the program checks.
 #[derive(Debug, Clone, Default)]
@@ -13,7 +12,7 @@ pub struct OutboxView {
 /// One queue, as the language writes it.
 #[derive(Debug, Clone)]
 pub struct OutboxQueue {
-    /// The member.
+    /// The name of the generated member.
     pub name: String,
     /// The queue's name.
     pub queue: String,
@@ -23,7 +22,7 @@ pub struct OutboxQueue {
     pub contract: String,
 }
 
-/// Rust: the method that gives one queue's outbox.
+/// Rust: the method that returns a queue's outbox.
 #[derive(Debug)]
 pub struct OutboxMethod {
     /// The queue's name.

@@ -1,8 +1,7 @@
-//! What is printed for Python: for each .proto file its messages and their types, the descriptors
-//! of all, the clients, and the runtime as it is.
+//! Python template views for messages, type stubs, descriptors and clients, and the embedded
+//! runtime sources.
 //!
-//! `qwerq_codegen::lower::python` fills these views. Texts may hold several lines, indented as they
-//! stand.
+//! `qwerq_codegen::lower::python` fills these views. Multiline strings are already indented.
 
 use askama::Template;
 
@@ -12,17 +11,17 @@ use askama::Template;
 pub struct MessagesFile {
     /// The .proto file's name.
     pub source: String,
-    /// The name by which protobuf knows it.
+    /// The file's name in the descriptor pool.
     pub registered: String,
     /// The modules of the files that it imports.
     pub imports: Vec<String>,
-    /// The dots that lead to the output folder.
+    /// The relative import prefix of the output root, such as `..`.
     pub root: String,
-    /// Further names of types that are called by a keyword.
+    /// Aliases for types whose names are Python keywords.
     pub aliases: Vec<String>,
 }
 
-/// `..._pb2.pyi`: what type checkers and editors read.
+/// A `..._pb2.pyi` type stub.
 #[derive(Debug, Template)]
 #[template(path = "stub.pyi.jinja")]
 pub struct StubFile {
@@ -30,7 +29,7 @@ pub struct StubFile {
     pub doc: Vec<String>,
     /// Import statements.
     pub imports: Vec<String>,
-    /// Whether the module has the file's descriptor, and not a message of that name.
+    /// Whether to declare `DESCRIPTOR`. False if a message has that name.
     pub has_descriptor: bool,
     /// Enums, messages and extensions.
     pub items: Vec<String>,
@@ -42,17 +41,17 @@ pub struct StubFile {
 pub struct EnumStub {
     /// Its name.
     pub name: String,
-    /// The message that it is in, with a dot behind.
+    /// The enclosing message's name, followed by a dot.
     pub scope: String,
     /// Its comment as a docstring.
     pub doc: Vec<String>,
-    /// The values that stand beside it.
+    /// The values declared in the enum's enclosing scope.
     pub values: Vec<ValueStub>,
     /// The names of the values that it has as attributes.
     pub members: Vec<String>,
-    /// `int`, as the file can call it.
+    /// The name of the builtin `int`, qualified if the file shadows it.
     pub int: String,
-    /// `type`, as the file can call it.
+    /// The name of the builtin `type`, qualified if the file shadows it.
     pub metaclass: String,
 }
 
@@ -79,9 +78,9 @@ pub struct MessageStub {
     pub fields: Vec<String>,
     /// `self`, unless a field has that name.
     pub receiver: &'static str,
-    /// What its constructor takes.
+    /// The constructor parameters.
     pub parameters: Vec<String>,
-    /// The methods that speak of fields by their names.
+    /// Methods that take field names, such as `HasField`.
     pub methods: Vec<String>,
 }
 
@@ -91,16 +90,16 @@ pub struct MessageStub {
 pub struct DescriptorsFile {
     /// The modules of protobuf itself that are needed.
     pub imports: Vec<String>,
-    /// Their descriptors.
+    /// The descriptors of the imported protobuf modules.
     pub needed: Vec<String>,
-    /// Each after what it imports.
+    /// The file descriptors in dependency order.
     pub files: Vec<DescriptorView>,
 }
 
 /// A file's descriptor.
 #[derive(Debug)]
 pub struct DescriptorView {
-    /// The name by which protobuf knows it.
+    /// The file's name in the descriptor pool.
     pub name: String,
     /// The descriptor as a literal.
     pub bytes: String,
@@ -110,15 +109,15 @@ pub struct DescriptorView {
 #[derive(Debug, Template)]
 #[template(path = "clients.py.jinja")]
 pub struct ClientsFile {
-    /// `orders v3, invoices v1`.
+    /// A summary of contract versions, such as `orders v3, invoices v1`.
     pub contracts: String,
-    /// Which version of the runtime the text works with.
+    /// The runtime version that the generated code requires.
     pub runtime: String,
-    /// The statement that brings the runtime.
+    /// The statement that imports the runtime.
     pub runtime_import: &'static str,
     /// The modules of the messages.
     pub imports: Vec<String>,
-    /// In the order of the queues' names.
+    /// The queue clients, sorted by queue name.
     pub queues: Vec<QueueView>,
     /// Services whose rpcs are queues.
     pub groups: Vec<GroupView>,
@@ -126,9 +125,9 @@ pub struct ClientsFile {
     pub declared: Vec<crate::groups::GroupConstants>,
     /// The outboxes, and the checks of value rules.
     pub outbox: crate::outbox::OutboxView,
-    /// What the outbox is called.
+    /// The name of the outbox variable.
     pub outbox_name: String,
-    /// The class of its members.
+    /// The class of each queue's outbox.
     pub outbox_class: &'static str,
 }
 
@@ -136,24 +135,24 @@ pub struct ClientsFile {
 #[derive(Debug, Template)]
 #[template(path = "sync.py.jinja")]
 pub struct SyncFile {
-    /// The statement that brings the runtime.
+    /// The statement that imports the runtime.
     pub runtime_import: &'static str,
     /// The names of the contracts.
     pub constants: String,
     /// The outboxes, and the checks of value rules.
     pub outbox: crate::outbox::OutboxView,
-    /// What the outbox is called.
+    /// The name of the outbox variable.
     pub outbox_name: String,
-    /// The class of its members.
+    /// The class of each queue's outbox.
     pub outbox_class: &'static str,
-    /// In the order of the queues' names.
+    /// The queue clients, sorted by queue name.
     pub queues: Vec<QueueView>,
 }
 
 /// One queue's client.
 #[derive(Debug, Clone)]
 pub struct QueueView {
-    /// What the member gives, in one line.
+    /// A one-line doc comment.
     pub doc: String,
     /// The attribute.
     pub name: String,
@@ -168,11 +167,11 @@ pub struct QueueView {
 /// The rpcs of one service.
 #[derive(Debug)]
 pub struct GroupView {
-    /// What the queues' names begin with.
+    /// The common prefix of the service's queue names.
     pub service: String,
     /// The attribute.
     pub name: String,
-    /// What its classes begin with.
+    /// The prefix of the service's class names.
     pub class: String,
     /// The rpcs.
     pub rpcs: Vec<RpcView>,
@@ -193,8 +192,7 @@ pub struct RpcView {
     pub reply: String,
 }
 
-/// A file of which nothing but its being there counts: it makes a folder a package, or says that
-/// there are types.
+/// A marker file, such as an empty `__init__.py` or `py.typed`.
 #[derive(Debug, Template)]
 #[template(path = "head.py.jinja")]
 pub struct EmptyFile;
@@ -202,10 +200,10 @@ pub struct EmptyFile;
 macro_rules! print_as_text {
     ($($view:ident: $end:literal;)*) => {
         $(impl $view {
-            /// The text.
+            /// Renders the template.
             #[must_use]
             pub fn text(&self) -> String {
-                let printed = self.render().expect("strings print into a string without fail");
+                let printed = self.render().expect("writing to a String cannot fail");
                 format!(concat!("{}", $end), printed.trim_end())
             }
         })*

@@ -1,6 +1,6 @@
-//! What is printed for Rust: one file per module, and one file with the clients.
+//! Rust template views for the module files and the clients file.
 //!
-//! Every text is as rustfmt leaves it. `qwerq_codegen::lower::rust` fills these views.
+//! All output is rustfmt-formatted. `qwerq_codegen::lower::rust` fills these views.
 
 use askama::Template;
 
@@ -8,7 +8,8 @@ use askama::Template;
 #[derive(Debug, Template)]
 #[template(path = "mod.rs.jinja")]
 pub struct ModuleFile {
-    /// Whether it is the root, which alone speaks of contracts, versions and lints.
+    /// Whether this is the root module, which has the contract summary, runtime version and lint
+    /// attributes.
     pub is_root: bool,
     /// `orders v3, invoices v1`; only in the root, and only where there are contracts.
     pub contracts: String,
@@ -16,17 +17,16 @@ pub struct ModuleFile {
     pub runtime: String,
     /// The module that holds the clients; only in the root, and only where there are contracts.
     pub clients: String,
-    /// The clients' modules `contracts` and `groups` as the root gives them on: under another name
-    /// where a package is called so.
+    /// The root's re-exports of `contracts` and `groups`, aliased if a package has the same name.
     pub client_modules: String,
-    /// In the order in which rustfmt puts them.
+    /// The child modules, in rustfmt order.
     pub children: Vec<ChildModule>,
     /// The types of this module, formatted, ending in a line end; empty where there are none.
     pub items: String,
 }
 
 impl ModuleFile {
-    /// The file's text.
+    /// Renders the template.
     #[must_use]
     pub fn text(&self) -> String {
         one_line_end(self.render())
@@ -38,7 +38,7 @@ impl ModuleFile {
 pub struct ChildModule {
     /// The identifier, `r#type` included.
     pub name: String,
-    /// The file, where it is not the one that rustc would look for; else empty.
+    /// The value of the `#[path]` attribute, or empty if none is needed.
     pub file: String,
 }
 
@@ -46,7 +46,7 @@ pub struct ChildModule {
 #[derive(Debug, Template)]
 #[template(path = "clients.rs.jinja")]
 pub struct ClientsFile {
-    /// In the order of the queues' names.
+    /// The queue clients, sorted by queue name.
     pub members: Vec<QueueMember>,
     /// Services whose rpcs are queues.
     pub groups: Vec<RpcGroup>,
@@ -57,18 +57,17 @@ pub struct ClientsFile {
 }
 
 impl ClientsFile {
-    /// The file's text.
+    /// Renders the template.
     #[must_use]
     pub fn text(&self) -> String {
         one_line_end(self.render())
     }
 }
 
-/// One queue's client. Texts that may be broken are lists of lines, indented relative to where they
-/// stand.
+/// One queue's client. Code that may wrap is stored as lines with relative indentation.
 #[derive(Debug)]
 pub struct QueueMember {
-    /// What the member gives, in one line.
+    /// A one-line doc comment.
     pub doc: String,
     /// `pub fn orders(&self) -> ... {`.
     pub signature: Vec<String>,
@@ -82,9 +81,9 @@ pub struct QueueMember {
     pub queue_constant: Vec<String>,
     /// `const MESSAGE_TYPE: ...;`.
     pub message_type_constant: Vec<String>,
-    /// `type Message = ...;`.
+    /// The `type Message = ...;` declaration.
     pub message: Vec<String>,
-    /// The contract's version; 0 is not known.
+    /// The contract version, or 0 if unknown.
     pub version: u32,
     /// Whether its messages must implement `ValueRules`.
     pub checks_rules: bool,
@@ -103,29 +102,29 @@ pub struct QueueMember {
 /// A service: one member that calls its rpcs.
 #[derive(Debug)]
 pub struct RpcGroup {
-    /// What its queues have before the last dot.
+    /// The common prefix of the service's queue names.
     pub name: String,
     /// The member's identifier.
     pub method: String,
-    /// The identifier of the type that it gives.
+    /// The name of the service's client type.
     pub class: String,
-    /// In the order of the queues' names.
+    /// The RPCs, sorted by queue name.
     pub rpcs: Vec<RpcMember>,
 }
 
 /// One rpc.
 #[derive(Debug)]
 pub struct RpcMember {
-    /// What it does, in one line.
+    /// A one-line doc comment.
     pub doc: String,
     /// `pub async fn get_quote(...) -> ... {`.
     pub signature: Vec<String>,
-    /// The expression that calls.
+    /// The lines of the method body.
     pub body: Vec<String>,
 }
 
-/// Templates may end in any number of line ends; files end in one.
+/// Makes rendered text end with exactly one newline.
 fn one_line_end(printed: askama::Result<String>) -> String {
-    let printed = printed.expect("strings print into a string without fail");
+    let printed = printed.expect("writing to a String cannot fail");
     format!("{}\n", printed.trim_end())
 }

@@ -1,8 +1,8 @@
-//! Descriptor sets that protoc or buf made: decoded, checked for their imports, and completed with
-//! the well-known files.
+//! Decodes descriptor sets built by protoc or buf, checks their imports, and adds missing
+//! well-known files.
 //!
-//! Editions are welcome here; what they mean is decided where descriptors are read, never by
-//! `prost_reflect`, which panics on them.
+//! Editions are accepted here and interpreted by later stages. They must not reach `prost_reflect`,
+//! which panics on them.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use qwerq_contracts::{breaches, check_size};
 use super::{Breach, CompileError, soundness};
 use crate::{diagnostic::Diagnostic, raw_files::RawFiles};
 
-/// The files that every compiler brings with it.
+/// The well-known files that ship with every protobuf compiler.
 pub(crate) const BUILT_IN: [&str; 12] = [
     "google/protobuf/any.proto",
     "google/protobuf/api.proto",
@@ -31,7 +31,7 @@ pub(crate) const BUILT_IN: [&str; 12] = [
     "google/protobuf/wrappers.proto",
 ];
 
-/// How a file begins in a set: field 1, with a length.
+/// The tag that precedes each file in a set: field 1, length-delimited.
 pub(super) const FILE_KEY: u8 = 0x0a;
 
 /// A set in which every import is present.
@@ -39,13 +39,13 @@ pub(super) const FILE_KEY: u8 = 0x0a;
 pub(super) struct CompleteSet {
     pub(super) raw: Vec<u8>,
     pub(super) files: Vec<FileDescriptorProto>,
-    /// What new contracts must not do.
+    /// Protobuf rule violations that are errors only for new contracts.
     pub(super) breaches: Vec<Breach>,
 }
 
-/// Whether the bytes can be nothing but a set: they decode, and every file has a name. A text may
-/// begin with a line break, as a set does.
-pub(super) fn looks_like_one(bytes: &[u8]) -> bool {
+/// Returns whether the bytes decode as a set in which every file has a name. The first byte is not
+/// enough to tell, because [`FILE_KEY`] is also a newline.
+pub(super) fn is_decodable_set(bytes: &[u8]) -> bool {
     let is_name = |name: &str| !name.is_empty() && !name.contains(char::is_control);
     bytes.first() == Some(&FILE_KEY)
         && FileDescriptorSet::decode(bytes).is_ok_and(|set| {
@@ -67,13 +67,16 @@ pub(super) fn complete(bytes: &[u8], shown: &str) -> Result<CompleteSet, Compile
         )
     })?;
     if set.file.is_empty() {
-        return Err(refuse("the descriptor set has no file".to_owned(), "is it the right file?"));
+        return Err(refuse(
+            "the descriptor set contains no files".to_owned(),
+            "check that you passed the right file",
+        ));
     }
     for file in &set.file {
         if !matches!(file.syntax.as_deref(), None | Some("" | "proto2" | "proto3" | "editions")) {
             return Err(refuse(
                 format!("{}: unknown syntax {:?}", file.name(), file.syntax()),
-                "known are proto2, proto3 and editions; a newer qwer-q may know more",
+                "proto2, proto3 and editions are supported; a newer qwer-q may support more",
             ));
         }
     }
@@ -94,8 +97,8 @@ pub(super) fn complete(bytes: &[u8], shown: &str) -> Result<CompleteSet, Compile
     if let Some(name) = missing.first() {
         return Err(refuse(
             format!("the import '{name}' is not in the descriptor set"),
-            "make it with its imports: `protoc --include_imports ...`; `buf build` does so by \
-             itself",
+            "rebuild the set with its imports: `protoc --include_imports ...`; `buf build` \
+             includes them by default",
         ));
     }
     raw.extend_from_slice(bytes);
@@ -105,11 +108,11 @@ pub(super) fn complete(bytes: &[u8], shown: &str) -> Result<CompleteSet, Compile
         refuse(error.to_string(), "split the files, or leave out what the contract does not need")
     })?;
     soundness::check(&files).map_err(|what| {
-        refuse(what, "no compiler makes such descriptors; make the set again with protoc or buf")
+        refuse(what, "the descriptors are malformed; rebuild the set with protoc or buf")
     })?;
-    // Of the bytes as they came: custom options are in there.
+    // Check the raw bytes, which still contain the custom options.
     let own = RawFiles::decode(raw.as_slice()).expect("it has just been decoded").file;
-    // An edition that is not known here yet has no rules here either.
+    // There are no rules to check for an unknown edition.
     let breaches = breaches(&own).unwrap_or_default();
     let breaches = breaches.into_iter().map(|breach| {
         let diagnostic = Diagnostic::error(breach.message).at(breach.file.clone(), breach.place);

@@ -1,5 +1,4 @@
-//! What a text in an edition says that prost's descriptors have no place for, and its way into the
-//! compiled file.
+//! Carries edition data that prost's descriptor types cannot represent into the compiled file.
 //!
 //! The parser and the library that resolves names know proto2 only, so they get such a file as
 //! proto2. `parse/editions.rs` fills an [`Edition`], and `link.rs` writes it into the result.
@@ -26,17 +25,16 @@ const ENUM_VISIBILITY: u32 = 6;
 #[derive(Debug)]
 pub(super) struct Edition {
     pub(super) syntax: Syntax,
-    /// So many of the last imports are `import option`.
+    /// The number of trailing imports that are `import option`.
     pub(super) option_imports: usize,
     /// By the path of a message or enum.
     pub(super) visibility: HashMap<Vec<i32>, Visibility>,
-    /// The text has the comment that keeps options for the source.
+    /// Whether the source has the comment that preserves source-retention options.
     pub(super) retains_options: bool,
 }
 
 impl Edition {
-    /// Takes the option imports from the other imports, and gives their places the paths that they
-    /// have then.
+    /// Splits the option imports off `imports` and updates their source location paths.
     pub(super) fn take_option_imports(
         &self,
         imports: &mut Vec<String>,
@@ -99,7 +97,7 @@ impl Edition {
 }
 
 /// Copies the features of each map to its key and its value, as protoc does.
-pub(super) fn hand_features_to_entries(message: &mut DescriptorProto) {
+pub(super) fn copy_features_to_map_entries(message: &mut DescriptorProto) {
     let fields: HashMap<&str, &FieldDescriptorProto> = message
         .field
         .iter()
@@ -109,7 +107,7 @@ pub(super) fn hand_features_to_entries(message: &mut DescriptorProto) {
     for nested in &mut message.nested_type {
         let is_entry = nested.options.as_ref().is_some_and(|options| options.map_entry());
         let Some(map) = fields.get(nested.name()).filter(|_| is_entry) else {
-            hand_features_to_entries(nested);
+            copy_features_to_map_entries(nested);
             continue;
         };
         for option in map.options.iter().flat_map(|options| &options.uninterpreted_option) {

@@ -1,5 +1,5 @@
-//! How imports are found: in the `-I` folders in their order, then beside the root file; and what a
-//! failure to find or read one says.
+//! Resolves imports and reports failures. Searches the `-I` folders in order, then the root file's
+//! folder.
 
 use std::{
     collections::BTreeSet,
@@ -8,15 +8,15 @@ use std::{
 };
 
 use super::load::Files;
-use super::mistake::Mistake;
+use super::mistake::SourceError;
 use super::parse::{ParsedFile, parse};
 use super::{Breach, CompileError};
 use crate::diagnostic::Diagnostic;
 
-/// What a text is called that comes from a pipe.
+/// The file name assigned to source read from a pipe.
 const PIPE: &str = "contract.proto";
 
-/// What a text is called that imports all files of a folder; no file can be called so.
+/// The name of the synthetic root that imports every file in a folder. No real file has this name.
 const ALL: &str = "*/all";
 
 /// The folders that imports are relative to.
@@ -32,9 +32,8 @@ pub(super) struct IncludeDirs {
 }
 
 impl IncludeDirs {
-    /// Finds the name by which imports would call `file`: relative to the first of `includes` that
-    /// holds it, else its bare file name. A pipe has none, and its imports are relative to the
-    /// working directory.
+    /// Determines the import name of `file`: its path relative to the first of `includes` that
+    /// contains it, or else its file name. A pipe's imports are relative to the working directory.
     pub(super) fn new(
         file: &Path,
         bytes: Vec<u8>,
@@ -72,7 +71,7 @@ impl IncludeDirs {
         }
     }
 
-    /// For a text that imports all of these files.
+    /// Creates a resolver for a synthetic root that imports all of `names`.
     pub(super) fn of_all(names: &[&str], includes: &[PathBuf]) -> IncludeDirs {
         let imports = names.iter().map(|name| format!("import \"{name}\";\n"));
         let text: String =
@@ -95,7 +94,7 @@ impl IncludeDirs {
 }
 
 impl Files for IncludeDirs {
-    fn open(&mut self, name: &str) -> Result<Option<ParsedFile>, Mistake> {
+    fn open(&mut self, name: &str) -> Result<Option<ParsedFile>, SourceError> {
         if name == self.root_name
             && let Some((path, bytes)) = self.root.take()
         {
@@ -106,7 +105,7 @@ impl Files for IncludeDirs {
             return match fs::read(&path) {
                 Ok(bytes) => self.sources.bytes(name, &path, bytes).map(Some),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                Err(error) => Err(Mistake::Told(
+                Err(error) => Err(SourceError::Diagnostic(
                     Diagnostic::error(format!("cannot read it: {error}")).at(shown(&path), None),
                 )),
             };
@@ -132,7 +131,7 @@ impl Files for IncludeDirs {
 #[derive(Debug, Default)]
 pub(super) struct Sources {
     files: Vec<SourceText>,
-    /// What new contracts must not do, as far as only the texts show it.
+    /// Protobuf rule violations that are errors only for new contracts.
     breaches: Vec<qwerq_contracts::Breach>,
 }
 
@@ -144,17 +143,22 @@ struct SourceText {
 }
 
 impl Sources {
-    /// Parses what a file holds.
-    fn bytes(&mut self, name: &str, path: &Path, bytes: Vec<u8>) -> Result<ParsedFile, Mistake> {
+    /// Checks the encoding of a file's contents and parses them.
+    fn bytes(
+        &mut self,
+        name: &str,
+        path: &Path,
+        bytes: Vec<u8>,
+    ) -> Result<ParsedFile, SourceError> {
         let refused = |what: &str, before: &[u8]| {
             let place = Some(line_column(before));
-            Mistake::Told(
+            SourceError::Diagnostic(
                 Diagnostic::error(what)
                     .at(shown(path), place)
-                    .help("save it as UTF-8; protobuf has no other encoding"),
+                    .help("save it as UTF-8, the only encoding that protobuf supports"),
             )
         };
-        // Without a mark, Western letters in UTF-16 are UTF-8 with zeros between them.
+        // Without a BOM, ASCII encoded as UTF-16 is valid UTF-8 with interleaved NUL bytes.
         if matches!(
             bytes[..],
             [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, 1..=255, ..] | [1..=255, 0, ..]
@@ -168,13 +172,13 @@ impl Sources {
         self.file(name, path, &text)
     }
 
-    /// Parses a text, which imports call `name` and the reader `path`.
+    /// Parses source text. `name` is its import name, and `path` is shown in diagnostics.
     pub(super) fn file(
         &mut self,
         name: &str,
         path: &Path,
         text: &str,
-    ) -> Result<ParsedFile, Mistake> {
+    ) -> Result<ParsedFile, SourceError> {
         // Editors on Windows leave a byte order mark, which protoc ignores and protox refuses.
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         self.files.push(SourceText {
@@ -194,10 +198,9 @@ impl Sources {
         texts
     }
 
-    /// The rules that these files break, `linked` included, with places as paths that the reader
-    /// can open.
+    /// Returns all rule violations, including `linked`, located by file system path.
     pub(super) fn breaches(&self, linked: Vec<qwerq_contracts::Breach>) -> Vec<Breach> {
-        let told = |breach: &qwerq_contracts::Breach| {
+        let locate = |breach: &qwerq_contracts::Breach| {
             let path = self
                 .files
                 .iter()
@@ -207,30 +210,30 @@ impl Sources {
                 .at(path.unwrap_or_else(|| breach.file.clone()), breach.place);
             Breach { file: breach.file.clone(), diagnostic }
         };
-        self.breaches.iter().chain(&linked).map(told).collect()
+        self.breaches.iter().chain(&linked).map(locate).collect()
     }
 
-    /// A mistake with its place as a path that the reader can open, and what to do.
-    /// `import_help` says what to do about an import that is not found.
+    /// Converts an error to a diagnostic with a file system path and a hint. `import_help` supplies
+    /// the hint for a missing import.
     pub(super) fn explain(
         &self,
-        mistake: Mistake,
+        mistake: SourceError,
         root: &Path,
         import_help: impl Fn(&str) -> String,
     ) -> Diagnostic {
-        let (file, place, message, missing, meant) = match mistake {
-            Mistake::Told(diagnostic) => return diagnostic,
-            Mistake::In { file, place, message, missing, meant } => {
-                (file, place, message, missing, meant)
+        let (file, place, message, missing, suggestions) = match mistake {
+            SourceError::Diagnostic(diagnostic) => return diagnostic,
+            SourceError::In { file, place, message, missing, suggestions } => {
+                (file, place, message, missing, suggestions)
             }
         };
         let path = file
             .as_ref()
             .and_then(|name| self.files.iter().find(|f| f.name == *name))
             .map(|f| shown(&f.path));
-        let help = match (&missing, &meant[..]) {
+        let help = match (&missing, &suggestions[..]) {
             (Some(missing), _) => Some(import_help(missing)),
-            (None, [meant, ..]) => Some(format!("write `import \"{meant}\";`")),
+            (None, [suggestions, ..]) => Some(format!("write `import \"{suggestions}\";`")),
             (None, []) => message_help(&message).map(str::to_owned),
         };
         let diagnostic = match path.or(file) {
@@ -258,7 +261,7 @@ pub(super) fn import_help(missing: &str, includes: &[PathBuf], root: &Path) -> S
             Some(relative) => relative,
             None => dir.to_owned(),
         };
-        return format!("{} holds it: add `-I {}`", dir.display(), dir.display());
+        return format!("the file is in {}: add `-I {}`", dir.display(), dir.display());
     }
     let searched: Vec<String> = includes.iter().map(|dir| dir.display().to_string()).collect();
     let searched =

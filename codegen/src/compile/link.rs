@@ -1,7 +1,8 @@
-//! Parsed files to a descriptor set: names and options are resolved by `prost-reflect`, which gets
-//! each file without what it handles in quadratic or exponential time, and that is put back
-//! afterwards: the places of definitions, and public imports. The library knows no editions either,
-//! and gets such a file as proto2.
+//! Links parsed files into a descriptor set.
+//!
+//! `prost-reflect` resolves names and options. Source locations and public imports take it
+//! quadratic or exponential time, so they are removed first and restored afterwards. It does not
+//! support editions, so those files are passed as proto2.
 
 use std::{collections::HashSet, sync::LazyLock};
 
@@ -16,7 +17,7 @@ use qwerq_contracts::{
 };
 
 use super::edition::Edition;
-use super::mistake::Mistake;
+use super::mistake::SourceError;
 use super::option_places::OptionPlaces;
 use super::parse::ParsedFile;
 use crate::raw_files::FileName;
@@ -54,16 +55,16 @@ struct RawFile {
     option_dependency: Vec<String>,
 }
 
-/// What has become of files.
+/// The result of linking.
 pub(super) struct Linked {
     /// A FileDescriptorSet, imports first.
     pub(super) descriptor_set: Vec<u8>,
-    /// What new contracts must not do, though it has a meaning.
+    /// Protobuf rule violations that are errors only for new contracts.
     pub(super) breaches: Vec<Breach>,
 }
 
-/// `files` stand behind their imports.
-pub(super) fn link(parsed: Vec<ParsedFile>) -> Result<Linked, Mistake> {
+/// Links the files. Each must come after its imports.
+pub(super) fn link(parsed: Vec<ParsedFile>) -> Result<Linked, SourceError> {
     let (mut files, editions): (Vec<_>, Vec<_>) =
         parsed.into_iter().map(|file| (file.proto, file.edition)).unzip();
     let has_features = files.iter().any(needs_newer_descriptor);
@@ -135,13 +136,13 @@ fn pool_with_features() -> DescriptorPool {
     POOL.clone()
 }
 
-/// Holds the files to the rules of editions, and writes their options as protoc does. No text in an
-/// edition was ever accepted with one of `breaches`, so there each is a mistake.
+/// Checks the edition rules and encodes options as protoc does. In an edition file, each of
+/// `breaches` is an error, because no release ever accepted one.
 fn with_editions(
     linked: &[Bytes],
     editions: &[Option<Edition>],
     breaches: &[Breach],
-) -> Result<Vec<Bytes>, Mistake> {
+) -> Result<Vec<Bytes>, SourceError> {
     let name = |raw: &Bytes| {
         FileName::decode(raw.clone()).expect("the compiler's own output decodes").name
     };
@@ -152,15 +153,15 @@ fn with_editions(
         .map(|(raw, _)| name(raw))
         .collect();
     if let Some(breach) = breaches.iter().find(|breach| in_editions.contains(&breach.file)) {
-        return Err(Mistake::of_breach(breach));
+        return Err(SourceError::of_breach(breach));
     }
-    let files = EditionFiles::link(linked)
-        .map_err(|error| breaches.first().map_or_else(|| too_much(error), Mistake::of_breach))?;
+    let files = EditionFiles::link(linked).map_err(|error| {
+        breaches.first().map_or_else(|| too_much(error), SourceError::of_breach)
+    })?;
     if let Some(breach) = files.breaches().map_err(too_much)?.first() {
-        return Err(Mistake::of_breach(breach));
+        return Err(SourceError::of_breach(breach));
     }
-    // Files of proto2 and proto3 keep their options for the source, which their fingerprints have
-    // always had.
+    // proto2 and proto3 files keep source-retention options, which are part of their fingerprints.
     let strips = editions
         .iter()
         .map(|edition| edition.as_ref().is_some_and(|edition| !edition.retains_options));
@@ -171,12 +172,13 @@ fn refused(
     error: &DescriptorError,
     file: &FileDescriptorProto,
     places: Option<&SourceCodeInfo>,
-) -> Mistake {
+) -> SourceError {
     let place = error.path().and_then(|path| place(places?, &written_path(file, path)));
-    Mistake::in_file(file.name(), place, error.to_string())
+    SourceError::in_file(file.name(), place, error.to_string())
 }
 
-/// The path of what people have written: the entry of a map stands nowhere, its field does.
+/// Maps a descriptor path to one that exists in the source. A synthetic map entry maps to its
+/// field.
 fn written_path(file: &FileDescriptorProto, path: &[i32]) -> Vec<i32> {
     let item = |at: i32| usize::try_from(at).unwrap_or(usize::MAX);
     let mut messages = &file.message_type;
@@ -196,11 +198,11 @@ fn written_path(file: &FileDescriptorProto, path: &[i32]) -> Vec<i32> {
     path.to_vec()
 }
 
-fn too_much(error: SchemaError) -> Mistake {
+fn too_much(error: SchemaError) -> SourceError {
     match error {
         SchemaError::TooMuch { file, what, max } => {
-            Mistake::in_file(&file, None, format!("{what}; the limit is {max}"))
+            SourceError::in_file(&file, None, format!("{what}; the limit is {max}"))
         }
-        other => Mistake::Told(crate::diagnostic::Diagnostic::error(other.to_string())),
+        other => SourceError::Diagnostic(crate::diagnostic::Diagnostic::error(other.to_string())),
     }
 }

@@ -7,13 +7,13 @@ use prost_reflect::DescriptorPool;
 use qwerq_contracts::{FILES_MAX, bundled};
 
 use super::is_built_in;
-use super::mistake::Mistake;
+use super::mistake::SourceError;
 use super::parse::{ParsedFile, parse};
 
 /// Where files come from.
 pub(super) trait Files {
-    /// The parsed file that imports call `name`; `None`: there is none.
-    fn open(&mut self, name: &str) -> Result<Option<ParsedFile>, Mistake>;
+    /// Parses the file with this import name. Returns `None` if it does not exist.
+    fn open(&mut self, name: &str) -> Result<Option<ParsedFile>, SourceError>;
 
     /// Whether there is a file of that name.
     fn has(&self, name: &str) -> bool;
@@ -24,8 +24,8 @@ pub(super) trait Files {
     }
 }
 
-/// A file on the way from the root to where we are, and how many of its imports are done.
-struct Importing {
+/// A file on the import stack, with the number of its imports already processed.
+struct ImportFrame {
     file: ParsedFile,
     next: usize,
 }
@@ -36,17 +36,17 @@ enum State {
     Done,
 }
 
-/// Names and options in the files are as they were written.
-pub(super) fn load(root: &str, files: &mut impl Files) -> Result<Vec<ParsedFile>, Mistake> {
-    let Some(file) = open(root, files)? else { return Err(Mistake::no_root(root)) };
+/// Loads `root` and its transitive imports, leaving names and options unresolved.
+pub(super) fn load(root: &str, files: &mut impl Files) -> Result<Vec<ParsedFile>, SourceError> {
+    let Some(file) = open(root, files)? else { return Err(SourceError::no_root(root)) };
     let mut states = HashMap::from([(root.to_owned(), State::OnTheWay)]);
-    let mut way = vec![Importing { file, next: 0 }];
+    let mut stack = vec![ImportFrame { file, next: 0 }];
     let mut done = Vec::new();
-    while let Some(Importing { file, next }) = way.last_mut() {
+    while let Some(ImportFrame { file, next }) = stack.last_mut() {
         let file = &file.proto;
         let Some(import) = file.dependency.get(*next).cloned() else {
             states.insert(file.name().to_owned(), State::Done);
-            done.extend(way.pop().map(|done| done.file));
+            done.extend(stack.pop().map(|done| done.file));
             continue;
         };
         let at = *next;
@@ -55,19 +55,18 @@ pub(super) fn load(root: &str, files: &mut impl Files) -> Result<Vec<ParsedFile>
             Some(State::Done) => {}
             Some(State::OnTheWay) => {
                 let importer = file.clone();
-                return Err(Mistake::at_import(&importer, at, ring(&way, &import)));
+                return Err(SourceError::at_import(&importer, at, cycle_message(&stack, &import)));
             }
             None if states.len() == FILES_MAX => {
-                let message = format!(
-                    "with '{import}' there are more than {FILES_MAX} files, which is the limit"
-                );
-                return Err(Mistake::at_import(file, at, message));
+                let message =
+                    format!("importing '{import}' exceeds the limit of {FILES_MAX} files");
+                return Err(SourceError::at_import(file, at, message));
             }
             None => match open(&import, files)? {
-                None => return Err(Mistake::missing_import(file, at)),
+                None => return Err(SourceError::missing_import(file, at)),
                 Some(file) => {
                     states.insert(import, State::OnTheWay);
-                    way.push(Importing { file, next: 0 });
+                    stack.push(ImportFrame { file, next: 0 });
                 }
             },
         }
@@ -77,18 +76,20 @@ pub(super) fn load(root: &str, files: &mut impl Files) -> Result<Vec<ParsedFile>
 
 /// The well-known files are built in. They come first, so that a fingerprint does not depend on the
 /// version among the includes. Bundled files come last.
-fn open(name: &str, files: &mut impl Files) -> Result<Option<ParsedFile>, Mistake> {
+fn open(name: &str, files: &mut impl Files) -> Result<Option<ParsedFile>, SourceError> {
     if is_built_in(name) {
         let file = DescriptorPool::global()
             .get_file_by_name(name)
             .expect("prost-reflect carries the well-known files");
         return Ok(Some(ParsedFile { proto: file.file_descriptor_proto().clone(), edition: None }));
     }
-    let opened = files.open(name).map_err(|mistake| mistake.with_meant(|meant| files.has(meant)));
+    let opened = files
+        .open(name)
+        .map_err(|mistake| mistake.with_best_suggestion(|suggestions| files.has(suggestions)));
     let Some(file) = opened? else { return open_bundled(name, files) };
     let mut imports = HashSet::new();
     if let Some(at) = file.proto.dependency.iter().position(|import| !imports.insert(import)) {
-        return Err(Mistake::at_import(
+        return Err(SourceError::at_import(
             &file.proto,
             at,
             format!("import '{}' was listed twice", file.proto.dependency[at]),
@@ -97,7 +98,7 @@ fn open(name: &str, files: &mut impl Files) -> Result<Option<ParsedFile>, Mistak
     Ok(Some(file))
 }
 
-fn open_bundled(name: &str, files: &impl Files) -> Result<Option<ParsedFile>, Mistake> {
+fn open_bundled(name: &str, files: &impl Files) -> Result<Option<ParsedFile>, SourceError> {
     let Some(text) = bundled::text(name).filter(|_| files.takes_bundled(name)) else {
         return Ok(None);
     };
@@ -106,11 +107,11 @@ fn open_bundled(name: &str, files: &impl Files) -> Result<Option<ParsedFile>, Mi
     Ok(Some(file))
 }
 
-fn ring(way: &[Importing], import: &str) -> String {
-    /// A long way is shown by its two ends.
+fn cycle_message(stack: &[ImportFrame], import: &str) -> String {
+    /// For a longer cycle, only the start and end are shown.
     const SHOWN_MAX: usize = 20;
     let mut names: Vec<&str> =
-        way.iter().map(|importing| importing.file.proto.name()).chain([import]).collect();
+        stack.iter().map(|importing| importing.file.proto.name()).chain([import]).collect();
     if names.len() > SHOWN_MAX {
         names.splice(SHOWN_MAX / 2..names.len() - SHOWN_MAX / 2, ["..."]);
     }

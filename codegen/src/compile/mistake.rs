@@ -1,4 +1,4 @@
-//! What is wrong with a text, before it is told with the path that the reader can open.
+//! Source errors, before their import names are mapped to file system paths.
 
 use prost_types::FileDescriptorProto;
 use qwerq_contracts::{Breach, place};
@@ -8,12 +8,12 @@ use crate::diagnostic::Diagnostic;
 /// Number of `dependency` in a file.
 const DEPENDENCY: i32 = 3;
 
-/// The first thing that is wrong.
+/// The first error found in the source.
 #[derive(Debug)]
-pub(super) enum Mistake {
-    /// It is told as it is.
-    Told(Diagnostic),
-    /// In a file that imports call by this name.
+pub(super) enum SourceError {
+    /// A complete diagnostic, reported unchanged.
+    Diagnostic(Diagnostic),
+    /// An error in a file identified by its import name.
     In {
         /// `None`: the root file is not there.
         file: Option<String>,
@@ -22,101 +22,100 @@ pub(super) enum Mistake {
         message: String,
         /// The name of a file that was not found.
         missing: Option<String>,
-        /// Names that may have been meant, the likelier first, until one of them is known to be
-        /// that of a file.
-        meant: Vec<String>,
+        /// Suggested import names, most likely first.
+        suggestions: Vec<String>,
     },
 }
 
-impl Mistake {
+impl SourceError {
     pub(super) fn in_file(
         file: &str,
         place: Option<(usize, usize)>,
         message: impl Into<String>,
-    ) -> Mistake {
-        Mistake::In {
+    ) -> SourceError {
+        SourceError::In {
             file: Some(file.to_owned()),
             place,
             message: message.into(),
             missing: None,
-            meant: Vec::new(),
+            suggestions: Vec::new(),
         }
     }
 
-    pub(super) fn of_breach(breach: &Breach) -> Mistake {
-        Mistake::in_file(&breach.file, breach.place, &breach.message)
+    pub(super) fn of_breach(breach: &Breach) -> SourceError {
+        SourceError::in_file(&breach.file, breach.place, &breach.message)
     }
 
-    /// At one of the file's imports.
+    /// Creates an error located at one of the file's imports.
     pub(super) fn at_import(
         file: &FileDescriptorProto,
         import: usize,
         message: impl Into<String>,
-    ) -> Mistake {
+    ) -> SourceError {
         let place = i32::try_from(import)
             .ok()
             .and_then(|import| place(file.source_code_info.as_ref()?, &[DEPENDENCY, import]));
-        Mistake::in_file(file.name(), place, message)
+        SourceError::in_file(file.name(), place, message)
     }
 
     /// One of the file's imports is not there.
-    pub(super) fn missing_import(file: &FileDescriptorProto, import: usize) -> Mistake {
+    pub(super) fn missing_import(file: &FileDescriptorProto, import: usize) -> SourceError {
         let name = &file.dependency[import];
-        match Mistake::at_import(file, import, format!("import '{name}' not found")) {
-            Mistake::In { file, place, message, meant, .. } => {
-                Mistake::In { file, place, message, missing: Some(name.clone()), meant }
+        match SourceError::at_import(file, import, format!("import '{name}' not found")) {
+            SourceError::In { file, place, message, suggestions, .. } => {
+                SourceError::In { file, place, message, missing: Some(name.clone()), suggestions }
             }
-            told @ Mistake::Told(_) => told,
+            complete @ SourceError::Diagnostic(_) => complete,
         }
     }
 
-    /// The file `name` imports something by a path, which is no name: `./money.proto`.
-    pub(super) fn bad_import(name: &str, place: (usize, usize), import: &str) -> Mistake {
+    /// Creates an error for an invalid import path, such as `./money.proto`, in the file `name`.
+    pub(super) fn bad_import(name: &str, place: (usize, usize), import: &str) -> SourceError {
         let folder = name.rsplit_once('/').map_or("", |(folder, _)| folder);
         let import = import.replace('\\', "/");
-        let meant = [&format!("{folder}/{import}"), &import]
+        let suggestions = [&format!("{folder}/{import}"), &import]
             .into_iter()
             .filter_map(|path| plain(path))
             .collect();
-        Mistake::In {
+        SourceError::In {
             file: Some(name.to_owned()),
             place: Some(place),
             message: format!(
-                "'{import}' is a path, and imports are names: relative to the folder that `-I` \
-                 names, without `.` and `..`"
+                "invalid import path '{import}': it must be relative to an include folder (`-I`) \
+                 and must not contain `.` or `..` segments"
             ),
             missing: None,
-            meant,
+            suggestions,
         }
     }
 
-    /// The same, when it is known which files there are.
-    pub(super) fn with_meant(self, is_there: impl Fn(&str) -> bool) -> Mistake {
+    /// Narrows the suggestions to one, preferring a file that exists.
+    pub(super) fn with_best_suggestion(self, is_there: impl Fn(&str) -> bool) -> SourceError {
         match self {
-            Mistake::In { file, place, message, missing, mut meant } => {
-                if let Some(found) = meant.iter().position(|name| is_there(name)) {
-                    meant.swap(0, found);
+            SourceError::In { file, place, message, missing, mut suggestions } => {
+                if let Some(found) = suggestions.iter().position(|name| is_there(name)) {
+                    suggestions.swap(0, found);
                 }
-                meant.truncate(1);
-                Mistake::In { file, place, message, missing, meant }
+                suggestions.truncate(1);
+                SourceError::In { file, place, message, missing, suggestions }
             }
-            told @ Mistake::Told(_) => told,
+            complete @ SourceError::Diagnostic(_) => complete,
         }
     }
 
-    pub(super) fn no_root(name: &str) -> Mistake {
+    pub(super) fn no_root(name: &str) -> SourceError {
         let message = format!("file '{name}' is not in any include path");
-        Mistake::In {
+        SourceError::In {
             file: None,
             place: None,
             message,
             missing: Some(name.to_owned()),
-            meant: Vec::new(),
+            suggestions: Vec::new(),
         }
     }
 }
 
-/// A path without detours; `None`: it leads out of the folder.
+/// Resolves `.` and `..` segments. Returns `None` if the path is empty or escapes the folder.
 fn plain(path: &str) -> Option<String> {
     let mut parts = Vec::new();
     for part in path.split('/') {

@@ -1,12 +1,12 @@
-//! `.proto` text, or a ready descriptor set, to the raw bytes of a FileDescriptorSet with all
-//! imports.
+//! Compiles `.proto` source or a prebuilt descriptor set to an encoded FileDescriptorSet that
+//! includes all imports.
 //!
-//! Bytes stay raw because prost's own descriptor types drop custom options. `protox` parses each
-//! file and `prost-reflect` resolves its names and options; which files, in which order and with
-//! what of them, is decided here, because both recurse over imports. Read on in `compile/parse`
-//! (one text, as protoc reads it), `compile/load.rs` (a file and its imports), `compile/link.rs`
-//! (their names and options), `compile/edition.rs` (what editions add), `compile/include.rs` (how
-//! imports are found) and `compile/descriptor_set.rs` (what protoc and buf have made).
+//! Descriptors stay encoded because prost's types drop custom options. `protox` parses each file
+//! and `prost-reflect` resolves names and options. Both would recurse over imports, so this module
+//! drives the traversal.
+//!
+//! `parse` parses one file, `include` locates imports, `load` follows them, and `link` resolves
+//! names. `edition` adds edition support, and `descriptor_set` reads the output of protoc and buf.
 
 mod descriptor_set;
 mod edition;
@@ -33,30 +33,28 @@ use crate::{diagnostic::Diagnostic, ir::qualified};
 pub(crate) use descriptor_set::BUILT_IN;
 use include::{IncludeDirs, Sources, import_help};
 use link::Linked;
-use mistake::Mistake;
+use mistake::SourceError;
 pub use texts::compile_texts;
 
-/// What a root file gives.
+/// The result of compiling a root file and its imports.
 #[derive(Debug, Clone)]
 pub struct Compiled {
     /// A `google.protobuf.FileDescriptorSet`, raw, imports before the files that import them.
     pub descriptor_set: Vec<u8>,
-    /// The text of every file that was read, by the name that imports use. Empty for a ready
-    /// descriptor set; files that are built in or bundled are not listed.
+    /// The import name and source of each file that was read, excluding built-in and bundled files.
+    /// Empty for a prebuilt descriptor set.
     pub sources: Vec<(String, String)>,
-    /// The name that imports use for the root file. Of a ready descriptor set: of all files but the
-    /// well-known ones.
+    /// The root file's import name. For a prebuilt set, the names of all but the well-known files.
     pub roots: Vec<String>,
-    /// Full names of the root file's messages, nested ones included, in the order of the text. Of a
-    /// ready descriptor set: of all files but the well-known ones.
+    /// Full names of the messages in `roots`, including nested messages, in source order.
     pub messages: Vec<String>,
     /// Full names of the messages of imported files, well-known types included.
     pub imported_messages: Vec<String>,
     /// The root file's services.
     pub services: Vec<Service>,
-    /// Errors that forbid a new contract, though the files have a meaning: protoc refuses them, and
-    /// earlier versions of this compiler did not. What was accepted then is served as ever, so it
-    /// is up to the caller whether these are errors or warnings.
+    /// Rule violations that protoc rejects but earlier releases accepted. New contracts must not
+    /// have any, while existing contracts keep working, so the caller decides whether they are
+    /// errors or warnings.
     pub breaches: Vec<Breach>,
 }
 
@@ -68,12 +66,12 @@ impl Compiled {
     }
 }
 
-/// A rule of protobuf that a file breaks.
+/// A violation of a protobuf rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Breach {
-    /// The name that imports use for the file.
+    /// The file's import name.
     pub file: String,
-    /// Place, sentence and next step.
+    /// The violation's location, description and suggested fix.
     pub diagnostic: Diagnostic,
 }
 
@@ -87,7 +85,7 @@ pub struct Service {
 }
 
 impl Service {
-    /// What its queues have before the dot: `pricing_desk` of `shop.v1.PricingDesk`.
+    /// Returns the default queue name prefix, such as `pricing_desk` for `shop.v1.PricingDesk`.
     #[must_use]
     pub fn queue_prefix(&self) -> String {
         self.name.rsplit('.').next().unwrap_or(&self.name).to_snake_case()
@@ -108,7 +106,7 @@ pub struct Method {
 }
 
 impl Method {
-    /// The queue on which it is called: `<prefix>.get_quote` of `GetQuote`.
+    /// Returns the RPC's queue name, such as `<prefix>.get_quote` for `GetQuote`.
     #[must_use]
     pub fn queue(&self, prefix: &str) -> String {
         format!("{prefix}.{}", self.name.to_snake_case())
@@ -125,7 +123,7 @@ pub struct CompileError(pub Diagnostic);
 /// made, whatever it is called.
 ///
 /// # Errors
-/// The first thing that is wrong, with its place and the next step.
+/// Returns the first error found, with its location and a suggested fix.
 pub fn compile(file: &Path, includes: &[PathBuf]) -> Result<Compiled, CompileError> {
     let bytes = fs::read(file).map_err(|error| {
         CompileError(
@@ -142,11 +140,10 @@ pub fn compile(file: &Path, includes: &[PathBuf]) -> Result<Compiled, CompileErr
     compile_text(file, bytes, includes)
 }
 
-/// Takes a FileDescriptorSet that protoc or buf made as what text compiles to; errors call it
-/// `shown`.
+/// Reads a FileDescriptorSet built by protoc or buf. `shown` is its name in error messages.
 ///
 /// # Errors
-/// What is wrong with it, and the next step.
+/// Returns the first error found, with its location and a suggested fix.
 pub fn read_descriptor_set(bytes: &[u8], shown: &str) -> Result<Compiled, CompileError> {
     let set = descriptor_set::complete(bytes, shown)?;
     let roots: Vec<_> =
@@ -159,16 +156,16 @@ pub(crate) fn is_built_in(name: &str) -> bool {
     BUILT_IN.contains(&name)
 }
 
-/// A small set may be text to the last byte, so its content decides; the name counts only for what
-/// is broken.
+/// Detects a descriptor set by content, since a small set can be valid UTF-8. The file name matters
+/// only if the content does not decode.
 fn is_descriptor_set(file: &Path, bytes: &[u8]) -> bool {
-    if descriptor_set::looks_like_one(bytes) {
+    if descriptor_set::is_decodable_set(bytes) {
         return true;
     }
     match file.extension().and_then(|e| e.to_str()) {
         Some("proto") => false,
         Some("binpb" | "pb" | "desc" | "fds" | "protoset") => true,
-        // A damaged set begins as a whole one; other bytes are text in another encoding.
+        // A damaged set still starts with the file tag. Anything else is treated as source text.
         _ => {
             bytes.first() == Some(&descriptor_set::FILE_KEY) && std::str::from_utf8(bytes).is_err()
         }
@@ -190,24 +187,23 @@ fn compile_text(
     }
 }
 
-/// Compiles the files that imports call by these names, each once, looking for them and their
-/// imports in `includes` only.
+/// Compiles the files with these import names in one pass, searching only `includes`.
 ///
 /// # Errors
-/// The name of a file that is wrong or does not go with the others, as when two define one type; it
-/// has to be compiled by itself.
+/// Returns the name of a file that is invalid or conflicts with the others, for example by
+/// redefining a type. Compile that file separately.
 pub(crate) fn compile_together(
     names: &[&str],
     includes: &[PathBuf],
 ) -> Result<Compiled, Option<String>> {
     let file_of = |mistake| match mistake {
-        Mistake::In { file, .. } => file,
-        Mistake::Told(_) => None,
+        SourceError::In { file, .. } => file,
+        SourceError::Diagnostic(_) => None,
     };
     let mut dirs = IncludeDirs::of_all(names, includes);
     let root = dirs.root_name().to_owned();
     let mut files = load::load(&root, &mut dirs).map_err(file_of)?;
-    // The one that imports all others is no file of theirs.
+    // Drop the synthetic root.
     files.pop();
     let compiled = output(link::link(files).map_err(file_of)?, dirs.sources, root);
     // Two files may each be right, and break a rule only together.
@@ -217,7 +213,7 @@ pub(crate) fn compile_together(
     }
 }
 
-/// What has become of a root file.
+/// Builds the compilation result from the linked files.
 fn output(linked: Linked, sources: Sources, root: String) -> Compiled {
     let Linked { descriptor_set, breaches } = linked;
     let files = FileDescriptorSet::decode(descriptor_set.as_slice())

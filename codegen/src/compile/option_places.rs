@@ -1,5 +1,5 @@
-//! Places of options: the parser notes them by their order in the text, a descriptor set by the
-//! number of the field that they set.
+//! Translates the source locations of options. The parser indexes them by source order, but
+//! descriptor sets index them by field number.
 
 use std::collections::HashMap;
 
@@ -18,13 +18,13 @@ const UNINTERPRETED_OPTION: i32 = 999;
 pub(super) struct OptionPlaces<'a> {
     pool: &'a DescriptorPool,
     file: &'a FileDescriptorProto,
-    /// By the path of an options message: what each of its options sets.
+    /// The field path that each option sets, keyed by the path of its options message.
     known: HashMap<Vec<i32>, Vec<Vec<i32>>>,
 }
 
-/// Options that stand together, as they were written.
+/// The uninterpreted options of one element.
 struct Written<'a> {
-    /// The message of google.protobuf that they are.
+    /// The name of the options message in `google.protobuf`.
     kind: &'static str,
     scope: String,
     options: &'a [UninterpretedOption],
@@ -36,7 +36,7 @@ impl<'a> OptionPlaces<'a> {
         OptionPlaces { pool, file, known: HashMap::new() }
     }
 
-    /// The places with the paths that they have in a descriptor set.
+    /// Rewrites location paths to their descriptor set form.
     pub(super) fn resolved(mut self, mut places: SourceCodeInfo) -> SourceCodeInfo {
         for location in &mut places.location {
             for at in 0..location.path.len().saturating_sub(1) {
@@ -51,7 +51,7 @@ impl<'a> OptionPlaces<'a> {
         places
     }
 
-    /// What an option sets: numbers of fields, and its place in a list.
+    /// Returns the field path that an option sets, including the index for a repeated field.
     fn sets(&mut self, options: &[i32], at: i32) -> Option<Vec<i32>> {
         if !self.known.contains_key(options) {
             let sets = written(self.file, options)
@@ -112,7 +112,7 @@ fn message_of(kind: Kind) -> Option<MessageDescriptor> {
     }
 }
 
-/// The options at a path of a file; `None`: no options stand there.
+/// Returns the uninterpreted options at `path`, if any.
 fn written<'a>(file: &'a FileDescriptorProto, path: &[i32]) -> Option<Written<'a>> {
     let package = file.package();
     let (kind, scope, options) = match *path {

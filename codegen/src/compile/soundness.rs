@@ -1,9 +1,8 @@
-//! Whether a descriptor set is one that a compiler of .proto text could have made: names are names,
-//! references lead somewhere, numbers are numbers of fields.
+//! Checks that a descriptor set is well formed: names and field numbers are valid, and references
+//! resolve.
 //!
-//! What comes from text was checked by the compiler, and what comes from a broker by its registry;
-//! a file of bytes may hold anything, and all that reads descriptors after this relies on what is
-//! checked here. It judges single files and references, not options.
+//! The compiler checks source files and the registry checks a broker's contracts, but a descriptor
+//! file can contain anything. Later stages rely on these checks. Options are not checked.
 
 use std::collections::{HashMap, HashSet};
 
@@ -18,7 +17,7 @@ use crate::ir::qualified;
 /// The highest number of a field.
 const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;
 
-/// What a full name stands for.
+/// The definition that a full name refers to.
 #[derive(Clone, Copy)]
 enum Named<'a> {
     Package,
@@ -29,7 +28,7 @@ enum Named<'a> {
 }
 
 /// # Errors
-/// The first thing that is wrong, in words that name file and element.
+/// Describes the first problem, naming the file and element.
 pub(super) fn check(files: &[FileDescriptorProto]) -> Result<(), String> {
     let mut names = Names::default();
     let mut known = HashSet::new();
@@ -46,7 +45,7 @@ pub(super) fn check(files: &[FileDescriptorProto]) -> Result<(), String> {
     acyclic(files)
 }
 
-/// File names become paths.
+/// Validates an untrusted file name, which will be used as an output path.
 fn file_name(name: &str) -> Result<(), String> {
     let is_bad = |part: &str| {
         matches!(part, "" | "." | "..")
@@ -62,19 +61,19 @@ fn file_name(name: &str) -> Result<(), String> {
 fn identifier(name: &str) -> Result<(), String> {
     let is_name = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
         && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-    if is_name { Ok(()) } else { Err(format!("{name:?} is not a name")) }
+    if is_name { Ok(()) } else { Err(format!("{name:?} is not a valid identifier")) }
 }
 
-/// Whether no file imports itself, through whatever others.
+/// Checks for import cycles.
 fn acyclic(files: &[FileDescriptorProto]) -> Result<(), String> {
     let by_name: HashMap<&str, &FileDescriptorProto> =
         files.iter().map(|file| (file.name(), file)).collect();
     let (mut done, mut above) = (HashSet::new(), HashSet::new());
     for root in files {
-        // The way down to where we are: each file, and how many of its imports are done.
-        let mut way: Vec<(&str, usize)> = vec![(root.name(), 0)];
+        // The traversal stack: each file, with the number of its imports already visited.
+        let mut stack: Vec<(&str, usize)> = vec![(root.name(), 0)];
         above.insert(root.name());
-        while let Some((name, at)) = way.last_mut() {
+        while let Some((name, at)) = stack.last_mut() {
             let next = by_name
                 .get(name)
                 .filter(|_| !done.contains(*name))
@@ -84,10 +83,10 @@ fn acyclic(files: &[FileDescriptorProto]) -> Result<(), String> {
                 None => {
                     done.insert(*name);
                     above.remove(*name);
-                    way.pop();
+                    stack.pop();
                 }
                 Some(next) if !above.insert(next) => return Err(format!("{next} imports itself")),
-                Some(next) => way.push((next, 0)),
+                Some(next) => stack.push((next, 0)),
             }
         }
     }
@@ -117,7 +116,9 @@ impl<'a> Names<'a> {
                 self.0.insert(package.clone(), Named::Package),
                 None | Some(Named::Package)
             ) {
-                return Err(format!("{package} is a package and something else"));
+                return Err(format!(
+                    "{package} is both a package name and the name of a definition"
+                ));
             }
         }
         let imports = i32::try_from(file.dependency.len()).unwrap_or(i32::MAX);
@@ -127,7 +128,7 @@ impl<'a> Names<'a> {
             .chain(&file.weak_dependency)
             .any(|at| !(0..imports).contains(at))
         {
-            return Err("it marks an import as public or weak that it does not have".to_owned());
+            return Err("a public or weak import index is out of range".to_owned());
         }
         for message in &file.message_type {
             self.message(file.package(), message, true)?;
@@ -180,7 +181,7 @@ impl<'a> Names<'a> {
             self.enumeration(&name, enumeration)?;
         }
         if is_map_entry(message) && (top || !is_entry_shaped(message)) {
-            return Err(format!("{name} is marked as the entry of a map, but is none"));
+            return Err(format!("{name} is marked as a map entry, but is not a valid one"));
         }
         Ok(())
     }
@@ -199,7 +200,7 @@ impl<'a> Names<'a> {
             return Err(format!("{name} is an enum without values"));
         }
         for value in &enumeration.value {
-            // Values stand beside their enum.
+            // Enum values are siblings of their enum, not children.
             self.enter(scope, value.name(), Named::Other)?;
             if !numbers.insert(value.number()) && !aliases {
                 return Err(format!("{name} has two values with number {}", value.number()));
@@ -230,28 +231,29 @@ impl<'a> Names<'a> {
                 || field.oneof_index.is_some_and(|at| !(0..oneofs).contains(&at))
             {
                 return Err(format!(
-                    "{path} is in a oneof that is not there, or an extension in the wrong place"
+                    "{path} has an invalid oneof index, or is an extension listed as a regular \
+                     field"
                 ));
             }
             if field.oneof_index.is_some() && field.label() != Label::Optional {
-                return Err(format!("{path} is in a oneof and not singular"));
+                return Err(format!("{path} is in a oneof, so it cannot be repeated or required"));
             }
             if field.proto3_optional()
                 && field.oneof_index.is_none_or(|oneof| members.get(&oneof) != Some(&1))
             {
                 return Err(format!(
-                    "{path} is optional without the oneof that proto3 makes for it"
+                    "{path} is a proto3 optional field without its synthetic oneof"
                 ));
             }
             if !(1..=FIELD_NUMBER_MAX).contains(&field.number()) {
-                return Err(format!("{path} has number {}", field.number()));
+                return Err(format!("{path} has the invalid field number {}", field.number()));
             }
             if let Some(Named::Message(entry)) = self.field(&path, field)?
                 && is_map_entry(entry)
                 && (field.label() != Label::Repeated
                     || !nested.contains(&std::ptr::from_ref(entry)))
             {
-                return Err(format!("{path} is of the entry type of another map"));
+                return Err(format!("{path} uses the entry type of another map field"));
             }
         }
         for extension in &message.extension {
@@ -262,7 +264,7 @@ impl<'a> Names<'a> {
 
     fn extension(&self, scope: &str, extension: &FieldDescriptorProto) -> Result<(), String> {
         let path = qualified(scope, extension.name());
-        // Message sets go up to the last number.
+        // No upper bound, because message sets allow any positive number.
         if extension.oneof_index.is_some()
             || extension.number() < 1
             || extension.label() == Label::Required
@@ -272,7 +274,7 @@ impl<'a> Names<'a> {
         match self.get(extension.extendee()) {
             Some(Named::Message(_)) => self.field(&path, extension).map(|_| ()),
             _ => Err(format!(
-                "{path} extends '{}', which is not a message of the set",
+                "{path} extends '{}', which is not a message in the descriptor set",
                 extension.extendee()
             )),
         }
@@ -284,7 +286,7 @@ impl<'a> Names<'a> {
             Type::try_from(field.r#type.unwrap_or_default()),
             Label::try_from(field.label.unwrap_or_default()),
         ) else {
-            return Err(format!("{path} has no type, or none that is known"));
+            return Err(format!("{path} has a missing or unknown type"));
         };
         let named = self.get(field.type_name());
         let fits = match kind {
@@ -309,7 +311,7 @@ impl<'a> Names<'a> {
             Ok(named)
         } else {
             Err(format!(
-                "{path} has type '{}' and default {:?}",
+                "{path} has an invalid type '{}' or default value {:?}",
                 field.type_name(),
                 field.default_value()
             ))
@@ -321,7 +323,7 @@ impl<'a> Names<'a> {
             for name in [method.input_type(), method.output_type()] {
                 if !matches!(self.get(name), Some(Named::Message(_))) {
                     return Err(format!(
-                        "{}.{}: '{name}' is not a message of the set",
+                        "{}.{}: '{name}' is not a message in the descriptor set",
                         qualified(package, service.name()),
                         method.name()
                     ));
@@ -331,7 +333,7 @@ impl<'a> Names<'a> {
         Ok(())
     }
 
-    /// By a name as compilers write them, with a dot in front.
+    /// Looks up a fully qualified name with a leading dot.
     fn get(&self, name: &str) -> Option<Named<'a>> {
         self.0.get(name.strip_prefix('.')?).copied()
     }
@@ -383,7 +385,7 @@ fn is_value_of(scalar: Type, text: &str) -> bool {
     }
 }
 
-/// A decimal number; Rust's words for what is none are no text of a descriptor.
+/// Returns whether `text` is a decimal number, excluding Rust's spellings of infinity and NaN.
 fn is_number(text: &str) -> bool {
     text.contains(|c: char| c.is_ascii_digit()) && text.parse::<f64>().is_ok()
 }
@@ -447,8 +449,8 @@ mod tests {
         set.file.into_iter().next_back().expect("one file")
     }
 
-    /// What is said of the file after `edit`.
-    fn said(edit: fn(&mut FileDescriptorProto)) -> String {
+    /// Returns the outcome of checking the file after `edit`.
+    fn report(edit: fn(&mut FileDescriptorProto)) -> String {
         let mut file = sound();
         edit(&mut file);
         check(&[file]).expect_err("it is no longer sound")
@@ -462,23 +464,23 @@ mod tests {
     #[test]
     fn names_are_names() {
         assert_eq!(
-            said(|file| file.name = Some("../order.proto".to_owned())),
+            report(|file| file.name = Some("../order.proto".to_owned())),
             "\"../order.proto\" is not a file name relative to a folder"
         );
         assert_eq!(
-            said(|file| file.package = Some("shop.v 1".to_owned())),
-            "shop/order.proto: \"v 1\" is not a name"
+            report(|file| file.package = Some("shop.v 1".to_owned())),
+            "shop/order.proto: \"v 1\" is not a valid identifier"
         );
         assert_eq!(
-            said(|file| file.message_type[0].field[0].name = None),
-            "shop/order.proto: \"\" is not a name"
+            report(|file| file.message_type[0].field[0].name = None),
+            "shop/order.proto: \"\" is not a valid identifier"
         );
         assert_eq!(
-            said(|file| file.enum_type[0].value[0].name = Some("A;".to_owned())),
-            "shop/order.proto: \"A;\" is not a name"
+            report(|file| file.enum_type[0].value[0].name = Some("A;".to_owned())),
+            "shop/order.proto: \"A;\" is not a valid identifier"
         );
         assert_eq!(
-            said(|file| file.enum_type[0].value[0].name = Some("Line".to_owned())),
+            report(|file| file.enum_type[0].value[0].name = Some("Line".to_owned())),
             "shop/order.proto: shop.v1.Line is defined twice"
         );
         assert_eq!(
@@ -489,34 +491,37 @@ mod tests {
 
     #[test]
     fn references_lead_somewhere() {
-        let line = "shop/order.proto: shop.v1.Line.count has type '' and default \"x\"";
+        let line = "shop/order.proto: shop.v1.Line.count has an invalid type '' or default value \
+            \"x\"";
         assert_eq!(
-            said(|file| file.message_type[1].field[0].default_value = Some("x".to_owned())),
+            report(|file| file.message_type[1].field[0].default_value = Some("x".to_owned())),
             line
         );
-        let status = "shop/order.proto: shop.v1.Order.status has type '.shop.v1.Status' and \
-            default \"GONE\"";
+        let status = "shop/order.proto: shop.v1.Order.status has an invalid type \
+            '.shop.v1.Status' or default value \"GONE\"";
         assert_eq!(
-            said(|file| file.message_type[0].field[5].default_value = Some("GONE".to_owned())),
+            report(|file| file.message_type[0].field[5].default_value = Some("GONE".to_owned())),
             status
         );
-        let address =
-            "shop/order.proto: shop.v1.Order.address has type '.shop.v1.Gone' and default \"\"";
+        let address = "shop/order.proto: shop.v1.Order.address has an invalid type \
+            '.shop.v1.Gone' or default value \"\"";
         assert_eq!(
-            said(|file| file.message_type[0].field[3].type_name = Some(".shop.v1.Gone".to_owned())),
+            report(
+                |file| file.message_type[0].field[3].type_name = Some(".shop.v1.Gone".to_owned())
+            ),
             address
         );
-        let method =
-            "shop/order.proto: shop.v1.Desk.Take: '.shop.v1.Status' is not a message of the set";
+        let method = "shop/order.proto: shop.v1.Desk.Take: '.shop.v1.Status' is not a message in \
+            the descriptor set";
         assert_eq!(
-            said(|file| file.service[0].method[0].input_type = Some(".shop.v1.Status".to_owned())),
+            report(|file| file.service[0].method[0].input_type = Some(".shop.v1.Status".to_owned())),
             method
         );
-        let extended =
-            "shop/order.proto: shop.v1.more extends 'Order', which is not a message of the set";
-        assert_eq!(said(|file| file.extension[0].extendee = Some("Order".to_owned())), extended);
+        let extended = "shop/order.proto: shop.v1.more extends 'Order', which is not a message in \
+            the descriptor set";
+        assert_eq!(report(|file| file.extension[0].extendee = Some("Order".to_owned())), extended);
         assert_eq!(
-            said(|file| file.dependency = vec!["shop/order.proto".to_owned()]),
+            report(|file| file.dependency = vec!["shop/order.proto".to_owned()]),
             "shop/order.proto imports itself"
         );
     }
@@ -524,21 +529,21 @@ mod tests {
     #[test]
     fn numbers_and_shapes_are_possible() {
         assert_eq!(
-            said(|file| file.message_type[0].field[0].number = Some(0)),
-            "shop/order.proto: shop.v1.Order.id has number 0"
+            report(|file| file.message_type[0].field[0].number = Some(0)),
+            "shop/order.proto: shop.v1.Order.id has the invalid field number 0"
         );
         let twice = "shop/order.proto: shop.v1.Order has two fields with number 2";
-        assert_eq!(said(|file| file.message_type[0].field[0].number = Some(2)), twice);
-        let oneof = "shop/order.proto: shop.v1.Order.id is in a oneof that is not there, or an \
-            extension in the wrong place";
-        assert_eq!(said(|file| file.message_type[0].field[0].oneof_index = Some(9)), oneof);
-        let entry = "shop/order.proto: shop.v1.Order.LinesEntry is marked as the entry of a map, \
-            but is none";
-        assert_eq!(said(|file| drop(file.message_type[0].nested_type[0].field.pop())), entry);
+        assert_eq!(report(|file| file.message_type[0].field[0].number = Some(2)), twice);
+        let oneof = "shop/order.proto: shop.v1.Order.id has an invalid oneof index, or is an \
+            extension listed as a regular field";
+        assert_eq!(report(|file| file.message_type[0].field[0].oneof_index = Some(9)), oneof);
+        let entry = "shop/order.proto: shop.v1.Order.LinesEntry is marked as a map entry, but is \
+            not a valid one";
+        assert_eq!(report(|file| drop(file.message_type[0].nested_type[0].field.pop())), entry);
         let value = "shop/order.proto: shop.v1.Status has two values with number 1";
-        assert_eq!(said(|file| file.enum_type[0].options = None), value);
+        assert_eq!(report(|file| file.enum_type[0].options = None), value);
         assert_eq!(
-            said(|file| file.enum_type[0].value.clear()),
+            report(|file| file.enum_type[0].value.clear()),
             "shop/order.proto: shop.v1.Status is an enum without values"
         );
     }

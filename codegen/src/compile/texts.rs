@@ -1,11 +1,10 @@
-//! Texts that are in memory: a root file and its imports, as they come over HTTP. No folder is
-//! looked into.
+//! Compiles in-memory sources, such as those received over HTTP, without file system access.
 
 use std::{collections::BTreeMap, path::Path};
 
 use super::link::link;
 use super::load::{Files, load};
-use super::mistake::Mistake;
+use super::mistake::SourceError;
 use super::parse::ParsedFile;
 use super::{CompileError, Compiled, Sources, output};
 
@@ -16,7 +15,7 @@ struct Texts<'a> {
 }
 
 impl Files for Texts<'_> {
-    fn open(&mut self, name: &str) -> Result<Option<ParsedFile>, Mistake> {
+    fn open(&mut self, name: &str) -> Result<Option<ParsedFile>, SourceError> {
         self.files.get(name).map(|text| self.sources.file(name, Path::new(name), text)).transpose()
     }
 
@@ -29,7 +28,7 @@ impl Files for Texts<'_> {
 /// own.
 ///
 /// # Errors
-/// The first thing that is wrong, with its place and the next step.
+/// Returns the first error found, with its location and a suggested fix.
 pub fn compile_texts(
     root: &str,
     files: &BTreeMap<String, String>,
@@ -39,10 +38,7 @@ pub fn compile_texts(
         Ok(linked) => Ok(output(linked, texts.sources, root.to_owned())),
         Err(mistake) => {
             let help = |missing: &str| {
-                format!(
-                    "`{missing}` is not among the files: send it too, under the name that the \
-                     import has"
-                )
+                format!("`{missing}` is not among the files: send it too, under its import path")
             };
             Err(CompileError(texts.sources.explain(mistake, Path::new(root), help)))
         }

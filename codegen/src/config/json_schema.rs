@@ -1,7 +1,7 @@
 //! The JSON Schema of `qwerq.toml`, for editors. `docs/qwerq.schema.json` is its committed form.
 //!
-//! It describes keys and the form of values. What depends on a contract or a broker is left to
-//! `qwer-q apply`.
+//! It describes keys and value formats. `qwer-q apply` does the checks that need a contract or a
+//! broker.
 
 use qwerq_proto::PRIORITY_MAX;
 use qwerq_proto::controls::INHERIT;
@@ -26,28 +26,30 @@ pub fn json_schema() -> String {
         "properties": {
             "lang": word(&["go", "python", "rust", "typescript", "ts"], "The language."),
             "out": text("The folder for the generated code."),
-            "import_suffix": word(&["js", "ts", "none"], "TypeScript: the suffix of imports."),
-            "erasable_syntax": { "type": "boolean", "description": "TypeScript: enums are constant objects." },
-            "module": text("Go: the import path of `out`, if no go.mod says it."),
+            "import_suffix": word(&["js", "ts", "none"], "TypeScript: the file extension used in import paths."),
+            "erasable_syntax": { "type": "boolean", "description": "TypeScript: generate enums as constant objects, so that Node can run the files without compiling them." },
+            "module": text("Go: the import path of `out`. Needed only if it cannot be derived \
+                from a go.mod."),
             "files": {
                 "type": "object",
                 "additionalProperties": { "type": "string" },
-                "description": "Go and TypeScript: where the code of .proto files goes, or is \
-                    already.",
+                "description": "Go and TypeScript: maps .proto files to the package or folder of \
+                    their generated code, for example to reuse existing code.",
             },
-            "queues": texts("The queues that get a client; * is any text. Default: all."),
+            "queues": texts("The queues to generate clients for; * is a wildcard. Default: all."),
             "subset": {
                 "type": "object",
                 "additionalProperties": { "type": "array", "items": { "type": "string" } },
                 "description": "Go, Python and TypeScript: for each queue, the fields that its \
                     consumers read.",
             },
-            "runtime": word(&["copy", "package"], "Go, Python and TypeScript: where the client's runtime is."),
+            "runtime": word(&["copy", "package"], "Go, Python and TypeScript: whether the client \
+                runtime is copied into the output or imported as a package."),
             "with": {
                 "type": "array",
                 "items": { "enum": ["otel", "validate"] },
-                "description": "What to add. validate: checks of value rules. otel, for Go: hooks \
-                    for OpenTelemetry.",
+                "description": "Optional features. validate: check value rules in the client. \
+                    otel (Go only): OpenTelemetry hooks.",
             },
         },
     });
@@ -58,9 +60,9 @@ pub fn json_schema() -> String {
         "additionalProperties": false,
         "properties": {
             "from": text("The folder of .proto files."),
-            "include": texts("Further folders in which imports are looked for."),
-            "exclude": texts("Files and folders of `from` that are left out; * is any text."),
-            "output": { "type": "array", "items": output, "description": "The folders of generated code." },
+            "include": texts("Additional folders to search for imports."),
+            "exclude": texts("Files and folders under `from` to skip; * is a wildcard."),
+            "output": { "type": "array", "items": output, "description": "The code to generate, with one entry per output folder." },
             "queue": { "type": "array", "items": section(Section::Queue), "description": "The queues." },
         },
     });

@@ -6,11 +6,11 @@
 
 use qwerq_proto::queue_option::{QueueOption, Scope};
 
-/// What a key's value is in TOML.
+/// The TOML type of a key's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Shape {
     Text,
-    /// One of some words.
+    /// One of a fixed set of strings.
     Word(&'static [&'static str]),
     /// Text such as `30s`, or `0`.
     Duration,
@@ -26,46 +26,58 @@ pub(super) enum Shape {
     Tables(Section),
 }
 
-/// A key that is no option of the table.
+/// A key that does not come from the queue option table.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Key {
     pub(super) name: &'static str,
     pub(super) shape: Shape,
     pub(super) sentence: &'static str,
-    /// What users may call it instead. These names are not accepted, but lead to this key.
-    pub(super) mistaken: &'static [&'static str],
+    /// Common wrong names, which are rejected with a suggestion to use this key.
+    pub(super) wrong_names: &'static [&'static str],
 }
 
 const fn key(
     name: &'static str,
     shape: Shape,
     sentence: &'static str,
-    mistaken: &'static [&'static str],
+    wrong_names: &'static [&'static str],
 ) -> Key {
-    Key { name, shape, sentence, mistaken }
+    Key { name, shape, sentence, wrong_names }
 }
 
 const QUEUE: &[Key] = &[
     key(
         "name",
         Shape::Text,
-        "The name of the queue. For a service: what the names of its queues have before the dot.",
+        "The queue name. For a service, the prefix of its queue names (the part before the dot).",
         &[],
     ),
     key(
         "message",
         Shape::Text,
-        "The full name of the message type of the contract, such as shop.v1.Order.",
+        "The fully qualified name of the contract's message type, such as shop.v1.Order.",
         &["type", "contract"],
     ),
-    key("reply", Shape::Text, "The full name of the message type of replies to calls.", &[]),
+    key(
+        "reply",
+        Shape::Text,
+        "The fully qualified name of the reply type, for a request/reply \
+        queue.",
+        &[],
+    ),
     key(
         "result",
         Shape::Text,
         "The full name of the message type that a handler returns when it has processed a message.",
         &["returns"],
     ),
-    key("service", Shape::Text, "The full name of a service. Each of its rpcs is a queue.", &[]),
+    key(
+        "service",
+        Shape::Text,
+        "The fully qualified name of a service. Each of its RPCs becomes \
+        a queue.",
+        &[],
+    ),
     key(
         "proto",
         Shape::Text,
@@ -75,10 +87,10 @@ const QUEUE: &[Key] = &[
     key(
         "sqs_attributes",
         Shape::Attributes,
-        "The attributes of SQS that are no options, such as ContentBasedDeduplication.",
+        "SQS attributes that have no equivalent queue option, such as ContentBasedDeduplication.",
         &["attributes", "sqs"],
     ),
-    key("sqs_tags", Shape::Attributes, "The tags of the queue in SQS.", &["tags"]),
+    key("sqs_tags", Shape::Attributes, "The queue's SQS tags.", &["tags"]),
     key("group", Shape::Tables(Section::Group), "The consumer groups of the queue.", &[]),
     key(
         "schedule",
@@ -93,7 +105,8 @@ const GROUP: &[Key] = &[
     key(
         "from",
         Shape::Text,
-        "Where a new group begins: beginning, end, offset=N or time=T. It never moves a group.",
+        "The start position of a new group: beginning, end, offset=N or time=T. Has no effect on \
+         an existing group.",
         &["start", "start_at"],
     ),
     key(
@@ -110,11 +123,11 @@ const SCHEDULE: &[Key] = &[
     key(
         "cron",
         Shape::Text,
-        "When it runs: minute, hour, day of the month, month and day of the week; or a name such \
+        "A cron expression (minute, hour, day of month, month, day of week), or a shorthand such \
          as @daily.",
         &[],
     ),
-    key("every", Shape::Duration, "It runs at this interval, which is at least 1s.", &["interval"]),
+    key("every", Shape::Duration, "The interval between runs. Must be at least 1s.", &["interval"]),
     key(
         "tz",
         Shape::Text,
@@ -124,44 +137,46 @@ const SCHEDULE: &[Key] = &[
     key(
         "missed",
         Shape::Word(&["last", "all"]),
-        "If several times have waited: last publishes the newest, all publishes each.",
+        "How to catch up on missed runs: last publishes only the most recent run, all publishes \
+         every run.",
         &[],
     ),
     key(
         "jitter",
         Shape::Duration,
-        "It publishes later by a fixed delay below this one, which comes from its name. Default: \
-         0.",
+        "Delays every run by a fixed offset that is less than this duration and derived from the \
+         schedule name. Default: 0.",
         &["spread"],
     ),
     key(
         "body",
         Shape::Body,
-        "The message: a table, or text. Text is JSON if the queue has a contract.",
+        "The payload, as a table or a string. A string is parsed as JSON if the queue has a \
+         contract.",
         &["payload", "message"],
     ),
-    key("hex", Shape::Text, "The message: bytes in hexadecimal.", &[]),
-    key("raw", Shape::Text, "The message: the bytes of this file.", &["file"]),
+    key("hex", Shape::Text, "The payload, as hex-encoded bytes.", &[]),
+    key("raw", Shape::Text, "The path of a file that contains the raw payload.", &["file"]),
     key("headers", Shape::Headers, "The headers of the message.", &[]),
     key(
         "key",
         Shape::Text,
-        "The ordering key of the message; empty lets runs overlap. Default: the name of the \
-         schedule.",
+        "The message's ordering key. An empty key allows runs to overlap. Default: the schedule \
+         name.",
         &["ordering_key"],
     ),
     key("lane", Shape::Text, "The lane of the message, such as a tenant.", &[]),
     key(
         "priority",
         Shape::Priority,
-        "The priority of the message, from 0 to 9; a higher one goes first. Default: 4.",
+        "The message priority, from 0 to 9. Higher priorities are delivered first. Default: 4.",
         &[],
     ),
     key(
         "ttl",
         Shape::Duration,
-        "The message expires this long after its scheduled time; 0: never. Default: the queue's \
-         message_ttl.",
+        "How long after its scheduled time the message expires; 0 disables expiry. Default: the \
+         queue's message_ttl.",
         &[],
     ),
 ];

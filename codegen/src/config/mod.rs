@@ -1,8 +1,8 @@
 //! `qwerq.toml`: what to generate, from where, and the queues with their contracts, options, groups
 //! and schedules.
 //!
-//! This file reads it and says where in it something is wrong. `queue` reads `[[queue]]`, and
-//! [`crate::folder`] finds its contract.
+//! This module parses the file and locates errors. `queue` parses `[[queue]]` tables, and
+//! [`crate::folder`] resolves their contracts.
 
 mod json_schema;
 mod keys;
@@ -27,10 +27,10 @@ use crate::{
 pub use json_schema::json_schema;
 pub use queue::{Carried, GroupConfig, Options, QueueConfig, ScheduleConfig};
 
-/// The most mistakes that one run names.
-const MISTAKES_MAX: usize = 50;
+/// The maximum number of errors reported per run.
+const ERRORS_MAX: usize = 50;
 
-/// The file's name.
+/// The name of the configuration file.
 pub const CONFIG: &str = "qwerq.toml";
 
 /// A `qwerq.toml`. Paths in it are relative to its folder.
@@ -54,7 +54,7 @@ struct Keys {
     exclude: Vec<String>,
     #[serde(default)]
     output: Vec<OutputConfig>,
-    /// It is taken out before; the field names it among the expected keys.
+    /// Parsed separately. Declared here so that errors list it among the expected keys.
     #[serde(rename = "queue")]
     _queue: Option<IgnoredAny>,
 }
@@ -67,31 +67,31 @@ pub struct OutputConfig {
     pub lang: LanguageName,
     /// The folder that is written to.
     pub out: PathBuf,
-    /// TypeScript: how files are imported.
+    /// The file extension used in TypeScript import paths.
     pub import_suffix: Option<ImportSuffix>,
     /// TypeScript: enums are constant objects, so that Node runs the files as they are.
     pub erasable_syntax: Option<bool>,
-    /// Go: import path of `out`, when no go.mod says it.
+    /// Go: the import path of `out`, if it cannot be derived from a go.mod.
     pub module: Option<String>,
-    /// Go and TypeScript: where the code of .proto files goes, or is already; see
+    /// Go and TypeScript: maps .proto files to the location of their generated code. See
     /// [`crate::contract::GoOptions::files`] and [`crate::contract::TypeScriptOptions::files`].
     #[serde(default)]
     pub files: BTreeMap<String, String>,
-    /// The queues that get a client, `*` for any text; empty: all.
+    /// The queues to generate clients for, with `*` as a wildcard. Empty selects all queues.
     #[serde(default)]
     pub queues: Vec<String>,
-    /// Go, Python and TypeScript: by queue the fields that its consumers read, such as
-    /// `lines.article`. Of other queues they read everything.
+    /// Go, Python and TypeScript: the fields that consumers read, such as `lines.article`, by
+    /// queue. Consumers of unlisted queues read all fields.
     #[serde(default)]
     pub subset: BTreeMap<String, Vec<String>>,
-    /// Go, Python and TypeScript: where the client's runtime is.
+    /// Go, Python and TypeScript: whether the client runtime is copied or imported as a package.
     pub runtime: Option<Runtime>,
-    /// What the output has beside the clients.
+    /// Optional features to generate.
     #[serde(default)]
     pub with: Vec<Addition>,
 }
 
-/// What an output may have beside the runtime, which needs packages that not every program has.
+/// A feature of generated code that is opt-in because it needs extra dependencies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Addition {
@@ -101,7 +101,7 @@ pub enum Addition {
     Validate,
 }
 
-/// A language as `lang` names it.
+/// A value of the `lang` key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LanguageName {
@@ -117,22 +117,22 @@ pub enum LanguageName {
 }
 
 impl Config {
-    /// Reads a file; one that is not there is `None`.
+    /// Reads the configuration at `path`. Returns `None` if the file does not exist.
     ///
     /// # Errors
-    /// What is wrong, with its line and column.
+    /// Fails if the file is unreadable or invalid. Parse errors include the line and column.
     pub fn read(path: &Path) -> Result<Option<Config>, Diagnostics> {
         Config::of(path, fs::read_to_string(path))
     }
 
-    /// The same for whoever reads the file in another way.
+    /// Like [`Config::read`], but takes the result of reading the file.
     ///
     /// # Errors
-    /// What is wrong, with its line and column.
+    /// Fails if the file is unreadable or invalid. Parse errors include the line and column.
     pub fn of(path: &Path, text: std::io::Result<String>) -> Result<Option<Config>, Diagnostics> {
         let shown = || path.display().to_string();
         let text = match text {
-            // A text of several lines is the same in a checkout with the line ends of Windows.
+            // Normalize CRLF so that multiline strings have the same value in a Windows checkout.
             Ok(text) => text.replace("\r\n", "\n"),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => {
@@ -156,12 +156,12 @@ impl Config {
             return Ok(Some(Config { path: path.to_owned(), text, lines, keys, queues }));
         }
         mistakes.sort_by_key(|mistake| mistake.at);
-        let placed = |it: table::Mistake| {
+        let placed = |it: table::ConfigError| {
             Diagnostic::error(it.what)
                 .at(shown(), Some(line_column(&text, &lines, it.at)))
                 .help(it.help)
         };
-        Err(Diagnostics(mistakes.into_iter().take(MISTAKES_MAX).map(placed).collect()))
+        Err(Diagnostics(mistakes.into_iter().take(ERRORS_MAX).map(placed).collect()))
     }
 
     /// The folder that paths are relative to.
@@ -173,14 +173,15 @@ impl Config {
         }
     }
 
-    /// A path of the file, relative to the working directory.
+    /// Converts a path in the configuration to one relative to the working directory.
     #[must_use]
     pub fn relative(&self, path: &Path) -> PathBuf {
         self.path.parent().unwrap_or(Path::new("")).join(path)
     }
 
-    /// The folder of .proto files, relative to the working directory; `None`: the contracts are a
-    /// broker's. A `[[queue]]` with a contract means the file's own folder.
+    /// Returns the .proto folder relative to the working directory, or `None` if contracts come
+    /// from a broker. Defaults to the configuration's folder if any `[[queue]]` declares a
+    /// contract.
     #[must_use]
     pub fn from(&self) -> Option<PathBuf> {
         match &self.keys.from {
@@ -195,26 +196,26 @@ impl Config {
         self.keys.include.iter().map(|include| self.relative(include)).collect()
     }
 
-    /// The files and folders of the folder that are left out, `*` being any text.
+    /// Returns the patterns of files and folders to skip, with `*` as a wildcard.
     #[must_use]
     pub fn excluded(&self) -> &[String] {
         &self.keys.exclude
     }
 
-    /// The same file with more left out.
+    /// Adds exclusion patterns.
     #[must_use]
     pub fn excluding(mut self, more: &[String]) -> Config {
         self.keys.exclude.extend_from_slice(more);
         self
     }
 
-    /// What to generate.
+    /// Returns the `[[output]]` tables.
     #[must_use]
     pub fn outputs(&self) -> &[OutputConfig] {
         &self.keys.output
     }
 
-    /// Whether it says which queue carries what.
+    /// Returns whether any `[[queue]]` declares a contract.
     #[must_use]
     pub fn names_queues(&self) -> bool {
         self.queues.iter().any(|queue| queue.carried.is_some())
@@ -239,7 +240,7 @@ impl Config {
             .collect()
     }
 
-    /// Where a value stands in the file.
+    /// Returns the location of a value in the file.
     #[must_use]
     pub fn place<T>(&self, value: &Spanned<T>) -> Place {
         Place {
@@ -249,7 +250,7 @@ impl Config {
     }
 }
 
-/// What to do about an error of the TOML parser that does not say it.
+/// Returns a hint for a TOML parser error, if one applies.
 fn advice(error: &str) -> Option<String> {
     let is_unknown = |key: &str| {
         error.starts_with(&format!("unknown field `{key}`"))
@@ -267,7 +268,7 @@ fn advice(error: &str) -> Option<String> {
     }
 }
 
-/// Whether a name is what the pattern says, where `*` is any text.
+/// Returns whether `name` matches `pattern`, in which `*` matches any text.
 #[must_use]
 pub fn matches(pattern: &str, name: &str) -> bool {
     match pattern.split_once('*') {

@@ -11,43 +11,43 @@ use toml::Spanned;
 use toml::de::DeValue;
 
 use super::keys::Section;
-use super::table::{Mistake, Table, Value, each};
+use super::table::{ConfigError, Table, Value, each};
 
-/// Options of the table of options, each with its value as the flag would get it.
+/// Queue options with their unparsed values, in command-line format.
 pub type Options = Vec<(&'static QueueOption, Spanned<String>)>;
 
 /// A `[[queue]]`.
 #[derive(Debug, Clone)]
 pub struct QueueConfig {
-    /// The queue's name; of a service what the names of its queues have before the dot, where that
-    /// is not the service's own name.
+    /// The queue name. For a service, an optional override of its queue name prefix.
     pub name: Option<Spanned<String>>,
-    /// `None`: the file gives the queue no contract.
+    /// The queue's message type or service, or `None` if no contract is declared.
     pub carried: Option<Carried>,
-    /// The file that defines it, relative to the folder; needed only to choose between several.
+    /// The defining file, relative to the .proto folder. Needed only if several files define the
+    /// type.
     pub proto: Option<Spanned<String>>,
-    /// Its options. Those of a service hold for each of its queues.
+    /// The queue options. For a service, they apply to each of its queues.
     pub options: Options,
     /// The key `sqs_attributes`, with each value as text.
     pub sqs_attributes: Option<Spanned<BTreeMap<String, String>>>,
     /// The key `sqs_tags`.
     pub sqs_tags: Option<Spanned<BTreeMap<String, String>>>,
-    /// Its `[[queue.group]]` tables. A service has none.
+    /// The `[[queue.group]]` tables. Empty for a service.
     pub groups: Vec<GroupConfig>,
-    /// Its `[[queue.schedule]]` tables. A service has none.
+    /// The `[[queue.schedule]]` tables. Empty for a service.
     pub schedules: Vec<ScheduleConfig>,
 }
 
-/// What a queue carries.
+/// The contract declared for a queue.
 #[derive(Debug, Clone)]
 pub enum Carried {
-    /// One type of messages.
+    /// A single message type.
     Message {
-        /// Its full name.
+        /// The full name of the message type.
         message: Spanned<String>,
         /// The full name of the type of replies.
         reply: Option<Spanned<String>>,
-        /// The full name of the type of results. It excludes `reply`.
+        /// The full name of the result type. Mutually exclusive with `reply`.
         result: Option<Spanned<String>>,
     },
     /// A service, which is a queue for each rpc.
@@ -57,13 +57,13 @@ pub enum Carried {
 /// A `[[queue.group]]`.
 #[derive(Debug, Clone)]
 pub struct GroupConfig {
-    /// Its name, which keeps the naming rule.
+    /// The validated group name.
     pub name: Spanned<String>,
-    /// Where it begins if it is new.
+    /// The start position, used only when the group is created.
     pub from: Option<Spanned<String>>,
-    /// The key `where`.
+    /// The CEL filter from the `where` key.
     pub filter: Option<Spanned<String>>,
-    /// Its own options.
+    /// Options that override the queue's options for this group.
     pub options: Options,
 }
 
@@ -80,7 +80,7 @@ pub struct ScheduleConfig {
     pub tz: Option<Spanned<String>>,
     pub missed: Option<Spanned<String>>,
     pub jitter: Option<Spanned<String>>,
-    /// A table has become JSON.
+    /// The payload. A TOML table is converted to JSON.
     pub body: Option<Spanned<String>>,
     pub hex: Option<Spanned<String>>,
     pub raw: Option<Spanned<String>>,
@@ -92,7 +92,7 @@ pub struct ScheduleConfig {
 }
 
 impl QueueConfig {
-    /// Whether it says more than which contract the queue has.
+    /// Returns whether the table configures anything besides the contract.
     #[must_use]
     pub fn has_settings(&self) -> bool {
         let has_sqs = self.sqs_attributes.is_some() || self.sqs_tags.is_some();
@@ -105,7 +105,7 @@ impl QueueConfig {
 }
 
 /// Reads the value of the key `queue`.
-pub(super) fn queues(list: Option<Value<'_>>, mistakes: &mut Vec<Mistake>) -> Vec<QueueConfig> {
+pub(super) fn queues(list: Option<Value<'_>>, mistakes: &mut Vec<ConfigError>) -> Vec<QueueConfig> {
     let queues = each(list, Section::Queue, mistakes, queue);
     // `gen push` has always accepted a queue that is named twice with nothing but contracts.
     let single =
@@ -137,26 +137,27 @@ fn queue(table: &mut Table<'_, '_>) -> Option<QueueConfig> {
     let at = table.span.start;
     match (has_message, has_service) {
         (true, true) => {
-            table.note(at, "`message` and `service` exclude each other", "remove one of them")
+            table.note(at, "`message` and `service` cannot be used together", "remove one of them")
         }
         (false, true) if reply.is_some() => table.note(
             at,
-            "`service` says what its rpcs reply, so there is no `reply`",
+            "`reply` cannot be used with `service`, whose RPCs define their own reply types",
             "remove `reply`",
         ),
         (false, true) if result.is_some() => table.note(
             at,
-            "the rpcs of a `service` reply, so there is no `result`",
+            "`result` cannot be used with `service`, whose RPCs return replies",
             "remove `result`",
         ),
         (true, false) if reply.is_some() && result.is_some() => table.note(
             at,
-            "`reply` and `result` exclude each other",
-            "keep `reply` for a queue that is called, or `result` for one that stores its messages",
+            "`reply` and `result` cannot be used together",
+            "keep `reply` for a request/reply queue, or `result` for a queue that stores its \
+             messages",
         ),
         (false, true) if !groups.is_empty() || !schedules.is_empty() => table.note(
             at,
-            "a service is several queues, so it cannot have groups or schedules",
+            "a service expands to several queues, so it cannot have groups or schedules",
             "give each rpc a [[queue]] of its own, with `name`, `message` and `reply`",
         ),
         (false, false) if reply.is_some() || result.is_some() || proto.is_some() => {
@@ -199,13 +200,13 @@ fn schedule(table: &mut Table<'_, '_>) -> Option<ScheduleConfig> {
     match timings {
         0 => table.missing(
             "`cron` or `every`",
-            "say when the schedule runs: `cron = \"0 3 * * *\"` or `every = \"5m\"`",
+            "specify when the schedule runs: `cron = \"0 3 * * *\"` or `every = \"5m\"`",
         ),
         1 => {}
-        _ => table.note(at, "`cron` and `every` exclude each other", "remove one of them"),
+        _ => table.note(at, "`cron` and `every` cannot be used together", "remove one of them"),
     }
     if messages > 1 {
-        table.note(at, "`body`, `hex` and `raw` exclude each other", "keep one of them");
+        table.note(at, "only one of `body`, `hex` and `raw` can be set", "keep one of them");
     }
     Some(ScheduleConfig {
         name: name?,
@@ -238,7 +239,7 @@ fn name(table: &mut Table<'_, '_>, of: &str, help: &str) -> Option<Spanned<Strin
 fn check_name(table: &mut Table<'_, '_>, of: &str, name: &Spanned<String>) {
     if !name::is_valid(name.get_ref()) {
         let help = format!(
-            "use 1 to {} of A-Z a-z 0-9 . _ -, and begin with a letter or a digit",
+            "use 1 to {} characters from A-Z a-z 0-9 . _ -, starting with a letter or a digit",
             name::NAME_BYTES_MAX
         );
         table.note(
@@ -252,12 +253,12 @@ fn check_name(table: &mut Table<'_, '_>, of: &str, name: &Spanned<String>) {
 fn refuse_repeated<'a>(
     of: &str,
     names: impl Iterator<Item = &'a Spanned<String>>,
-    mistakes: &mut Vec<Mistake>,
+    mistakes: &mut Vec<ConfigError>,
 ) {
     let mut seen = BTreeSet::new();
     for name in names.filter(|name| !seen.insert(name.get_ref().as_str())) {
         let what = format!("the {of} `{}` is declared twice", excerpt(name.get_ref()));
-        mistakes.push(Mistake {
+        mistakes.push(ConfigError {
             at: name.span().start,
             what,
             help: "join the two tables, or rename one".to_owned(),

@@ -1,7 +1,6 @@
-//! Takes the values out of one table of `qwerq.toml`, and notes each value of a wrong type and each
-//! key that nobody took.
+//! Extracts values from one `qwerq.toml` table, recording type errors and unknown keys.
 //!
-//! It does not know what a value means. `queue.rs` says which keys it takes.
+//! `queue.rs` chooses the keys and interprets their values.
 
 use std::ops::Range;
 
@@ -13,12 +12,12 @@ use toml::de::{DeTable, DeValue};
 
 use super::keys::Section;
 
-/// How alike a key must be to be suggested, from 0 to 1.
-const ALIKE_MIN: f32 = 0.6;
+/// The minimum similarity, from 0 to 1, for suggesting a key.
+const SIMILARITY_MIN: f32 = 0.6;
 
-/// Something wrong at a byte of the file.
+/// An error at a byte offset in the file.
 #[derive(Debug)]
-pub(super) struct Mistake {
+pub(super) struct ConfigError {
     pub(super) at: usize,
     pub(super) what: String,
     pub(super) help: String,
@@ -32,22 +31,22 @@ pub(super) struct Table<'i, 'm> {
     /// Where its header is.
     pub(super) span: Range<usize>,
     left: DeTable<'i>,
-    pub(super) mistakes: &'m mut Vec<Mistake>,
+    pub(super) mistakes: &'m mut Vec<ConfigError>,
 }
 
 /// Reads each table of a list such as `[[queue]]`. `read` returns `None` if it has noted a mistake.
 pub(super) fn each<'i, T>(
     list: Option<Value<'i>>,
     section: Section,
-    mistakes: &mut Vec<Mistake>,
+    mistakes: &mut Vec<ConfigError>,
     mut read: impl FnMut(&mut Table<'i, '_>) -> Option<T>,
 ) -> Vec<T> {
     let Some(list) = list else { return Vec::new() };
-    let no_table = |at: usize| Mistake {
+    let no_table = |at: usize| ConfigError {
         at,
         what: format!("this must be a list of {} tables", section.header()),
         help: format!(
-            "begin each with the line `{}`, with two brackets on each side",
+            "start each table with the line `{}`, including the double brackets",
             section.header()
         ),
     };
@@ -65,18 +64,18 @@ pub(super) fn each<'i, T>(
         };
         let mut table = Table { section, span, left, mistakes };
         found.extend(read(&mut table));
-        table.refuse_the_rest();
+        table.reject_unknown_keys();
     }
     found
 }
 
 impl<'i> Table<'i, '_> {
     pub(super) fn note(&mut self, at: usize, what: impl Into<String>, help: impl Into<String>) {
-        self.mistakes.push(Mistake { at, what: what.into(), help: help.into() });
+        self.mistakes.push(ConfigError { at, what: what.into(), help: help.into() });
     }
 
-    /// Notes that a key is missing. Call it after taking all keys: if one is left, that one is most
-    /// likely mistyped, and is the mistake.
+    /// Reports a missing key. Call this after taking all keys: a leftover key is probably a typo
+    /// and is reported instead.
     pub(super) fn missing(&mut self, what: &str, help: &str) {
         if self.left.is_empty() {
             self.note(self.span.start, format!("missing field {what}"), help);
@@ -128,13 +127,13 @@ impl<'i> Table<'i, '_> {
                 key,
                 &value,
                 "text or a whole number",
-                "write it as the flag of the same name takes it, such as 10 or \"30s\"",
+                "use the same format as the command-line flag, such as 10 or \"30s\"",
             );
         }
         text.map(|text| Spanned::new(value.span(), text))
     }
 
-    /// The options of the table of options, in its order.
+    /// Takes the queue options, in the order of the option table.
     pub(super) fn options(&mut self) -> Vec<(&'static QueueOption, Spanned<String>)> {
         self.section
             .options()
@@ -150,7 +149,7 @@ impl<'i> Table<'i, '_> {
         );
     }
 
-    fn refuse_the_rest(mut self) {
+    fn reject_unknown_keys(mut self) {
         for (key, _) in std::mem::take(&mut self.left) {
             let what =
                 format!("unknown field `{}` in {}", excerpt(key.get_ref()), self.section.header());
@@ -159,15 +158,15 @@ impl<'i> Table<'i, '_> {
     }
 }
 
-/// What to write instead of an unknown key.
+/// Returns a hint for an unknown key.
 fn advice(section: Section, key: &str) -> String {
-    if let Some(meant) = section.keys().iter().find(|known| known.mistaken.contains(&key)) {
+    if let Some(meant) = section.keys().iter().find(|known| known.wrong_names.contains(&key)) {
         return format!("did you mean `{}`?", meant.name);
     }
     match Section::ALL.into_iter().find(|other| other.names().iter().any(|name| name == key)) {
         Some(Section::Group) if key == "from" => {
-            return "put the folder of .proto files at the top of the file, or where a group \
-                begins below its [[queue.group]]"
+            return "put it at the top of the file to set the .proto folder, or below a \
+                [[queue.group]] to set the start position of a group"
                 .to_owned();
         }
         Some(Section::Queue) => {
@@ -177,7 +176,7 @@ fn advice(section: Section, key: &str) -> String {
             );
         }
         Some(other) => {
-            return format!("it is a key of {}; put it below such a line", other.header());
+            return format!("it is a key of {}; move it below that header", other.header());
         }
         None if ["include", "exclude"].contains(&key) => {
             return "move it to the top of the file, above the first table".to_owned();
@@ -186,8 +185,13 @@ fn advice(section: Section, key: &str) -> String {
     }
     let names = section.names();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    match get_close_matches(excerpt(key).to_string().to_lowercase().as_str(), &names, 1, ALIKE_MIN)
-        .first()
+    match get_close_matches(
+        excerpt(key).to_string().to_lowercase().as_str(),
+        &names,
+        1,
+        SIMILARITY_MIN,
+    )
+    .first()
     {
         Some(meant) => format!("did you mean `{meant}`?"),
         None => format!("use one of {}", names.join(", ")),

@@ -1,7 +1,6 @@
-//! What the files of a folder compile to, and what of it belongs to one contract.
+//! Compiles the files in a folder and extracts those that each contract needs.
 //!
-//! A file that others import is compiled with them, once. So a contract is cut out of what was
-//! compiled: a file and all that it imports.
+//! Shared imports are compiled once. A contract consists of one file and its transitive imports.
 
 use std::{
     cell::OnceCell,
@@ -27,7 +26,7 @@ use crate::{
 #[derive(Debug, Clone)]
 pub(super) struct Descriptor {
     pub(super) proto: Rc<FileDescriptorProto>,
-    /// The same with custom options.
+    /// The encoded descriptor, which preserves custom options.
     pub(super) raw: Bytes,
     /// The files of `import option`.
     option_imports: Rc<[String]>,
@@ -52,16 +51,16 @@ impl Descriptor {
 pub(super) struct FolderFile {
     /// Its path in the folder.
     pub(super) name: String,
-    /// It is a descriptor set, not a text.
+    /// Whether the file is a descriptor set rather than .proto source.
     pub(super) is_set: bool,
     run: usize,
-    /// What it defines itself, by places in the run.
+    /// The indices of this file's own descriptors in its run.
     roots: Vec<usize>,
-    /// Many queues may have their messages in one file.
+    /// Cached, because many queues may use the same file.
     closure: OnceCell<Rc<Closure>>,
 }
 
-/// What the compiler made of a file and its imports.
+/// The output of one compiler invocation.
 #[derive(Debug)]
 struct Run {
     /// Imports before the files that import them.
@@ -78,7 +77,7 @@ pub(super) struct Files {
     runs: Vec<Run>,
     /// Why the others do not compile, sorted by name.
     pub(super) broken: Vec<Diagnostic>,
-    /// Rules of protobuf that the files break, and that only new contracts must keep.
+    /// Protobuf rule violations that are errors only for new contracts.
     pub(super) breaches: Vec<Breach>,
 }
 
@@ -102,8 +101,9 @@ impl Files {
             .filter(|at| !is_set(&paths[*at]))
             .map(|at| names[at].as_str())
             .collect();
-        // What many files import is compiled once. The others are compiled one by one below.
-        if let Some(compiled) = most_together(texts, includes) {
+        // Compile as many files as possible together, to share imports. The rest are compiled
+        // individually below.
+        if let Some(compiled) = compile_batch(texts, includes) {
             let run = Run::new(
                 files_of(&compiled.descriptor_set),
                 compiled.sources.into_iter().collect(),
@@ -114,7 +114,7 @@ impl Files {
         }
         for at in importers_first(paths, &names) {
             let (name, is_set) = (names[at].clone(), is_set(&paths[at]));
-            // What another file imports was compiled with it.
+            // Reuse a file that was already compiled as an import.
             if let Some((run, place)) = known.get(&name).copied().filter(|_| !is_set) {
                 files.all.push(FolderFile {
                     name,
@@ -132,7 +132,7 @@ impl Files {
                     continue;
                 }
             };
-            // Those of what a file imports come with it each time.
+            // Violations in a shared import are reported by every importer, so deduplicate them.
             for breach in compiled.breaches {
                 if !files.breaches.contains(&breach) {
                     files.breaches.push(breach);
@@ -145,7 +145,7 @@ impl Files {
             );
             let roots =
                 compiled.roots.iter().filter_map(|root| run.by_name.get(root).copied()).collect();
-            // Imports that lie beside the run's first file are other files for other ones.
+            // An import found next to this run's root may resolve differently for other roots.
             let is_anywhere = |name: &String| {
                 compile::is_built_in(name)
                     || includes.iter().any(|folder| folder.join(name).is_file())
@@ -174,7 +174,7 @@ impl Files {
         files
     }
 
-    /// The files that a file of the folder is, which are several for a descriptor set.
+    /// Returns the file's own descriptors. A descriptor set may have several.
     pub(super) fn roots<'a>(
         &'a self,
         file: &'a FolderFile,
@@ -206,10 +206,10 @@ impl Files {
             };
         }
         let (mut closure, mut seen) = (Closure::default(), BTreeSet::new());
-        // A file and how many of its imports are done.
-        let mut way: Vec<(usize, usize)> = file.roots.iter().map(|root| (*root, 0)).collect();
+        // The traversal stack: each file, with the number of its imports already visited.
+        let mut stack: Vec<(usize, usize)> = file.roots.iter().map(|root| (*root, 0)).collect();
         seen.extend(&file.roots);
-        while let Some((at, next)) = way.last_mut() {
+        while let Some((at, next)) = stack.last_mut() {
             let descriptor = &run.files[*at];
             if let Some(import) = descriptor
                 .proto
@@ -219,7 +219,7 @@ impl Files {
                 .nth(*next)
             {
                 *next += 1;
-                way.extend(
+                stack.extend(
                     run.by_name
                         .get(import)
                         .filter(|import| seen.insert(**import))
@@ -233,7 +233,7 @@ impl Files {
                     .map(|(name, text)| (name.clone(), text.clone())),
             );
             closure.files.push(descriptor.clone());
-            way.pop();
+            stack.pop();
         }
         // A contract has the descriptor.proto that it has when it is compiled alone, whatever other
         // files of the run need.
@@ -253,8 +253,7 @@ impl Files {
 }
 
 impl Run {
-    /// `known` gives a file of that name from an earlier run, so that what many import is decoded
-    /// once.
+    /// `known` looks up a file from an earlier run, so that shared imports are decoded only once.
     fn new(
         raw: Vec<Bytes>,
         texts: BTreeMap<String, String>,
@@ -293,7 +292,7 @@ impl Closure {
         self.files.iter().any(|file| defines(&file.proto, message))
     }
 
-    /// With the files of another one that are not here yet.
+    /// Returns the union of both closures.
     pub(super) fn joined(&self, other: &Closure) -> Closure {
         let mut joined =
             Closure { files: self.files.clone(), texts: other.texts.clone(), ..Closure::default() };
@@ -329,16 +328,16 @@ pub(super) fn descriptor_set(files: impl Iterator<Item = Bytes>) -> Bytes {
     RawFiles { file: files.collect() }.encode_to_vec().into()
 }
 
-/// Compiles all texts that go together; `None`: there are many that do not.
-fn most_together(mut texts: Vec<&str>, includes: &[PathBuf]) -> Option<Compiled> {
+/// Compiles the files together, skipping a few that fail. Returns `None` if too many fail.
+fn compile_batch(mut texts: Vec<&str>, includes: &[PathBuf]) -> Option<Compiled> {
     /// How many files may be left out, such as a draft or a copy.
-    const APART_MAX: usize = 4;
-    for _ in 0..=APART_MAX {
+    const SKIPPED_MAX: usize = 4;
+    for _ in 0..=SKIPPED_MAX {
         let apart = match compile_together(&texts, includes) {
             Ok(compiled) => return Some(compiled),
             Err(apart) => apart?,
         };
-        // What others import cannot be left out.
+        // A file that is only an import cannot be skipped.
         let at = texts.iter().position(|name| *name == apart)?;
         texts.remove(at);
     }
@@ -376,15 +375,14 @@ pub(super) fn services(file: &FileDescriptorProto) -> Vec<Service> {
     compile::services_of(file).collect()
 }
 
-/// The places of the files, those that no other one imports first: then most files are compiled
-/// once, and not again with each that imports them. It looks at the texts only roughly, since the
-/// order changes nothing else.
+/// Returns file indices, starting with files that nothing imports, so that most files are compiled
+/// only once. The import scan is approximate, since the order only affects speed.
 fn importers_first(paths: &[PathBuf], names: &[String]) -> Vec<usize> {
     let mut imported = BTreeSet::new();
     for path in
         paths.iter().filter(|path| path.extension().is_some_and(|extension| extension == "proto"))
     {
-        // What cannot be read is told when it is compiled.
+        // Read errors are reported during compilation.
         let text = fs::read_to_string(path).unwrap_or_default();
         for behind in text.split("import").skip(1) {
             let quoted = behind

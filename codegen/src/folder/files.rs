@@ -1,5 +1,5 @@
-//! Which files a folder has: .proto texts and descriptor sets, each once, without what editors,
-//! package managers and builds leave there.
+//! Finds the .proto files and descriptor sets in a folder, skipping duplicates and editor, package
+//! manager and build artifacts.
 
 use std::{
     collections::BTreeSet,
@@ -9,7 +9,7 @@ use std::{
 
 use crate::{config::matches, diagnostic::Diagnostic, lock};
 
-/// The name by which imports call a file of the folder.
+/// Returns the import name of a file in `dir`.
 pub(super) fn name_of(dir: &Path, file: &Path) -> String {
     let parts = file
         .strip_prefix(dir)
@@ -33,7 +33,7 @@ pub(super) fn find(dir: &Path) -> Result<Vec<PathBuf>, Diagnostic> {
     fs::metadata(dir).map_err(|error| refused(dir, &error))?;
     let mut walk = Walk { files: Vec::new(), links: Vec::new(), seen: BTreeSet::new() };
     walk.folder(dir)?;
-    // Behind everything that is no link: a file or a folder that has two paths is known by its own.
+    // Follow symlinks last, so that a file with two paths is listed under its real one.
     while let Some(link) = walk.links.pop() {
         let Some(target) = real(&link).map_err(|error| refused(&link, &error))? else { continue };
         let is_above = real(dir).ok().flatten().is_some_and(|dir| dir.starts_with(&target));
@@ -90,7 +90,7 @@ impl Walk {
     }
 }
 
-/// The path without links; `None`: it leads nowhere.
+/// Resolves symlinks. Returns `None` for a dangling link.
 fn real(path: &Path) -> io::Result<Option<PathBuf>> {
     match fs::canonicalize(path) {
         Ok(path) => Ok(Some(path)),
@@ -109,8 +109,8 @@ fn is_schema(path: &Path) -> bool {
         && path.file_name().is_some_and(|name| name != lock::DESCRIPTORS)
 }
 
-/// Whether a file or folder is passed over: what is hidden, what npm has installed, and what Cargo
-/// has built. A package may be called `target`, too.
+/// Returns whether to skip a path: hidden entries, npm packages and Cargo build output. The name
+/// `target` is not enough, since a protobuf package may use it.
 pub fn is_left_out(path: &Path) -> bool {
     let is_called = |name: &str| path.file_name().is_some_and(|file| file == name);
     let is_hidden = path.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.'));

@@ -1,11 +1,11 @@
 //! A folder of .proto files, or of descriptor sets, as the source of contracts, before any broker
 //! exists.
 //!
-//! Which queue carries which message is written in the folder's `qwerq.toml`; without one, all
-//! messages are emitted and no client is. The fingerprint is the registry's to compute, so
-//! contracts from here carry none; the command line, which knows the registry, adds it. Which files
-//! count is in `files`, what they compile to in `compiled`, and what they define more than once in
-//! `queues` and `types`.
+//! The folder's `qwerq.toml` maps queues to messages. Without it, only message types are generated.
+//! Contracts read here have no fingerprint; the CLI adds it using the registry.
+//!
+//! `files` finds the inputs, `compiled` compiles them, and `queues` and `types` resolve duplicate
+//! definitions.
 
 mod compiled;
 mod files;
@@ -28,26 +28,25 @@ use crate::{
 };
 use compiled::Files;
 
-/// What may be done about a file that does not compile.
-const EXCLUDE_HELP: &str =
-    "leave out what does not belong here: `exclude = [\"old/*\"]` in qwerq.toml";
+/// The hint for a file that does not compile.
+const EXCLUDE_HELP: &str = "to skip unrelated files, set `exclude = [\"old/*\"]` in qwerq.toml";
 
-/// What a folder gives: the two sources of a [`crate::contract::Request`].
+/// The contracts and types read from a folder, for use in a [`crate::contract::Request`].
 #[derive(Debug, Clone)]
 pub struct Folder {
-    /// One for each `[[queue]]`, and of a service one for each rpc.
+    /// One contract per `[[queue]]`, or per RPC for a service.
     pub contracts: Vec<ContractSource>,
-    /// For each of these, the position of its `[[queue]]` in the file.
+    /// For each contract, the index of its `[[queue]]` table.
     pub tables: Vec<usize>,
     /// Every message of every .proto file in the folder.
     pub types: TypeSource,
-    /// By queue: the .proto files of its contract as people wrote them, path and text.
+    /// The path and source text of each contract's .proto files, by queue.
     pub sources: BTreeMap<String, Vec<(String, String)>>,
-    /// Each `[[queue.group]]`.
+    /// The consumer groups declared by `[[queue.group]]` tables.
     pub groups: Groups,
-    /// What the reader should know.
+    /// Warnings found while reading the folder.
     pub warnings: Diagnostics,
-    /// Rules of protobuf that the files break, and that only new contracts must keep.
+    /// Protobuf rule violations that are errors only for new contracts.
     pub breaches: Vec<Breach>,
 }
 
@@ -55,13 +54,13 @@ pub struct Folder {
 /// relative to `dir`, then to `includes`.
 ///
 /// # Errors
-/// Everything that is wrong in any of the files or in `qwerq.toml`, all at once.
+/// Returns all errors found in the files and in `qwerq.toml`.
 pub fn read(dir: &Path, includes: &[PathBuf]) -> Result<Folder, Diagnostics> {
     let config = Config::read(&dir.join(CONFIG))?.unwrap_or_default();
     read_with(dir, includes, &config)
 }
 
-/// The same, with the queues that `config` names, wherever it lies.
+/// Like [`read`], but takes the queues from `config`, which may be in another folder.
 ///
 /// # Errors
 /// As [`read`].
@@ -83,11 +82,10 @@ pub fn read_with(dir: &Path, includes: &[PathBuf], config: &Config) -> Result<Fo
     Ok(Folder { warnings: found, ..folder })
 }
 
-/// Only the contracts, for outputs that hold nothing else: what no queue needs may be broken, which
-/// is a warning.
+/// Reads only the queue contracts. Errors in files that no queue needs become warnings.
 ///
 /// # Errors
-/// What is wrong with the contracts or in `qwerq.toml`.
+/// Returns the errors found in the contracts and in `qwerq.toml`.
 pub fn read_queues(
     dir: &Path,
     includes: &[PathBuf],
@@ -103,7 +101,7 @@ pub fn read_queues(
     Ok(folder)
 }
 
-/// The files that [`read`] would compile, sorted; what to look at for changes.
+/// Returns the sorted paths that [`read`] would compile, for example to watch them for changes.
 ///
 /// # Errors
 /// When the folder cannot be listed.
@@ -149,7 +147,7 @@ fn contracts(files: &Files, dir: &Path, config: &Config) -> Result<Folder, Diagn
         }
     }
     if errors.has_errors() {
-        // What a queue misses may be in a file that does not compile.
+        // A missing type may be defined in a file that failed to compile.
         let broken = files.broken.iter().cloned().map(with_exclude);
         return Err(Diagnostics(broken.chain(errors.0).collect()));
     }
@@ -172,7 +170,7 @@ fn contracts(files: &Files, dir: &Path, config: &Config) -> Result<Folder, Diagn
     })
 }
 
-/// Names the way to leave a file out, behind what else may be done.
+/// Appends the hint about `exclude` to the diagnostic's help.
 #[must_use]
 pub fn with_exclude(diagnostic: Diagnostic) -> Diagnostic {
     let help = match &diagnostic.help {

@@ -1,9 +1,8 @@
-//! Which contract a `[[queue]]` of qwerq.toml means, where the folder may define its types more
-//! than once.
+//! Resolves each `[[queue]]` in qwerq.toml to its contracts.
 //!
-//! Definitions that say the same count as one: the registry's fingerprint tells it, whatever the
-//! files are called and however they are commented. Different ones are an error that names the
-//! files, unless `proto` decides.
+//! A folder may define a type more than once. Definitions with the same fingerprint are equivalent,
+//! regardless of file names and comments. Conflicting definitions are an error unless `proto`
+//! selects one.
 
 use std::{collections::BTreeMap, rc::Rc};
 
@@ -21,7 +20,7 @@ use crate::{
 /// A queue's contract and the texts that it was made from.
 pub(super) type Found = (ContractSource, Vec<(String, String)>);
 
-/// What a `[[queue]]` may mean: contracts, and the file that they come from.
+/// A candidate for a `[[queue]]`: its contracts and the file that defines them.
 struct Definition {
     file: String,
     /// The file that the reply or result comes from, where that is another one.
@@ -56,7 +55,7 @@ pub(super) fn contracts(
             place: Some(config.place(proto)),
             ..Diagnostic::error(format!("the folder has no {}", proto.get_ref()))
         }
-        .help("write the file's path from the folder: `proto = \"shop/v1/order.proto\"`"));
+        .help("use a path relative to the .proto folder: `proto = \"shop/v1/order.proto\"`"));
     }
     let (named, mut definitions) = match &queue.carried {
         None => return Ok(Vec::new()),
@@ -67,7 +66,7 @@ pub(super) fn contracts(
             (service, rpcs(files, config, queue, service, warnings)?)
         }
     };
-    // Of equal ones the file counts that lies where its package says, and not its copy.
+    // Among equivalent definitions, prefer the file whose path matches its package.
     let package = folder_of(named.get_ref());
     let rank =
         |of: &Definition| (of.file.ends_with(".binpb"), folder(&of.file) != package, of.file.len());
@@ -92,8 +91,8 @@ pub(super) fn contracts(
             other.shown()
         );
         let help = format!(
-            "say which one counts, such as `proto = \"{}\"`, or leave the other one out with \
-             `exclude` in qwerq.toml",
+            "choose one file, such as `proto = \"{}\"`, or skip the other with `exclude` in \
+             qwerq.toml",
             first.file
         );
         return Err(

@@ -1,8 +1,8 @@
 //! All types of a folder, for outputs that hold every one, whether a queue carries it or not.
 //!
-//! Files may define a type more than once. Equal definitions are one; one that only adds to the
-//! other stands for both, with a warning; what contradicts is an error that names both files. Where
-//! a `[[queue]]` has chosen a file by `proto`, that file counts.
+//! Identical definitions of a type are merged. If one is a superset of the other, it is used with a
+//! warning. Conflicts are errors that name both files. A file selected by a queue's `proto` key
+//! takes precedence.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -20,14 +20,14 @@ use crate::{
     },
 };
 
-/// What to do about two texts.
-const ONE_TEXT: &str =
+/// The hint for conflicting definitions.
+const CONFLICT_HELP: &str =
     "make both the same, or leave out one of the files with `exclude` in qwerq.toml";
 
 /// A file that is part of the output, or imported by one.
 struct Entry {
     descriptor: Descriptor,
-    /// The path by which people find it.
+    /// The path shown in diagnostics.
     shown: String,
     is_chosen: bool,
 }
@@ -39,7 +39,7 @@ struct Types {
     by_name: HashMap<String, usize>,
     /// The entry that defines a top-level type.
     types: HashMap<String, usize>,
-    /// Types whose first definition is not the one that counts.
+    /// The chosen file for each type that does not use its first definition.
     definitions: BTreeMap<String, String>,
 }
 
@@ -117,7 +117,7 @@ impl Types {
                         "{type_name} is not the same in {} and in {}: {what}",
                         known.shown, new.shown
                     ))
-                    .help(ONE_TEXT),
+                    .help(CONFLICT_HELP),
                 ),
             }
         }
@@ -126,15 +126,15 @@ impl Types {
             if old.is_chosen || winners.is_empty() {
                 return;
             }
-            // Of two texts of one file the one stands that holds all of the other.
+            // Of two versions of a file, keep the superset.
             if !linked::holds(&new.descriptor.proto, &old.descriptor.proto) {
                 if has_newer {
                     let what = format!(
-                        "{name} is not the same in {} and in {}, and neither holds all of the \
+                        "{name} is not the same in {} and in {}, and neither is a superset of the \
                          other",
                         old.shown, new.shown
                     );
-                    diagnostics.push(Diagnostic::error(what).help(ONE_TEXT));
+                    diagnostics.push(Diagnostic::error(what).help(CONFLICT_HELP));
                 }
                 return;
             }
@@ -152,8 +152,11 @@ impl Types {
 }
 
 fn older(name: &str, older: &str, newer: &str) -> Diagnostic {
-    Diagnostic::warning(format!("{older} holds an older {name} than {newer}; the newer one counts"))
-        .help(ONE_TEXT)
+    Diagnostic::warning(format!(
+        "{older} has an older version of {name} than {newer}; using the \
+        newer one"
+    ))
+    .help(CONFLICT_HELP)
 }
 
 /// The top-level types of a file, by full name.

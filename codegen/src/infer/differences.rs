@@ -1,5 +1,4 @@
-//! What a reader of JSON gets otherwise than a sample has it, found by comparing the sample with
-//! its way through the contract.
+//! Finds how JSON samples change in a round trip through the inferred contract.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -7,15 +6,15 @@ use prost_reflect::{FieldDescriptor, MessageDescriptor};
 use qwerq_contracts::json::Json;
 use serde_json::Number;
 
-/// From here on a `double` does not have every integer: 2^53.
+/// 2^53, above which a `double` cannot represent every integer.
 const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
 
 /// A kind of difference.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Change {
-    /// `7` is `"7"`.
+    /// A number becomes a string: `7` is returned as `"7"`.
     NumberAsText,
-    /// A large number is the nearest `double`.
+    /// A large number is rounded to the nearest `double`.
     Rounded,
     /// A key whose value is `null` is missing.
     NullLeftOut,
@@ -24,7 +23,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// For programs.
+    /// Returns a machine-readable identifier.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -35,7 +34,7 @@ impl Change {
         }
     }
 
-    /// For people.
+    /// Returns a human-readable description.
     #[must_use]
     pub fn sentence(self) -> &'static str {
         match self {
@@ -55,7 +54,7 @@ impl Change {
 /// One kind of difference, and where the samples have it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Difference {
-    /// What is different.
+    /// The kind of difference.
     pub change: Change,
     /// Keys joined by `.`, sorted. Lists and maps add nothing to a path; the empty path is the
     /// whole sample.
@@ -65,11 +64,11 @@ pub struct Difference {
 #[derive(Debug, Default)]
 pub(super) struct Differences {
     found: BTreeMap<Change, BTreeSet<String>>,
-    /// Where the walk is.
+    /// The path of the value being compared.
     path: Vec<String>,
 }
 
-/// What an object at a place is.
+/// The protobuf type of a JSON object.
 #[derive(Clone)]
 enum Type {
     Message(MessageDescriptor),
@@ -102,7 +101,7 @@ impl Differences {
     /// Notes how `back` differs from `sample`.
     ///
     /// # Errors
-    /// When it differs in a way that is no [`Change`].
+    /// Fails on a difference that no [`Change`] describes.
     pub(super) fn compare(
         &mut self,
         message: &MessageDescriptor,
@@ -146,7 +145,12 @@ impl Differences {
             (Json::Array(elements), None) if elements.is_empty() => Change::EmptyLeftOut,
             (Json::Object(entries), None) if entries.is_empty() => Change::EmptyLeftOut,
             _ if back == Some(sample) => return Ok(()),
-            _ => return Err(format!("`{}` does not come back as it is", self.path.join("."))),
+            _ => {
+                return Err(format!(
+                    "`{}` does not survive a round trip through protobuf",
+                    self.path.join(".")
+                ));
+            }
         };
         self.found.entry(change).or_default().insert(self.path.join("."));
         Ok(())
@@ -177,8 +181,8 @@ impl Differences {
     }
 }
 
-/// Whether a `double` has the number for certain. An integer beyond 64 bits was rounded when it was
-/// read.
+/// Returns whether a `double` is certain to represent the number exactly. Integers beyond 64 bits
+/// were already rounded during parsing.
 fn is_exact(number: &Number) -> bool {
     number.as_f64().is_some_and(|number| number.abs() < EXACT_MAX)
 }

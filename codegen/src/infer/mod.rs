@@ -1,8 +1,8 @@
-//! A .proto from samples of JSON, for people who have no contract yet.
+//! Infers a .proto file from JSON samples.
 //!
-//! `shape` collects what the samples have at each place, `types` chooses messages and fields for
-//! it, and `names` names them. The text then goes through the real compiler, and each sample
-//! through the real JSON mapping and validator. `differences` compares what comes back.
+//! `shape` summarizes the values at each JSON path, `types` chooses messages and fields, and
+//! `names` names them. The result is compiled, and each sample is round-tripped through the real
+//! JSON mapping and validator. `differences` reports any changes.
 
 mod differences;
 mod names;
@@ -20,27 +20,27 @@ pub use self::names::{is_message_name, message_name};
 use self::{differences::Differences, shape::Shape};
 use crate::compile::compile_texts;
 
-/// What the file is called while it is checked.
+/// The file name used to compile the inferred source.
 const FILE: &str = "inferred.proto";
 
-/// A contract for samples.
+/// A contract inferred from JSON samples.
 #[derive(Debug)]
 pub struct Inferred {
     /// The .proto file.
     pub text: String,
-    /// The full name of the type that takes the samples: the one that was asked for, or a
-    /// well-known one if no message can take them.
+    /// The full name of the samples' type: the requested name, or a well-known type if they do not
+    /// fit a custom message.
     pub message_type: String,
-    /// The place of the first sample that is no object.
+    /// The index of the first sample that is not a JSON object.
     pub first_non_object: Option<usize>,
-    /// The places of samples that no contract takes, in their order, each with the reason.
+    /// The index and reason for each rejected sample, in input order.
     pub refused: Vec<(usize, String)>,
-    /// What readers of JSON get otherwise than the samples have it.
+    /// The ways in which the JSON that consumers receive differs from the samples.
     pub differences: Vec<Difference>,
 }
 
-/// Infers the message `full_name`, which [`is_message_name`], from samples that are one JSON text
-/// each.
+/// Infers a message from samples that each contain one JSON value. `full_name` must satisfy
+/// [`is_message_name`].
 ///
 /// # Errors
 /// When the compiler refuses the result, as it does if `full_name` is in a package of protobuf.
@@ -94,7 +94,7 @@ pub fn infer<S: AsRef<[u8]>>(samples: &[S], full_name: &str) -> Result<Inferred,
 
 fn read(sample: &[u8]) -> Result<Json, String> {
     let json = Json::parse(sample.strip_prefix("\u{feff}".as_bytes()).unwrap_or(sample));
-    // Most samples have one line, and the caller says which line of its file that is.
+    // Most samples are a single line, and the caller reports the line number.
     let json = json.map_err(|error| error.message.replace(" at line 1 column ", " at column "))?;
     match repeated_key(&json) {
         Some(key) => Err(format!(

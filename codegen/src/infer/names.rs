@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use heck::{ToSnakeCase, ToUpperCamelCase};
 
-/// Most characters of a name, before a number is added.
+/// The maximum length of a name, excluding any numeric suffix.
 const LENGTH_MAX: usize = 60;
 
 /// Whether a message can have this full name, such as `shop.v1.Order`.
@@ -24,7 +24,8 @@ pub(super) fn is_identifier(name: &str) -> bool {
         && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
-/// The ASCII words of a text. `noun` stands first if they do not begin with a letter.
+/// Converts the ASCII words of `text` to snake case, prefixed with `noun` unless they start with a
+/// letter.
 fn snake_case(text: &str, noun: &str) -> String {
     let ascii: String = text
         .chars()
@@ -42,14 +43,14 @@ fn snake_case(text: &str, noun: &str) -> String {
 /// name is the key of another field, because a reader of JSON takes a field by its name too.
 pub(super) fn fields(keys: &[&str]) -> Vec<String> {
     let all_keys: HashSet<&str> = keys.iter().copied().collect();
-    let wishes: Vec<String> = keys.iter().map(|key| snake_case(key, "field")).collect();
+    let preferred_names: Vec<String> = keys.iter().map(|key| snake_case(key, "field")).collect();
     let mut order: Vec<usize> = (0..keys.len()).collect();
     // A key that is a good name keeps it.
-    order.sort_by_key(|at| wishes[*at] != keys[*at]);
+    order.sort_by_key(|at| preferred_names[*at] != keys[*at]);
     let (mut names, mut taken) = (vec![String::new(); keys.len()], HashSet::new());
     for at in order {
-        let mut tries = std::iter::once(wishes[at].clone())
-            .chain((2..).map(|number| format!("{}_{number}", wishes[at])));
+        let mut tries = std::iter::once(preferred_names[at].clone())
+            .chain((2..).map(|number| format!("{}_{number}", preferred_names[at])));
         let is_free = |name: &String| {
             (name == keys[at] || !all_keys.contains(name.as_str()))
                 && taken.insert(name.replace('_', ""))
@@ -70,15 +71,16 @@ impl Messages {
 
     /// A new name for the type of a field.
     pub(super) fn of_field(&mut self, parent: &str, field: &str) -> String {
-        let mut wish = field.to_upper_camel_case();
-        // The compiler names the entries of a map so, and such a name would hide ours.
-        if wish.ends_with("Entry") {
-            wish.push_str("Data");
+        let mut preferred = field.to_upper_camel_case();
+        // Map entry types end in `Entry` and could shadow this name.
+        if preferred.ends_with("Entry") {
+            preferred.push_str("Data");
         }
-        let with_parent = Some(format!("{parent}{wish}")).filter(|name| name.len() <= LENGTH_MAX);
-        // The count is tried first, so that thousands of equal wishes take one try each.
-        let numbered = (self.0.len()..).map(|number| format!("{wish}{number}"));
-        let mut tries = std::iter::once(wish.clone()).chain(with_parent).chain(numbered);
+        let with_parent =
+            Some(format!("{parent}{preferred}")).filter(|name| name.len() <= LENGTH_MAX);
+        // Start at the current count, so that thousands of collisions take one attempt each.
+        let numbered = (self.0.len()..).map(|number| format!("{preferred}{number}"));
+        let mut tries = std::iter::once(preferred.clone()).chain(with_parent).chain(numbered);
         tries.find(|name| self.take(name)).expect("the counter is endless")
     }
 }

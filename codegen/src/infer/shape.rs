@@ -1,5 +1,4 @@
-//! What the samples have at one place: which kinds of values, and what is in their arrays and
-//! objects.
+//! Summarizes the sample values at one JSON path, including nested arrays and objects.
 
 use std::collections::HashMap;
 
@@ -152,7 +151,7 @@ impl Object {
         self.as_map().add(shape);
     }
 
-    /// Forgets the keys, and gives the values.
+    /// Converts the object to a map and returns the shape of its values.
     fn as_map(&mut self) -> &mut Shape {
         if let Object::Record(record) = self {
             *self = Object::Map(record.fields.drain(..).map(|(_, shape)| shape).collect());
@@ -164,7 +163,7 @@ impl Object {
     }
 }
 
-/// Brackets are for extensions, and protoc refuses a zero.
+/// Brackets are reserved for extensions, and protoc rejects NUL bytes.
 fn can_be_json_name(key: &str) -> bool {
     let has_brackets = key.starts_with('[') && key.ends_with(']');
     (1..=KEY_BYTES_MAX).contains(&key.len()) && !key.contains('\0') && !has_brackets

@@ -1,5 +1,5 @@
-//! Shapes to the text of a .proto. Where samples leave a doubt, the type takes more, unless JSON
-//! would then come back changed.
+//! Renders shapes as .proto source. Ambiguous samples get the more permissive type, unless that
+//! would change their JSON in a round trip.
 
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -14,19 +14,19 @@ const VALUE: &str = "google.protobuf.Value";
 const LIST: &str = "google.protobuf.ListValue";
 const STRUCT: &str = "google.protobuf.Struct";
 
-/// Most fields of a file. Further objects are `Struct`s.
+/// The maximum number of fields per file. Further objects become `Struct`s.
 const FIELDS_MAX: usize = 20_000;
 
-/// From so many keys on, an object is a map if none of them is an identifier.
+/// An object with at least this many keys is a map if none of them is an identifier.
 const ODD_KEYS: usize = 10;
 
-/// From so many keys on, it is a map if its objects have on average less than one in [`RARE`] of
-/// them.
+/// An object with at least this many distinct keys is a map if the average sample has fewer than
+/// one in [`RARE`] of them.
 const MANY_KEYS: usize = 100;
 const RARE: usize = 10;
 
-/// The types of integers, the best first. JSON has those of 64 bits as text. An `int32` would leave
-/// the seconds since 1970 too little room.
+/// Integer types in order of preference. JSON encodes 64-bit types as strings, and `int32` has too
+/// little headroom for Unix timestamps.
 const INTEGERS: [(&str, Range<i128>); 5] = [
     ("int32", -(1 << 30)..1 << 30),
     ("uint32", 0..1 << 32),
@@ -54,18 +54,19 @@ pub(super) fn file(shape: &Shape, full_name: &str) -> (String, String) {
     parts.extend(
         file.has_well_known.then(|| "import \"google/protobuf/struct.proto\";\n".to_owned()),
     );
-    parts.extend(
-        file.messages
-            .is_empty()
-            .then(|| format!("// No message takes the samples. Their type is {message_type}.\n")),
-    );
+    parts.extend(file.messages.is_empty().then(|| {
+        format!(
+            "// The samples do not fit a custom message. Use the type \
+                {message_type}.\n"
+        )
+    }));
     parts.extend(file.messages);
     (parts.join("\n"), message_type.to_owned())
 }
 
 #[derive(Default)]
 struct File {
-    /// Their texts. A message stands before those that it uses.
+    /// The source of each message, ordered before the messages that it uses.
     messages: Vec<String>,
     names: Messages,
     fields: usize,
@@ -93,7 +94,8 @@ impl File {
             } else {
                 format!(" [json_name = {}]", quoted(key))
             };
-            writeln!(text, "  {kind} {field} = {number}{option};").expect("a string takes text");
+            writeln!(text, "  {kind} {field} = {number}{option};")
+                .expect("writing to a String cannot fail");
         }
         self.messages[at] = text + "}\n";
     }
@@ -150,7 +152,7 @@ impl File {
 fn values_as_map(record: &Record) -> Option<Shape> {
     let keys = record.fields.len();
     let are_odd = keys >= ODD_KEYS
-        && !record.fields.iter().any(|(key, _)| is_identifier(key) || is_in_other_letters(key));
+        && !record.fields.iter().any(|(key, _)| is_identifier(key) || is_non_ascii_word(key));
     let are_rare = keys >= MANY_KEYS
         && record.entries.saturating_mul(RARE) < record.objects.saturating_mul(keys);
     let values = (are_odd || are_rare)
@@ -159,7 +161,7 @@ fn values_as_map(record: &Record) -> Option<Shape> {
 }
 
 /// Whether a key is a word, though not of ASCII.
-fn is_in_other_letters(key: &str) -> bool {
+fn is_non_ascii_word(key: &str) -> bool {
     key.chars().all(|c| c.is_alphabetic() || c == '_')
 }
 
@@ -175,7 +177,7 @@ fn scalar(shape: &Shape) -> &'static str {
     }
 }
 
-/// A literal that shows letters as they are, and has nothing that acts on a terminal.
+/// Returns a string literal that keeps letters readable and escapes control characters.
 fn quoted(key: &str) -> String {
     let escaped = |c: char| match c {
         '"' | '\\' => format!("\\{c}"),

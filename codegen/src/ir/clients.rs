@@ -1,5 +1,5 @@
-//! The clients of a schema, as every language starts from them: a member for each queue, and the
-//! services whose rpcs are queues.
+//! The language-neutral client model: one member per queue, plus the services whose RPCs are
+//! queues.
 //!
 //! Names are in snake case; `lower/` cases them and decides how they are written.
 
@@ -14,7 +14,7 @@ use crate::{
     naming::{self, Names},
 };
 
-/// What the clients' file holds, in any language.
+/// The contents of the generated clients file.
 pub(crate) struct ClientModel<'s> {
     /// In the order of the contracts.
     pub(crate) members: Vec<Member<'s>>,
@@ -27,7 +27,7 @@ pub(crate) struct ClientModel<'s> {
 /// A queue's member.
 pub(crate) struct Member<'s> {
     pub(crate) contract: &'s QueueContract,
-    /// Its name; no two members have the same letters.
+    /// The snake case name, which is unique even when underscores are ignored.
     pub(crate) words: String,
 }
 
@@ -38,12 +38,12 @@ pub(crate) struct Service<'s> {
     pub(crate) rpcs: Vec<ServiceRpc<'s>>,
 }
 
-/// What a language's client has beside its queues.
+/// Names that a language's client reserves for its own use.
 #[derive(Clone, Copy)]
 pub(crate) struct Reserved {
     /// Members that it has already, in snake case.
     pub(crate) members: &'static [&'static str],
-    /// What is put before a service's name for further members of it.
+    /// Prefixes that form additional member names from a service name.
     pub(crate) prefixes: &'static [&'static str],
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct ServiceRpc<'s> {
 }
 
 impl<'s> ClientModel<'s> {
-    /// Members that there were before keep their names, and so do the services whose rpcs they are.
+    /// Builds the model, preserving the names of existing members and their services.
     pub(crate) fn new(
         contracts: &'s [QueueContract],
         reserved: Reserved,
@@ -92,15 +92,15 @@ impl<'s> ClientModel<'s> {
         ClientModel { members, services, groups: Vec::new() }
     }
 
-    /// The names, to be remembered.
+    /// Returns the member names to record for the next run.
     pub(crate) fn names(&self, reserved: Reserved) -> Vec<members::Member> {
         let queues: Vec<&str> =
             self.members.iter().map(|member| member.contract.queue.as_str()).collect();
-        let by_rule = naming::by_rule(&queues, reserved.members);
+        let default_names = naming::default_names(&queues, reserved.members);
         let one = |member: &Member<'_>| members::Member {
             queue: member.contract.queue.clone(),
             name: member.words.clone(),
-            is_plain: by_rule[member.contract.queue.as_str()] == member.words,
+            is_plain: default_names[member.contract.queue.as_str()] == member.words,
         };
         self.members.iter().map(one).collect()
     }
@@ -149,7 +149,7 @@ impl QueueContract {
         Some(&self.fingerprint).filter(|fingerprint| **fingerprint != UNKNOWN_FINGERPRINT)
     }
 
-    /// The same in hexadecimal.
+    /// Returns the fingerprint in hexadecimal, if known.
     pub(crate) fn fingerprint_hex(&self) -> Option<String> {
         self.known_fingerprint().map(hex::encode)
     }

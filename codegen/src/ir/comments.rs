@@ -1,9 +1,7 @@
-//! Comments of a schema as plain text, before any language sees them. They come from whoever
-//! registered the contract.
+//! Sanitizes schema comments, which are untrusted input.
 //!
-//! Compilers disagree about control characters: a lone CR is an error in Rust, a byte order mark in
-//! Go, and U+2028 ends a comment in JavaScript. It knows no language; what could end a comment or
-//! make it a directive is for `lower/`.
+//! Compilers disagree about control characters: a lone CR is an error in Rust, a byte order mark is
+//! one in Go, and U+2028 ends a JavaScript comment. Language-specific escaping is done in `lower/`.
 
 use prost_types::SourceCodeInfo;
 use qwerq_proto::printable;

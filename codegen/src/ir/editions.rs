@@ -1,5 +1,4 @@
-//! Files written in an edition, in the words of proto3: what their features say becomes labels,
-//! `optional` and packing.
+//! Lowers edition features to proto3 labels, `optional` and packing.
 //!
 //! EXPLICIT presence is proto3's `optional`, LEGACY_REQUIRED is `required`, DELIMITED is a group,
 //! and the packing of every repeated field is written out. Whether an enum is open decides nothing
@@ -19,7 +18,7 @@ use qwerq_contracts::editions::{EDITION_MAX, Features, FileFeatures, MessageFeat
 /// Rewrites `file`, which was decoded from `raw`. A file without an edition stays as it is.
 ///
 /// # Errors
-/// What is wrong with the edition, to be followed by the file's name.
+/// Describes an invalid or unsupported edition. The caller adds the file name.
 pub(super) fn lower(file: &mut FileDescriptorProto, raw: &Bytes) -> Result<(), String> {
     if file.syntax() != "editions" {
         return Ok(());
@@ -86,7 +85,7 @@ fn lower_field(
     }
     match features.presence {
         Presence::Required => field.set_label(Label::Required),
-        // Messages have presence anyway; that groups have it must be said.
+        // Messages always have presence, but groups must be marked explicitly.
         _ if field.r#type() == Type::Message => {}
         Presence::Implicit if field.r#type() != Type::Group => {}
         _ => field.proto3_optional = Some(true),

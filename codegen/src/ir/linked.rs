@@ -1,11 +1,10 @@
-//! Whole files with all that they import, linked to each other, for a language whose descriptors
-//! find their imports at run time: custom options included, nothing is cut out. The one exception
-//! is the bundled `validate.proto`, where only options need it.
+//! Links complete files with their transitive imports, for languages that resolve descriptor
+//! imports at run time. Only the bundled `validate.proto` is omitted, when nothing but options
+//! needs it.
 //!
-//! Two contracts may hold different texts of a file. The one that holds all of the other stands for
-//! both; where neither does, that is an error. Files of one name in different packages are
-//! different files, and get different paths. `merge` judges single types, and says what it thinks
-//! of them; this module does not repeat it.
+//! If contracts have different versions of a file, the superset is used, and it is an error if
+//! there is none. Files with the same name in different packages get different paths. Conflicts
+//! between individual types are reported by `merge`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -45,21 +44,21 @@ pub(crate) struct ContractFiles {
 /// One .proto file.
 #[derive(Debug)]
 pub(crate) struct LinkedFile {
-    /// The name that imports use.
+    /// The file's import name.
     pub(crate) name: String,
     /// Where its output goes: the name without `.proto`, changed where another package has a file
     /// of that name.
     pub(crate) path: String,
     /// The FileDescriptorProto as it was compiled.
     pub(crate) raw: Bytes,
-    /// What it imports, in the order of the text, as indices into [`Linked::files`].
+    /// The imported files in source order, as indices into [`Linked::files`].
     pub(crate) imports: Vec<usize>,
 }
 
-/// A file is told by its name and its package.
+/// A file is identified by its name and package.
 type Key = (String, String);
 
-/// Which source's text stands for a file.
+/// The source whose version of a file is used.
 #[derive(Clone, Copy)]
 struct Chosen {
     source: usize,
@@ -70,7 +69,7 @@ impl Linked {
     /// Finds every file that the request's contracts and types need.
     ///
     /// # Errors
-    /// `None` when an error went to `diagnostics`.
+    /// Returns `None` after reporting an error to `diagnostics`.
     pub(crate) fn resolve(request: &Request, diagnostics: &mut Diagnostics) -> Option<Linked> {
         let (sources, roots) = merge::sources(request, diagnostics);
         let mut chosen: BTreeMap<Key, Chosen> = BTreeMap::new();
@@ -125,9 +124,8 @@ fn key(file: &FileDescriptorProto) -> Key {
     (file.name().to_owned(), file.package().to_owned())
 }
 
-/// What a file imports. The bundled `validate.proto` is left out unless the file uses its types:
-/// the rules stay in the descriptor as bytes, and protovalidate's own libraries read them with
-/// their own copy of that file.
+/// Returns a file's imports. The bundled `validate.proto` is omitted unless the file uses its
+/// types, because protovalidate decodes the rules with its own copy.
 fn imports(source: &Source, file: usize) -> impl Iterator<Item = usize> {
     let importer = &source.files[file].0;
     let is_needed = move |import: &usize| {
@@ -156,7 +154,7 @@ fn closure(source: &Source, roots: &BTreeSet<usize>) -> BTreeSet<usize> {
     reached
 }
 
-/// File names become paths, and come from whoever registered the contract.
+/// Validates an untrusted file name, which will be used as an output path.
 fn check_path(source: &Source, file: usize, diagnostics: &mut Diagnostics) {
     let name = source.files[file].0.name();
     let part_is_bad = |part: &str| {
@@ -202,14 +200,17 @@ fn choose(
     let (first, second) = (&sources[current.source].label, &sources[candidate.source].label);
     diagnostics.push(
         Diagnostic::error(format!(
-            "{} is not the same in {first} and in {second}, and neither holds all of the other",
+            "{} is not the same in {first} and in {second}, and neither is a superset of the other",
             proto.name()
         ))
-        .help("register both queues from the same text, or leave one of them out of this output"),
+        .help(
+            "register both queues from the same .proto source, or leave one of them out of this \
+            output",
+        ),
     );
 }
 
-/// Whether every type of `other` is in `file`, with all that it has.
+/// Returns whether the types in `file` are a superset of those in `other`.
 pub(crate) fn holds(file: &FileDescriptorProto, other: &FileDescriptorProto) -> bool {
     let my_messages: HashMap<&str, _> =
         file.message_type.iter().map(|mine| (mine.name(), mine)).collect();

@@ -1,9 +1,9 @@
-//! Descriptor sets of many contracts to one set of files in which every type is defined once.
+//! Merges the descriptor sets of several contracts so that each type is defined once.
 //!
-//! Contracts are registered at different times, so two of them may hold different texts of a shared
-//! file. What is compared is therefore each top-level type, not the file: equal ones are one; where
-//! one only adds to the other it stands for both, with a warning; everything else is an error that
-//! names both queues. Types that no contract reaches are left out.
+//! Contracts registered at different times may contain different versions of a shared file, so
+//! top-level types are compared individually. Identical types are merged, a superset wins with a
+//! warning, and any other difference is an error that names both queues. Unreachable types are
+//! dropped.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
@@ -25,7 +25,7 @@ use crate::{
     raw_files::{RawFiles, is_same},
 };
 
-/// What was decoded before: many contracts have the same files, and often all of them.
+/// A cache of decoded files and sets, which contracts often share.
 #[derive(Default)]
 struct Decoded {
     /// By length.
@@ -35,7 +35,7 @@ struct Decoded {
 }
 
 impl Decoded {
-    /// `definitions` says where a type is that several files define.
+    /// `definitions` selects the file for each type that is defined more than once.
     fn set(
         &mut self,
         descriptor_set: &Bytes,
@@ -68,18 +68,18 @@ impl Decoded {
     }
 }
 
-/// One descriptor set and what of it is wanted.
+/// A descriptor set from a contract or a folder.
 pub(super) struct Source {
     /// The queue whose contract it is; none for a folder's files.
     pub(super) queue: Option<String>,
-    /// How errors call it: `queue orders (version 3)`.
+    /// The name shown in errors, such as `queue orders (version 3)`.
     pub(super) label: String,
     set: Rc<Set>,
 }
 
-/// The files of a descriptor set. A [`Source`] can be asked for them itself.
+/// The files of a descriptor set. [`Source`] dereferences to this type.
 pub(super) struct Set {
-    /// Decoded, editions lowered, and as they came.
+    /// Each file, decoded with editions lowered, and its original bytes.
     pub(super) files: Vec<(Rc<FileDescriptorProto>, Bytes)>,
     /// Positions in `files`.
     pub(super) by_name: HashMap<String, usize>,
@@ -129,8 +129,8 @@ pub(super) fn merge(request: &Request, diagnostics: &mut Diagnostics) -> Vec<Mod
     collect(&sources, &chosen)
 }
 
-/// Every contract's descriptor set, sorted by queue, then the folder's; with each the files that
-/// are wanted whatever refers to them.
+/// Returns each contract's descriptor set, sorted by queue, then the folder's, each with its root
+/// files.
 pub(super) fn sources(
     request: &Request,
     diagnostics: &mut Diagnostics,
@@ -197,7 +197,7 @@ pub(super) fn sources(
 }
 
 impl Source {
-    /// `definitions` says where a type is that several files define.
+    /// `definitions` selects the file for each type that is defined more than once.
     fn decode(
         label: String,
         descriptor_set: &Bytes,
@@ -214,7 +214,7 @@ impl Source {
         }
     }
 
-    /// Where errors say that a top-level type is defined.
+    /// Describes where a top-level type is defined, for error messages.
     fn place_of(&self, name: &str) -> String {
         format!("{} of {}", self.file_of_type(name).name(), self.label)
     }
@@ -350,8 +350,8 @@ fn choose(
                         new.place_of(name)
                     ))
                     .help(
-                        "register both queues from the same text, or leave one of them out \
-                            of this output",
+                        "register both queues from the same .proto source, or leave one of them \
+                         out of this output",
                     ),
                 ),
             }
@@ -366,21 +366,21 @@ fn older_text(name: &str, older: &Source, newer: &Source) -> Diagnostic {
         older.label, newer.label
     ))
     .help(format!(
-        "register {} again from the present text",
+        "register {} again from the current .proto source",
         older.label.split(" (").next().unwrap_or_default()
     ))
 }
 
-/// How two definitions of one type stand to each other.
+/// The result of comparing two definitions of a type.
 pub(crate) enum Difference {
     None,
     FirstAdds,
     SecondAdds,
-    /// Neither holds all of the other; what is different.
+    /// Neither is a superset of the other. Contains a description of the conflict.
     Conflict(String),
 }
 
-/// Compares two definitions of the type `name`, each with the file that it stands in.
+/// Compares two definitions of the type `name`, each paired with its file.
 pub(crate) fn compare(
     a: (&FileDescriptorProto, Definition<'_>),
     b: (&FileDescriptorProto, Definition<'_>),
@@ -399,7 +399,7 @@ pub(crate) fn compare(
         (Definition::Enum(x), Definition::Enum(y)) => first_missing_value(x, y, name),
         _ => Some("one is a message, the other an enum".to_owned()),
     };
-    // What of b is not in a, and the other way round.
+    // Find the elements that each definition lacks.
     let missing_in_a = missing(a, b);
     let missing_in_b = missing(b, a);
     match (missing_in_a, missing_in_b) {
@@ -417,7 +417,7 @@ fn normal_syntax(file: &FileDescriptorProto) -> &str {
     }
 }
 
-/// The first element of `other` that `message` lacks or has otherwise.
+/// Returns the first element of `other` that is missing or different in `message`.
 pub(super) fn first_missing(
     message: &DescriptorProto,
     other: &DescriptorProto,

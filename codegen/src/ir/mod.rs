@@ -1,9 +1,8 @@
 //! The language-neutral form of everything that is emitted: files of types, and contracts that
 //! point into them.
 //!
-//! It is where schemas of different contracts meet, so it is where they can disagree; every
-//! disagreement is collected before anything is lowered. It knows no target language: `lower/`
-//! decides names. How files are merged is told in [`merge`].
+//! Schemas from different contracts are combined here (see [`merge`]), and all conflicts are
+//! collected before lowering. Language-specific naming is done in `lower/`.
 
 pub(crate) mod clients;
 pub(crate) mod comments;
@@ -33,27 +32,27 @@ pub(crate) use rpc::Rpc;
 /// Everything that one run emits.
 #[derive(Debug, Clone)]
 pub(crate) struct Model {
-    /// Sorted by package, then by name. Each top-level type stands in exactly one of them.
+    /// Sorted by package, then by name. Each top-level type appears in exactly one file.
     pub(crate) files: Vec<ModelFile>,
     /// Sorted by queue.
     pub(crate) contracts: Vec<QueueContract>,
-    /// Whether a client is emitted. Without contracts it is the untyped one; who asks for types
-    /// alone gets none.
+    /// Whether to emit a client. It is untyped if there are no contracts, and omitted if only types
+    /// were requested.
     pub(crate) has_client: bool,
 }
 
 /// One .proto file's part of the schema.
 #[derive(Debug, Clone)]
 pub(crate) struct ModelFile {
-    /// The types to emit, with their source locations: the file without what nothing reaches and
-    /// without what another file defines.
+    /// The types to emit, with source locations. Excludes unreachable types and those taken from
+    /// another file.
     pub(crate) proto: FileDescriptorProto,
-    /// The whole file's FileDescriptorProto as it was compiled, custom options included; what
-    /// languages with runtime reflection embed.
+    /// The complete encoded FileDescriptorProto, including custom options, for languages that embed
+    /// it.
     pub(crate) raw: Bytes,
 }
 
-/// A queue and what it carries.
+/// A queue and its contract.
 #[derive(Debug, Clone)]
 pub(crate) struct QueueContract {
     pub(crate) queue: String,
@@ -63,13 +62,13 @@ pub(crate) struct QueueContract {
     /// Full name, without a leading dot; the type is in `Model::files` or well known.
     pub(crate) message_type: String,
     pub(crate) reply_type: Option<String>,
-    /// What a handler returns with its ack. Only a contract without a reply has it.
+    /// The type that a handler returns with its ack. Mutually exclusive with a reply type.
     pub(crate) result_type: Option<String>,
     /// The fields that its consumers read; `None`: all.
     pub(crate) reads: Option<Vec<String>>,
     /// Whether its messages have value rules that the generated code checks.
     pub(crate) checks_rules: bool,
-    /// The rpc that it is, if it is one of a service.
+    /// The service RPC that this queue implements, if any.
     pub(crate) rpc: Option<Rpc>,
 }
 
@@ -77,7 +76,7 @@ impl Model {
     /// Resolves a request. Warnings go to `diagnostics`.
     ///
     /// # Errors
-    /// `None` when an error went to `diagnostics`.
+    /// Returns `None` after reporting an error to `diagnostics`.
     pub(crate) fn resolve(request: &Request, diagnostics: &mut Diagnostics) -> Option<Model> {
         let mut contracts: Vec<&ContractSource> = request.contracts.iter().collect();
         contracts.sort_by(|a, b| a.queue.cmp(&b.queue));
@@ -115,8 +114,10 @@ fn check_queue_names(sorted: &[&ContractSource], diagnostics: &mut Diagnostics) 
     for contract in sorted {
         if !qwerq_proto::name::is_valid(&contract.queue) {
             diagnostics.push(
-                Diagnostic::error(format!("{:?} is not a queue name", contract.queue))
-                    .help("1 to 251 of A-Z a-z 0-9 . _ -, not starting with . _ or -"),
+                Diagnostic::error(format!("{:?} is not a queue name", contract.queue)).help(
+                    "use 1 to 251 characters from A-Z a-z 0-9 . _ -, starting with a letter \
+                        or a digit",
+                ),
             );
         }
         if let Some(other) = seen.insert(&contract.queue, contract.version) {

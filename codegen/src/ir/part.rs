@@ -1,5 +1,5 @@
-//! Which field of `google/protobuf/descriptor.proto` holds what: for work on a descriptor's bytes,
-//! where custom options survive.
+//! The structure of `google/protobuf/descriptor.proto`, for editing encoded descriptors without
+//! losing custom options.
 
 use qwerq_contracts::editions::Options;
 
@@ -18,12 +18,12 @@ pub(crate) enum Part {
     ExtensionRange,
     Options(Options),
     Features,
-    /// No message of these: taken as it comes.
+    /// Any other value, which is copied unchanged.
     Leaf,
 }
 
 impl Part {
-    /// What a field holds; `None` where descriptor.proto does not declare it.
+    /// Returns the type of a field, or `None` if descriptor.proto does not declare it.
     pub(crate) fn field(self, number: u32) -> Option<Part> {
         let leaf = |numbers: &[u32]| numbers.contains(&number).then_some(Part::Leaf);
         match (self, number) {
@@ -61,7 +61,7 @@ impl Part {
         }
     }
 
-    /// Whether the field may stand once only, so that its parts are joined.
+    /// Returns whether the field is singular, in which case repeated occurrences are merged.
     pub(crate) fn is_singular(self) -> bool {
         matches!(self, Part::Options(_) | Part::Features)
     }

@@ -1,6 +1,5 @@
-//! Options that are for the source only: descriptor.proto marks them
-//! `retention = RETENTION_SOURCE`, and protoc-gen-go leaves them out of the descriptor that code
-//! carries. Works on wire bytes, because custom options are nowhere declared and must survive.
+//! Strips options marked `retention = RETENTION_SOURCE` from embedded descriptors, as protoc-gen-go
+//! does. Operates on encoded bytes to preserve custom options.
 
 use prost::encoding::{WireType, encode_key, encode_varint};
 use qwerq_contracts::editions::{Feature, Options};
@@ -9,7 +8,7 @@ use super::Part;
 use crate::wire_fields::{WireField, split};
 
 /// `declaration` and `verification` of a range of extensions, and features for compilers.
-fn is_for_the_source(part: Part, number: u32) -> bool {
+fn has_source_retention(part: Part, number: u32) -> bool {
     match part {
         Part::Options(Options::ExtensionRange) => matches!(number, 2 | 3),
         Part::Features => Feature::of(number).is_some_and(|feature| feature.for_the_source),
@@ -17,7 +16,8 @@ fn is_for_the_source(part: Part, number: u32) -> bool {
     }
 }
 
-/// A FileDescriptorProto without such options. Bytes that are none come back as they are.
+/// Strips source-retention options from a FileDescriptorProto. Malformed input is returned
+/// unchanged.
 pub(super) fn strip(file: &[u8]) -> Vec<u8> {
     stripped(Part::File, file).unwrap_or_else(|| file.to_vec())
 }
@@ -25,7 +25,7 @@ pub(super) fn strip(file: &[u8]) -> Vec<u8> {
 fn stripped(part: Part, bytes: &[u8]) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(bytes.len());
     for WireField { number, whole, content } in split(bytes)? {
-        if is_for_the_source(part, number) {
+        if has_source_retention(part, number) {
             continue;
         }
         match (part.field(number).filter(|inner| *inner != Part::Leaf), content) {
@@ -54,15 +54,14 @@ mod tests {
             out.extend_from_slice(content);
             out
         };
-        // Of a message an extension range, 100 to 200, with a declaration, a verification and a
-        // custom option.
+        // Extension range 100 to 200, with a declaration, a verification and a custom option.
         let range = |options: &[u8]| {
             inside(4, &inside(5, &[&[0x08, 100, 0x10, 200, 1][..], &inside(3, options)].concat()))
         };
         let custom = inside(50_000, b"kept");
         let declared = range(&[inside(2, &[0x08, 100]), vec![0x18, 0], custom.clone()].concat());
         assert_eq!(strip(&declared), range(&custom));
-        // Of a file's features the naming style, beside field presence.
+        // File features that set both the naming style and field presence.
         let file =
             |features: &[u8]| [inside(1, b"a.proto"), inside(8, &inside(50, features))].concat();
         assert_eq!(strip(&file(&[0x08, 1, 0x38, 1, 0x40, 2])), file(&[0x08, 1]));

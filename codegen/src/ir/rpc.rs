@@ -1,6 +1,6 @@
-//! Which contracts are the rpcs of a service, as `schema register --service` makes them: recognised
-//! by queue and types, since a contract itself does not say. Wrong guesses are harmless: a group is
-//! a shorter way to members that exist anyway.
+//! Recognizes contracts created by `schema register --service` from their queue names and types,
+//! since contracts do not record this. A false match is harmless: it only adds a shortcut to an
+//! existing member.
 
 use heck::ToSnakeCase;
 use prost::Message;
@@ -8,7 +8,7 @@ use prost_types::ServiceDescriptorProto;
 
 use crate::contract::ContractSource;
 
-/// Of a FileDescriptorSet only the services.
+/// A FileDescriptorSet that decodes only the services.
 #[derive(Clone, PartialEq, Message)]
 struct ServiceFiles {
     #[prost(message, repeated, tag = "1")]
@@ -31,8 +31,7 @@ pub(crate) struct Rpc {
 }
 
 impl Rpc {
-    /// The rpc that the contract is: one with the same request and reply, whose name is the end of
-    /// the queue's.
+    /// Finds the RPC that matches the contract's request type, reply type and queue name suffix.
     pub(crate) fn of(contract: &ContractSource) -> Option<Rpc> {
         let reply = contract.reply_type.as_ref()?;
         let (group, method) = contract.queue.rsplit_once('.')?;

@@ -1,15 +1,13 @@
 //! Whole files, for languages whose output embeds each file's descriptor: there a type cannot be
 //! left out of its file.
 //!
-//! They are the files that the merged schema takes types from, and whatever those refer to. An
-//! import that only brings options is not followed, unless these are predefined rules, which
-//! protovalidate looks up at run time. Where contracts hold different texts of a file, the one
-//! counts that `merge` chose the types from.
+//! This selects the files that supply the merged schema's types, and the files that they reference.
+//! Imports needed only for options are skipped, except for predefined rules, which protovalidate
+//! looks up at run time. If a file has several versions, the one chosen by `merge` is used.
 //!
-//! [`super::linked`] has whole files as well, by other rules, which is why they are two: there
-//! every import is followed, since the runtime looks it up, one name may stand for files of several
-//! packages, and descriptors are left as they are; here a name is one file in all of a program,
-//! imports for options stay away, editions are lowered, and options for the source are cut out.
+//! [`super::linked`] differs in that it follows every import, allows one file name in several
+//! packages, and leaves descriptors unchanged. Here, file names are unique per program, editions
+//! are lowered, and source-retention options are stripped.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -31,20 +29,20 @@ const SOURCE_CODE_INFO: u32 = 9;
 /// A file with everything in it.
 #[derive(Debug, Clone)]
 pub(crate) struct WholeFile {
-    /// Editions are lowered to the words of proto3.
+    /// The descriptor, with editions lowered to proto3.
     pub(crate) proto: FileDescriptorProto,
-    /// As it was compiled, custom options included, without source locations and options for the
-    /// source; fields in the order of their numbers.
+    /// The encoded descriptor in field number order, with custom options but without source
+    /// locations or source-retention options.
     pub(crate) descriptor: Vec<u8>,
-    /// It is written in an edition.
+    /// Whether the file uses an edition.
     pub(crate) edition: bool,
-    /// It is a well-known file, which the language's protobuf library brings.
+    /// Whether this is a well-known file, provided by the language's protobuf library.
     pub(crate) built_in: bool,
-    /// It is there only for predefined rules.
+    /// Whether the file is needed only for predefined rules.
     pub(crate) is_for_rules: bool,
 }
 
-/// The files, sorted by name. What contradicts itself goes to `diagnostics`.
+/// Returns the files sorted by name, reporting conflicts to `diagnostics`.
 pub(crate) fn files(
     request: &Request,
     schema: &Model,
@@ -56,7 +54,7 @@ pub(crate) fn files(
         files.extend(raws.first().and_then(|raw| read(raw, diagnostics)).map(|file| (name, file)));
     }
     let mut defines: HashMap<String, &str> = HashMap::new();
-    // Where several files define a type, the one counts that it was chosen from.
+    // If several files define a type, prefer the file chosen by `merge`.
     let (chosen, others): (Vec<_>, Vec<_>) =
         known.iter().partition(|(name, _)| files.contains_key(*name));
     for (name, (file, _)) in chosen.into_iter().chain(others) {
@@ -168,18 +166,16 @@ fn chosen(schema: &Model, diagnostics: &mut Diagnostics) -> BTreeMap<String, Vec
     for (name, raws) in &chosen {
         if raws.len() > 1 {
             diagnostics.push(
-                Diagnostic::error(
-                    "contracts hold different texts of this file, and types of both are in use",
-                )
-                .at(name.clone(), None)
-                .help("register the contracts again from one text of the file"),
+                Diagnostic::error("the contracts use types from different versions of this file")
+                    .at(name.clone(), None)
+                    .help("register the contracts again from a single version of the file"),
             );
         }
     }
     chosen
 }
 
-/// A file from its bytes, which were decoded before; what contradicts itself goes to `diagnostics`.
+/// Decodes a previously validated file, reporting problems to `diagnostics`.
 pub(crate) fn read(raw: &Bytes, diagnostics: &mut Diagnostics) -> Option<WholeFile> {
     let mut proto =
         FileDescriptorProto::decode(raw.clone()).expect("it decoded when the schema was resolved");

@@ -24,23 +24,23 @@ use crate::output::{Stale, difference};
 use crate::raw_files::{self, FileName, RawFiles};
 use crate::saved_text;
 
-/// The name of the lock.
+/// The name of the lock file.
 pub const LOCK: &str = "qwerq.lock";
 
-/// The name of the descriptor file that lies beside it.
+/// The name of the descriptor file stored next to the lock file.
 pub const DESCRIPTORS: &str = "qwerq.descriptors.binpb";
 
 /// The format that this version writes, and the only one that it reads.
 const FORMAT: u32 = 1;
 
-/// What ends the line of a group that a broker has, and qwerq.toml has not.
-const OF_BROKER: &str = ", from the broker";
+/// The line suffix for a group that comes from the broker rather than qwerq.toml.
+const BROKER_SUFFIX: &str = ", from the broker";
 
-/// Contracts as they are committed.
+/// The contents of a lock file and its descriptor file.
 #[derive(Debug, Clone, Default)]
 pub struct Lock {
     contracts: Vec<ContractSource>,
-    /// Names of members that the contracts alone would not give, by output and queue.
+    /// Member names that cannot be derived from the contracts alone, by output and queue.
     members: BTreeMap<(String, String), String>,
     /// The declared groups.
     pub groups: DeclaredGroups,
@@ -50,15 +50,15 @@ pub struct Lock {
 /// the others from qwerq.toml.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DeclaredGroups {
-    /// Each `[[queue.group]]`.
+    /// The consumer groups declared by `[[queue.group]]` tables.
     pub of_config: Groups,
-    /// The groups of a broker's queues with `--groups declared`. They count where qwerq.toml
-    /// declares none for the queue.
+    /// Groups from broker queues with `--groups declared`. Used if qwerq.toml declares none for the
+    /// queue.
     pub of_broker: Groups,
 }
 
 impl DeclaredGroups {
-    /// The groups that count.
+    /// Returns the effective groups. For each queue, qwerq.toml takes precedence over the broker.
     #[must_use]
     pub fn all(&self) -> Groups {
         self.of_broker.clone().into_iter().chain(self.of_config.clone()).collect()
@@ -71,7 +71,7 @@ impl DeclaredGroups {
             .lines()
             .filter_map(|line| line.trim().strip_prefix("# group ")?.split_once(" of queue "))
         {
-            let (source, queue) = match queue.strip_suffix(OF_BROKER) {
+            let (source, queue) = match queue.strip_suffix(BROKER_SUFFIX) {
                 Some(queue) => (&mut groups.of_broker, queue),
                 None => (&mut groups.of_config, queue),
             };
@@ -83,7 +83,7 @@ impl DeclaredGroups {
     fn lines(&self) -> String {
         let mut lines = String::new();
         for (queue, groups) in self.all() {
-            let source = if self.of_config.contains_key(&queue) { "" } else { OF_BROKER };
+            let source = if self.of_config.contains_key(&queue) { "" } else { BROKER_SUFFIX };
             lines.extend(
                 groups.iter().map(|group| format!("# group {group} of queue {queue}{source}\n")),
             );
@@ -95,20 +95,20 @@ impl DeclaredGroups {
 /// Why a lock cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
-    /// The file system refuses.
+    /// A file system operation failed.
     #[error("{path}: {error}", path = path.display())]
     Io {
-        /// The file.
+        /// The path of the affected file.
         path: PathBuf,
-        /// Its reason.
+        /// The underlying I/O error.
         error: io::Error,
     },
-    /// There is a lock, and it is not one that we wrote.
+    /// The lock file exists but is invalid.
     #[error("{path}: {what}", path = path.display())]
     Broken {
-        /// The file.
+        /// The path of the affected file.
         path: PathBuf,
-        /// What is wrong, and where.
+        /// A description of the problem and its location.
         what: String,
     },
 }
@@ -159,8 +159,7 @@ impl Lock {
         Lock { contracts, ..Lock::default() }
     }
 
-    /// Remembers what the members of an output are called; `out` is its folder as qwerq.toml names
-    /// it.
+    /// Records an output's member names. `out` is its folder as written in qwerq.toml.
     pub fn remember(&mut self, out: &str, members: &[Member]) {
         let unusual = members.iter().filter(|member| !member.is_plain);
         self.members.extend(
@@ -168,7 +167,7 @@ impl Lock {
         );
     }
 
-    /// What it remembers of the members of outputs: queue and name. `of` picks the outputs.
+    /// Returns the recorded (queue, member name) pairs for the outputs selected by `of`.
     pub fn members(&self, of: impl Fn(&str) -> bool) -> impl Iterator<Item = (String, String)> {
         self.members
             .iter()
@@ -182,11 +181,11 @@ impl Lock {
         &self.contracts
     }
 
-    /// Reads the lock of a folder; `None`: there is none.
+    /// Reads the lock file in `folder`. Returns `None` if it does not exist.
     ///
     /// # Errors
-    /// When there is one that is damaged: edited by hand, half merged, or beside another descriptor
-    /// file than its own.
+    /// Fails if the lock file is unreadable, is malformed (after a bad merge, for example), or does
+    /// not match its descriptor file.
     pub fn read(folder: &Path) -> Result<Option<Lock>, LockError> {
         let path = folder.join(LOCK);
         let Some(bytes) = read(&path)? else { return Ok(None) };
@@ -195,7 +194,7 @@ impl Lock {
         let (members, groups) =
             (text.lines().filter_map(member).collect(), DeclaredGroups::read(&text));
         let text: Text = toml::from_str(&text).map_err(|error: toml::de::Error| {
-            // Its first line says where; the others quote the file.
+            // The error's first line has the location. The rest quotes the file.
             broken(format!(
                 "{}: {}",
                 error.to_string().lines().next().unwrap_or_default(),
@@ -231,8 +230,8 @@ impl Lock {
         Ok(Some(Lock { members, groups, ..Lock::new(contracts.collect::<Result<_, _>>()?) }))
     }
 
-    /// What there is of an earlier run. A lock that is damaged, as a merge may leave it, has no
-    /// contracts, but still says what members are called.
+    /// Reads as much as possible of the previous lock file. A damaged file yields member names but
+    /// no contracts.
     #[must_use]
     pub fn of_earlier_run(folder: &Path) -> Lock {
         if let Ok(lock) = Lock::read(folder) {
@@ -245,13 +244,14 @@ impl Lock {
         }
     }
 
-    /// Writes both files where they differ; gives the names of those that were written.
+    /// Writes the lock and descriptor files if they changed, and returns the names of those
+    /// written.
     ///
     /// # Errors
-    /// When the file system refuses.
+    /// Fails if a file cannot be read or written.
     pub fn write(&self, folder: &Path) -> Result<Vec<&'static str>, LockError> {
         let mut written = Vec::new();
-        // The descriptors first: a lock that is there names descriptors that are there.
+        // Write the descriptors first, so that the lock file never refers to missing ones.
         for (name, bytes) in self.files().into_iter().rev() {
             let path = folder.join(name);
             if !read(&path)?.is_some_and(|there| is_same(name, &there, &bytes)) {
@@ -262,7 +262,7 @@ impl Lock {
         Ok(written)
     }
 
-    /// Every way in which the files of a folder are not this lock, with a diff of the text.
+    /// Compares the files in `folder` with this lock and returns the differences.
     ///
     /// # Errors
     /// When a file cannot be read.
@@ -309,7 +309,7 @@ impl Lock {
         );
         for (contract, files) in self.contracts.iter().zip(files) {
             let mut line = |key: &str, value: String| {
-                writeln!(text, "{key} = {value}").expect("a String takes everything")
+                writeln!(text, "{key} = {value}").expect("writing to a String cannot fail")
             };
             line("\n[[contract]]\nqueue", quoted(&contract.queue));
             line("version", contract.version.to_string());
@@ -317,8 +317,8 @@ impl Lock {
             if let Some(reply_type) = &contract.reply_type {
                 line("reply_type", quoted(reply_type));
             }
-            // A key and no comment: an older version must refuse a contract whose fingerprint it
-            // cannot compute.
+            // Use a key rather than a comment, so that older versions reject a contract whose
+            // fingerprint they cannot compute.
             if let Some(result_type) = &contract.result_type {
                 line("result_type", quoted(result_type));
             }
@@ -331,14 +331,14 @@ impl Lock {
         let groups = self.groups.lines();
         if !groups.is_empty() {
             write!(text, "\n# The declared consumer groups:\n{groups}")
-                .expect("a String takes everything");
+                .expect("writing to a String cannot fail");
         }
         if !self.members.is_empty() {
             text.push_str("\n# Members keep the names that they had before other queues came:\n");
         }
         for ((out, queue), name) in &self.members {
             writeln!(text, "{} in {out}", members::line(queue, name))
-                .expect("a String takes everything");
+                .expect("writing to a String cannot fail");
         }
         text
     }
@@ -355,8 +355,7 @@ impl Files {
         Some(files)
     }
 
-    /// Adds the files of one contract; gives the names by which the lock calls them, in their
-    /// order. Bytes that do not decode, which no registry gives out, are no file.
+    /// Adds a contract's files and returns their keys in order. Undecodable input adds nothing.
     fn add(&mut self, descriptor_set: &Bytes) -> Vec<String> {
         let set = RawFiles::decode(descriptor_set.clone()).unwrap_or_default();
         set.file.into_iter().map(|file| self.key_of(file)).collect()
@@ -416,14 +415,14 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, LockError> {
     }
 }
 
-/// Output, queue and name, if the line remembers what a member is called.
+/// Parses a member name comment into its output, queue and name.
 fn member(line: &str) -> Option<((String, String), String)> {
     let (of, name) = members::parse(line)?;
     let (queue, out) = of.split_once(" in ")?;
     Some(((out.to_owned(), queue.to_owned()), name.to_owned()))
 }
 
-/// Whether a file is the one that we would write; the lock is a text.
+/// Returns whether a file is up to date. The lock file is compared as normalized text.
 fn is_same(name: &str, there: &[u8], fresh: &[u8]) -> bool {
     there == fresh || name == LOCK && saved_text::plain(there).as_bytes() == fresh
 }

@@ -1,4 +1,4 @@
-//! What is read is what was written, and damage is found.
+//! Tests lock file round trips and corruption detection.
 
 use super::*;
 

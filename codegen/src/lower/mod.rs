@@ -1,4 +1,4 @@
-//! Decisions for a target language: from the schema to views whose strings are finished.
+//! Lowers the schema to ready-to-render template views for each target language.
 //!
 //! One module per language; nothing outside knows a language's keywords, and templates decide
 //! nothing.

@@ -92,8 +92,8 @@ fn files_that_are_there_already_are_imported_and_not_emitted() {
 
     for (pattern, place, said) in [
         ("shop/v2/*", "../gen", "`files` has shop/v2/*, but the output has no such file"),
-        ("shop/v1/*", "a\"; evil()", "shop/v1/* cannot be in"),
-        ("shop/v1/*", "/gen", "give a folder relative to the output"),
+        ("shop/v1/*", "a\"; evil()", "shop/v1/* has the invalid location"),
+        ("shop/v1/*", "/gen", "use a folder relative to the output"),
     ] {
         let refused = with(pattern, place).expect_err(place).to_string();
         assert!(refused.contains(said), "{refused}");

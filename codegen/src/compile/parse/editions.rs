@@ -8,8 +8,8 @@ use super::put_back::Original;
 use super::statements::{Scope, Walk};
 use super::tokens::TokenKind;
 
-/// Words that begin a statement of a message that is no singular field.
-const NO_FIELD: [&str; 7] =
+/// Keywords that start a statement other than a singular field.
+const NON_FIELD_KEYWORDS: [&str; 7] =
     ["message", "enum", "extend", "extensions", "reserved", "option", "oneof"];
 
 impl Walk<'_> {
@@ -24,18 +24,19 @@ impl Walk<'_> {
         self.found.syntax = match name.as_str() {
             "2023" if self.sign(1) == b'=' => Some(Syntax::Edition2023),
             "2024" if self.sign(1) == b'=' => Some(Syntax::Edition2024),
-            _ => return self.refuse(
-                0,
-                "this edition is not known; write `edition = \"2023\";` or `edition = \"2024\";`",
-            ),
+            _ => {
+                return self.refuse(
+                    0,
+                    "unknown edition; write `edition = \"2023\";` or `edition = \"2024\";`",
+                );
+            }
         };
         self.respell(0, "syntax");
         self.respell(2, "\"proto2\"");
         (3..2 + count).for_each(|at| self.respell(at, ""));
     }
 
-    /// Takes `export` or `local` from the start of a statement, and says where the statement begins
-    /// without it.
+    /// Strips a leading `export` or `local` and returns the statement's new start.
     pub(super) fn visibility(&mut self, scope: Scope, start: usize) -> usize {
         let visibility = match self.word(start) {
             "export" => Visibility::Export,
@@ -53,9 +54,11 @@ impl Walk<'_> {
                 self.found.visibility.push((self.tokens[start + 2].start, visibility));
                 return start + 1;
             }
-            (true, false) => {
-                self.refuse(start, "`export` and `local` stand only before `message` and `enum`")
-            }
+            (true, false) => self.refuse(
+                start,
+                "`export` and `local` are only allowed before `message` and \
+                    `enum`",
+            ),
             (false, true) => self.refuse(start, "`export` and `local` need `edition = \"2024\"`"),
             (false, false) => {}
         }
@@ -76,7 +79,7 @@ impl Walk<'_> {
                 self.refuse(start + 1, "edition 2024 has no `import weak`; use `import option`")
             }
             _ if self.found.option_imports > 0 => {
-                self.refuse(start, "`import` stands before all `import option`; move it up")
+                self.refuse(start, "`import` must come before every `import option`; move it up")
             }
             _ => {}
         }
@@ -104,7 +107,8 @@ impl Walk<'_> {
             ),
             "repeated" => {}
             "map" if self.sign(start + 1) == b'<' => {}
-            _ if scope == Scope::Oneof || scope == Scope::Message && NO_FIELD.contains(&word) => {}
+            _ if scope == Scope::Oneof
+                || scope == Scope::Message && NON_FIELD_KEYWORDS.contains(&word) => {}
             "" if self.sign(start) != b'.' => {}
             _ => self.found.edits.replace(
                 self.tokens[start].start,
@@ -120,10 +124,14 @@ impl Walk<'_> {
         for at in start + 1..end {
             match self.tokens[at].kind {
                 TokenKind::Text => {
-                    return self.refuse(at, "editions write a reserved name without quotes");
+                    return self.refuse(
+                        at,
+                        "in editions, reserved names must be written without \
+                        quotes",
+                    );
                 }
                 TokenKind::Word if has_names && (at == start + 1 || self.sign(at - 1) == b',') => {
-                    self.instead(
+                    self.replace_tokens(
                         at,
                         at + 1,
                         "\"r\"",

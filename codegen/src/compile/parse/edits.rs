@@ -1,4 +1,4 @@
-//! Other spellings in a text, none of which adds or takes a line; and places before and after them.
+//! Applies source edits that preserve line numbers, and maps positions back to the original.
 
 use std::borrow::Cow;
 
@@ -39,7 +39,7 @@ impl<'a> Lines<'a> {
     }
 }
 
-/// What is spelled otherwise, by its place in the text.
+/// Pending replacements, by source offset.
 #[derive(Debug, Default)]
 pub(super) struct Edits(Vec<Edit>);
 
@@ -63,7 +63,7 @@ impl Edits {
         let mut edited = String::with_capacity(text.len() + 8 * self.0.len());
         let mut columns = Vec::with_capacity(self.0.len());
         let (mut copied, mut line, mut line_start) = (0, 0, 0);
-        // Two that touch the same bytes: the first stands.
+        // If two edits overlap, the first wins.
         for edit in self.0 {
             if edit.start < copied {
                 continue;
@@ -88,13 +88,13 @@ impl Edits {
     }
 }
 
-/// Where another spelling stands in the edited text, from 0.
+/// The zero-based position of a replacement in the edited text.
 #[derive(Debug)]
 struct Column {
     line: usize,
     column: usize,
     length: usize,
-    /// The length of what was written.
+    /// The length of the replaced text.
     original: usize,
 }
 
@@ -104,10 +104,10 @@ pub(super) struct Edited<'a> {
 }
 
 impl Edited<'_> {
-    /// The column that a place of the edited text has in the original; both from 0.
+    /// Maps a column in the edited text to the original column. Both are zero-based.
     pub(super) fn original_column(&self, line: usize, column: usize) -> usize {
         let from = self.columns.partition_point(|edit| edit.line < line);
-        // What earlier spellings of the line have added, and what they have taken.
+        // Bytes added and removed by earlier edits on this line.
         let (mut added, mut taken) = (0, 0);
         for edit in self.columns[from..]
             .iter()
@@ -123,7 +123,7 @@ impl Edited<'_> {
         column + taken - added
     }
 
-    /// The file with its places as the original text has them.
+    /// Maps the file's source locations back to the original text.
     pub(super) fn with_original_places(
         &self,
         mut file: FileDescriptorProto,

@@ -1,9 +1,9 @@
-//! One text to a FileDescriptorProto, whose names and options are as they were written.
+//! Parses one source file into a FileDescriptorProto with unresolved names and options.
 //!
-//! `protox` parses. Where it refuses what protoc takes, it gets another spelling, and the
-//! descriptor gets back what was written (`put_back`); where it takes what protoc refuses, a breach
-//! is noted. `statements` finds both, `edits` keeps the places right. `protox` knows no editions,
-//! so `editions` spells them as proto2.
+//! The parser is `protox`, adjusted to match protoc. Syntax that only protoc accepts is rewritten
+//! before parsing and restored in the descriptor (`put_back`). Syntax that only `protox` accepts is
+//! recorded as a violation. `statements` finds both cases, `edits` tracks positions, and `editions`
+//! rewrites editions as proto2.
 
 mod editions;
 mod edits;
@@ -17,45 +17,45 @@ use protox::file::File;
 use qwerq_contracts::{Breach, editions::RETAIN_OPTIONS};
 
 use self::{edits::Lines, statements::Statements};
-use super::edition::{Edition, hand_features_to_entries};
-use super::mistake::Mistake;
+use super::edition::{Edition, copy_features_to_map_entries};
+use super::mistake::SourceError;
 
-/// A file whose names and options are as they were written.
+/// A parsed file with unresolved names and options.
 #[derive(Debug)]
 pub(super) struct ParsedFile {
     pub(super) proto: FileDescriptorProto,
-    /// `None`: it has a `syntax`.
+    /// The edition, or `None` for proto2 and proto3.
     pub(super) edition: Option<Edition>,
 }
 
-/// What has become of a text.
+/// The result of parsing one file.
 pub(super) struct Parsed {
     pub(super) file: ParsedFile,
-    /// What new contracts must not do, though it leaves no trace in the descriptor.
+    /// Rule violations that are visible only in the source. They are errors for new contracts.
     pub(super) breaches: Vec<Breach>,
 }
 
 /// Parses the text of the file that imports call `name`.
-pub(super) fn parse(name: &str, text: &str) -> Result<Parsed, Mistake> {
+pub(super) fn parse(name: &str, text: &str) -> Result<Parsed, SourceError> {
     let tokens = tokens::read(text);
     let lines = Lines::new(text);
     let found = Statements::read(text, &tokens.tokens);
     if let Some((at, message)) = found.refusal {
-        return Err(Mistake::in_file(name, Some(lines.place(at)), message));
+        return Err(SourceError::in_file(name, Some(lines.place(at)), message));
     }
     if let Some((at, import)) = found.bad_import {
-        return Err(Mistake::bad_import(name, lines.place(at), &import));
+        return Err(SourceError::bad_import(name, lines.place(at), &import));
     }
     let mut edits = found.edits;
-    // `protox` drops blank lines of comments. An asterisk keeps them: in front of a line it is no
-    // part of the comment.
+    // `protox` drops blank lines in block comments. A leading asterisk preserves the line without
+    // becoming part of the comment.
     tokens.blank_lines.iter().for_each(|at| edits.replace(*at, *at, "*"));
     let edited = edits.apply(text);
     let file =
         File::from_source(name, &edited.text).map(FileDescriptorProto::from).map_err(|error| {
             // Only the Debug text carries the place.
-            let said = format!("{error:?}");
-            let (place, message) = split_place(&said, name).unwrap_or((None, &said));
+            let report = format!("{error:?}");
+            let (place, message) = split_place(&report, name).unwrap_or((None, &report));
             let place = match place {
                 Some((line, column)) => (line, edited.original_column(line - 1, column - 1) + 1),
                 None if message.contains("comment terminator") => {
@@ -66,7 +66,7 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Parsed, Mistake> {
                 }
                 None => lines.place(text.trim_end().len()),
             };
-            Mistake::in_file(name, Some(place), message)
+            SourceError::in_file(name, Some(place), message)
         })?;
     let mut file = edited.with_original_places(file);
     put_back::put_back(&mut file, &found.originals, &lines);
@@ -76,12 +76,13 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Parsed, Mistake> {
         place: Some(lines.place(at)),
         message,
     };
-    let control =
-        tokens.control_character.map(|at| (at, "a text has no control characters".to_owned()));
+    let control = tokens
+        .control_character
+        .map(|at| (at, "control characters are not allowed in a .proto file".to_owned()));
     let edition = found.syntax.map(|syntax| {
         file.syntax = Some("editions".to_owned());
-        file.message_type.iter_mut().for_each(hand_features_to_entries);
-        // The labels that were added for the parser stand nowhere.
+        file.message_type.iter_mut().for_each(copy_features_to_map_entries);
+        // Labels inserted for the parser have no source location.
         file.source_code_info.iter_mut().for_each(|info| {
             info.location.retain(|at| !matches!(at.span[..], [_, from, to] if from == to))
         });
@@ -91,9 +92,9 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Parsed, Mistake> {
         Edition { syntax, option_imports: found.option_imports, visibility, retains_options }
     });
     let breaches: Vec<Breach> = found.breaches.into_iter().chain(control).map(breach).collect();
-    // No text in an edition was ever accepted with a breach.
+    // No release accepted violations in an edition file, so they are always errors.
     if let Some(breach) = breaches.first().filter(|_| edition.is_some()) {
-        return Err(Mistake::of_breach(breach));
+        return Err(SourceError::of_breach(breach));
     }
     Ok(Parsed { file: ParsedFile { proto: file, edition }, breaches })
 }

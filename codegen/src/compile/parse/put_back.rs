@@ -1,5 +1,4 @@
-//! What was written where the parser got another spelling, back into the descriptor: it is found by
-//! its place in the text.
+//! Restores values that were rewritten for the parser, matching them by source position.
 
 use std::collections::HashMap;
 
@@ -7,7 +6,7 @@ use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto};
 
 use super::edits::Lines;
 
-/// What was written.
+/// A source value that was replaced before parsing.
 #[derive(Debug, Clone)]
 pub(super) enum Original {
     ReservedName(String),
@@ -40,8 +39,7 @@ pub(super) fn put_back(
     file.source_code_info = places;
 }
 
-/// What was noted at the names of definitions, by their offset in the text, under the paths of
-/// these definitions.
+/// Re-keys `noted` from the source offset of each definition's name to its descriptor path.
 pub(super) fn by_path<T: Copy>(
     file: &FileDescriptorProto,
     noted: &[(usize, T)],

@@ -1,5 +1,4 @@
-//! A walk over the statements of a text, for the few things in which `protox` and protoc do not
-//! agree about a text.
+//! Scans statements for syntax that `protox` and protoc treat differently.
 
 use std::collections::HashSet;
 
@@ -12,20 +11,20 @@ use super::tokens::{Token, TokenKind};
 /// The highest number that `protox` takes in a reserved range; protoc takes any of 32 bits.
 const FIELD_NUMBER_MAX: i64 = (1 << 29) - 1;
 
-/// Options that protobuf had once.
+/// Options that have been removed from protobuf.
 const REMOVED_OPTIONS: [&str; 1] = ["php_generic_services"];
 
-/// What the walk has found; numbers are offsets in the text.
+/// The results of the scan. Positions are byte offsets in the source.
 #[derive(Debug, Default)]
 pub(super) struct Statements {
     pub(super) edits: Edits,
-    /// What was written where another spelling stands now.
+    /// The original values of rewritten tokens.
     pub(super) originals: Vec<(usize, Original)>,
     pub(super) breaches: Vec<(usize, String)>,
     /// An import that is not the name of a file below an include folder.
     pub(super) bad_import: Option<(usize, String)>,
     pub(super) second_package: Option<usize>,
-    /// The edition; `None`: the text has a `syntax`.
+    /// The edition, or `None` for proto2 and proto3.
     pub(super) syntax: Option<Syntax>,
     /// The first statement that the syntax or edition does not have.
     pub(super) refusal: Option<(usize, &'static str)>,
@@ -35,7 +34,7 @@ pub(super) struct Statements {
     pub(super) visibility: Vec<(usize, Visibility)>,
 }
 
-/// What a statement stands in.
+/// The kind of block that encloses a statement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
     File,
@@ -47,7 +46,7 @@ pub(super) enum Scope {
     Method,
 }
 
-/// The rpcs of a service: their names, and the types that are called by one word.
+/// A service's RPC names and the unqualified type names that they use.
 #[derive(Default)]
 struct Rpcs<'a> {
     names: HashSet<&'a str>,
@@ -74,7 +73,7 @@ pub(super) struct Walk<'a> {
     pub(super) tokens: &'a [Token],
     pub(super) found: Statements,
     has_package: bool,
-    /// Those of the present service.
+    /// The RPCs of the current service.
     rpcs: Rpcs<'a>,
 }
 
@@ -88,7 +87,7 @@ impl<'a> Walk<'a> {
             match self.sign(at) {
                 b'}' => {
                     if scope == Scope::Service {
-                        self.rpcs_end();
+                        self.check_shadowed_types();
                     }
                     if scopes.len() > 1 {
                         scopes.pop();
@@ -180,7 +179,7 @@ impl<'a> Walk<'a> {
         self.options(start, end);
     }
 
-    /// Names are relative to an include folder, and have no way up.
+    /// Checks that an import path is relative to an include folder and stays inside it.
     fn import(&mut self, start: usize, end: usize) {
         self.import_kind(start);
         let texts: Vec<&Token> =
@@ -193,7 +192,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Any text is a reserved name, and any number is in a reserved range.
+    /// Rewrites reserved names and ranges that only protoc accepts: it allows any string or number.
     fn reserved(&mut self, scope: Scope, start: usize, end: usize) {
         if self.found.syntax.is_some() {
             self.reserved_names_of_edition(start, end);
@@ -208,7 +207,7 @@ impl<'a> Walk<'a> {
                 let name: String =
                     self.tokens[from..at].iter().map(|text| self.content(text)).collect();
                 if !is_identifier(&name) && !name.contains('\\') {
-                    self.instead(from, at, "\"r\"", Original::ReservedName(name));
+                    self.replace_tokens(from, at, "\"r\"", Original::ReservedName(name));
                 }
                 continue;
             }
@@ -220,7 +219,7 @@ impl<'a> Walk<'a> {
             if let (Scope::Message, Some(number)) =
                 (scope, number.and_then(|number| i32::try_from(number).ok()))
             {
-                self.instead(at, at + 1, "1", Original::ReservedNumber(number));
+                self.replace_tokens(at, at + 1, "1", Original::ReservedNumber(number));
             }
             at += 1;
         }
@@ -255,7 +254,7 @@ impl<'a> Walk<'a> {
     }
 
     /// In a service, the name of an rpc hides a message of the same name.
-    fn rpcs_end(&mut self) {
+    fn check_shadowed_types(&mut self) {
         let Rpcs { names, types } = std::mem::take(&mut self.rpcs);
         let hidden = types.into_iter().filter(|(_, name)| names.contains(name));
         let breach = |(at, name)| {
@@ -275,7 +274,7 @@ impl<'a> Walk<'a> {
         let at =
             start + usize::from(matches!(self.word(start), "optional" | "required" | "repeated"));
         if self.word(at) == "map" && !self.word(at + 1).is_empty() && self.sign(at + 2) == b'=' {
-            self.instead(at, at + 1, "m", Original::TypeName("map".to_owned()));
+            self.replace_tokens(at, at + 1, "m", Original::TypeName("map".to_owned()));
         }
     }
 
@@ -307,7 +306,7 @@ impl<'a> Walk<'a> {
                     {
                         self.found.breaches.push((offset, format!("there is no option `{name}`")));
                     }
-                    // The largest of numbers is infinite.
+                    // Rewrite `-inf` as a literal that overflows to infinity.
                     if name != "default" && self.sign(at + 2) == b'-' && self.word(at + 3) == "inf"
                     {
                         self.infinite(at + 3);
@@ -341,7 +340,7 @@ impl<'a> Walk<'a> {
                 .breaches
                 .push((start, "a space is needed between a number and a word".to_owned()));
         }
-        // What is too large for an integer is a floating-point number.
+        // A literal too large for an integer is a float.
         if !text.starts_with('0')
             && text.bytes().all(|byte| byte.is_ascii_digit())
             && text.parse::<u64>().is_err()
@@ -350,7 +349,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Escapes that `protox` does not know, as some that it does.
+    /// Rewrites escapes that `protox` does not support into equivalent ones.
     fn escapes(&mut self, at: usize) {
         let (text, Token { start, .. }) = (self.text(at), self.tokens[at]);
         let mut rest = text;
@@ -361,7 +360,7 @@ impl<'a> Walk<'a> {
                 digits[0] >= b'4' && digits.iter().all(|digit| (b'0'..=b'7').contains(digit))
             });
             if let Some(octal) = octal {
-                // One byte has room for the lower eight of nine bits.
+                // An octal escape has nine bits. Keep the low eight.
                 self.found.edits.replace(
                     offset + 1,
                     offset + 2,
@@ -376,19 +375,25 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Gives the parser another spelling of some tokens.
-    pub(super) fn instead(&mut self, from: usize, to: usize, with: &str, original: Original) {
+    /// Replaces a range of tokens and records the original value.
+    pub(super) fn replace_tokens(
+        &mut self,
+        from: usize,
+        to: usize,
+        with: &str,
+        original: Original,
+    ) {
         let (start, end) = (self.tokens[from].start, self.tokens[to - 1].end);
         self.found.edits.replace(start, end, with);
         self.found.originals.push((start, original));
     }
 
-    /// What stands at a place among the tokens; nothing does behind the last.
+    /// Returns the text of token `at`, or an empty string past the end.
     fn text(&self, at: usize) -> &'a str {
         self.tokens.get(at).map_or("", |token| &self.text[token.start..token.end])
     }
 
-    /// The word at that place; empty: it is none.
+    /// Returns token `at` if it is a word, or else an empty string.
     pub(super) fn word(&self, at: usize) -> &'a str {
         self.tokens
             .get(at)
@@ -396,7 +401,7 @@ impl<'a> Walk<'a> {
             .map_or("", |token| &self.text[token.start..token.end])
     }
 
-    /// The sign at that place; 0: it is none.
+    /// Returns token `at` if it is punctuation, or else 0.
     pub(super) fn sign(&self, at: usize) -> u8 {
         match self.tokens.get(at).map(|token| token.kind) {
             Some(TokenKind::Sign(sign)) => sign,
@@ -404,20 +409,20 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// What stands between the quotes, escapes as they are.
+    /// Returns the contents of a string literal without unescaping them.
     pub(super) fn content(&self, text: &Token) -> &'a str {
         let text = &self.text[text.start..text.end];
         text.get(1..text.len() - 1).unwrap_or_default()
     }
 }
 
-/// What `protox` takes as a reserved name.
+/// Returns whether `protox` accepts `name` as a reserved name.
 fn is_identifier(name: &str) -> bool {
     name.starts_with(|c: char| c.is_ascii_alphabetic())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
-/// The letter that `\ud83d\ude00` writes in two halves, as UTF-16 does.
+/// Decodes an escaped UTF-16 surrogate pair such as `\ud83d\ude00`.
 fn surrogates(escape: &str) -> Option<u32> {
     let half = |escape: &str| u16::from_str_radix(escape.strip_prefix("\\u")?.get(..4)?, 16).ok();
     let halves = [half(escape)?, half(escape.get(6..)?)?];

@@ -1,7 +1,7 @@
-//! Words, numbers, texts and signs of a .proto, and what is odd about its comments. Mistakes are
-//! for the parser to tell.
+//! Tokenizes .proto source and records comments that need special handling. Syntax errors are left
+//! to the parser.
 
-/// What a token is.
+/// The kind of a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TokenKind {
     Word,
@@ -23,9 +23,9 @@ pub(super) struct Tokens {
     pub(super) tokens: Vec<Token>,
     /// Where the blank lines of block comments begin.
     pub(super) blank_lines: Vec<usize>,
-    /// Where a block comment begins that does not end.
+    /// The offset of an unterminated block comment.
     pub(super) open_comment: Option<usize>,
-    /// Where protoc takes a zero for the end of a comment.
+    /// The offset of a NUL byte, which protoc treats as the end of a comment.
     pub(super) control_character: Option<usize>,
 }
 

@@ -1,10 +1,9 @@
-//! Columns as gofmt aligns them: a cell is as wide as the widest in the run of lines that have a
-//! cell behind it.
+//! Aligns columns as gofmt does: each cell is padded to the widest in its run of consecutive lines.
 
 /// A line of a block that gofmt aligns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Row {
-    /// A line of its own, such as a comment: it ends the columns.
+    /// An unaligned line, such as a comment, which ends the current column run.
     Text(String),
     /// Nothing is printed, but columns end here.
     Break,
@@ -60,7 +59,7 @@ fn widths(rows: &[Row]) -> Vec<Vec<usize>> {
     runs_of.into_iter().map(|of| of.into_iter().map(|run| runs[run]).collect()).collect()
 }
 
-/// A function with at most one statement: gofmt leaves it in one line as long as that is short.
+/// Formats a function with at most one statement, on one line if gofmt would allow it.
 pub(super) fn function(head: &str, statement: &str) -> Vec<String> {
     const LONGEST: usize = 99;
     match statement {

@@ -1,6 +1,6 @@
-//! Names that are different in the schema and one in Go. protoc-gen-go emits them, and the Go
-//! compiler refuses. Here a type gets another name, with a warning (see `index`); what is no type
-//! is an error that names both.
+//! Detects distinct schema names that collide in Go, for which protoc-gen-go emits code that does
+//! not compile. Colliding types are renamed with a warning (see `index`). Other collisions are
+//! errors.
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
@@ -16,14 +16,14 @@ use crate::{
 /// The names that each package declares, by import path.
 pub(super) type Declarations = BTreeMap<String, Rc<BTreeSet<String>>>;
 
-/// Reports what would not compile, and gives all names.
+/// Reports name collisions and returns all declared names.
 pub(super) fn check(
     files: &[WholeFile],
     packages: &[Package],
     index: &Index<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Declarations {
-    // By package and name: what declares it.
+    // The element that declares each (package, name).
     let mut declared: BTreeMap<(&str, String), String> = BTreeMap::new();
     for (file, package) in files.iter().zip(packages).filter(|(_, package)| package.is_emitted()) {
         let source = Source::new(file, index, package);
@@ -39,7 +39,7 @@ pub(super) fn check(
         };
         declare_all(&source, index, &mut declare);
         for (of, name) in public_imports(file, files, packages, index) {
-            declare(name, format!("what the public import of {of} declares"), &[]);
+            declare(name, format!("a declaration publicly imported from {of}"), &[]);
         }
         renamed(&source, index, diagnostics);
     }
@@ -50,8 +50,8 @@ pub(super) fn check(
     names.into_iter().map(|(import_path, names)| (import_path, Rc::new(names))).collect()
 }
 
-/// The names that a file declares again because it imports them publicly from another package, with
-/// the file that they come from.
+/// Returns the names that a file re-exports from other packages through public imports, with their
+/// source files.
 fn public_imports(
     file: &WholeFile,
     files: &[WholeFile],
@@ -79,7 +79,7 @@ fn public_imports(
     other.flat_map(names).collect()
 }
 
-/// Says which types and values could not keep their names.
+/// Warns about renamed types and enum values.
 fn renamed(source: &Source<'_>, index: &Index<'_>, diagnostics: &mut Diagnostics) {
     for enumeration in &source.enums {
         let of = index.get(&enumeration.full_name).expect("the index has every type of the file");
@@ -90,7 +90,8 @@ fn renamed(source: &Source<'_>, index: &Index<'_>, diagnostics: &mut Diagnostics
             let (emitted, table) = (of.value_name(value), format!("{}_{value}", enumeration.name));
             if emitted != table && emitted.starts_with(&table) {
                 let message = format!(
-                    "{}.{value} is emitted as {emitted}, because {table} is a table of the enum",
+                    "{}.{value} is emitted as {emitted}, because {table} is the name of the \
+                     enum's lookup map",
                     enumeration.full_name
                 );
                 diagnostics.push(Diagnostic::warning(message).at(source.file.proto.name(), None));
@@ -109,8 +110,8 @@ fn renamed(source: &Source<'_>, index: &Index<'_>, diagnostics: &mut Diagnostics
             let line_column = Locations::line_column(&source.file.proto, path);
             let warning = Diagnostic::warning(message).at(source.file.proto.name(), line_column);
             diagnostics.push(warning.help(
-                "rename one of them to choose the Go names yourself; \
-                the wire format knows only numbers",
+                "rename one of them to choose the Go names yourself; renaming does not change the \
+                 wire format",
             ));
         }
     }
@@ -118,8 +119,8 @@ fn renamed(source: &Source<'_>, index: &Index<'_>, diagnostics: &mut Diagnostics
 
 fn clash(name: &str, old: &str, new: &str) -> Diagnostic {
     Diagnostic::error(format!("{old} and {new} are both {name} in Go")).help(
-        "rename one of them, or put their files into different Go packages by go_package; \
-            the wire format knows only numbers",
+        "rename one of them, or put their files into different Go packages with go_package; \
+         renaming does not change the wire format",
     )
 }
 
@@ -134,7 +135,7 @@ fn declare_all(
         for suffix in ["name", "value"] {
             declare(
                 format!("{name}_{suffix}"),
-                format!("the table {suffix} of enum {}", enumeration.full_name),
+                format!("the {suffix} lookup map of enum {}", enumeration.full_name),
                 &enumeration.path,
             );
         }

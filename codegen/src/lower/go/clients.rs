@@ -24,13 +24,13 @@ use crate::{
     output::MARK,
 };
 
-/// What the checks of value rules import: the path and the name.
+/// The (path, name) of each import that value rule checks need.
 const VALIDATION: [(&str, &str); 2] = [
     ("buf.build/go/protovalidate", "protovalidate"),
     ("google.golang.org/protobuf/proto", "proto"),
 ];
 
-/// The name of the package that the output folder is: the end of its import path, not a version.
+/// Returns the output's package name: the last import path element that is not a version.
 pub(super) fn package_name(module: &str) -> String {
     let is_version = |part: &&str| {
         part.strip_prefix('v')
@@ -38,15 +38,15 @@ pub(super) fn package_name(module: &str) -> String {
     };
     let part = module.rsplit('/').find(|part| !is_version(part)).unwrap_or(module);
     match names::sanitized(&part.to_lowercase()) {
-        // Nobody could import it.
+        // Package `main` cannot be imported.
         name if name == "main" => "main_".to_owned(),
         name => name,
     }
 }
 
-/// The packages of the contracts' types, by the names that this file gives them.
+/// Import aliases for the packages of the contracts' types.
 struct Aliases {
-    /// Names that the file has otherwise.
+    /// Identifiers already used in the file.
     taken: BTreeSet<String>,
     packages: Vec<Import>,
 }
@@ -55,7 +55,7 @@ struct Aliases {
 struct Import {
     path: String,
     alias: String,
-    /// What the package calls itself.
+    /// The package's declared name.
     name: String,
 }
 
@@ -104,22 +104,22 @@ pub(super) fn view(
     packages: &[Package],
     options: &GoOptions,
 ) -> ClientsFile {
-    // The text is made twice: a package must not be called as anything that the text says besides.
+    // Render a draft first to collect the identifiers that import aliases must avoid.
     let draft = view_with(BTreeSet::new(), contracts, model, index, &[], options);
     view_with(identifiers(&draft.text()), contracts, model, index, packages, options)
 }
 
-/// Every identifier of a Go text. Comments and literals have none.
+/// Returns the identifiers in Go source, skipping comments and string literals.
 fn identifiers(text: &str) -> BTreeSet<String> {
     let code = text.lines().map(|line| line.split("//").next().unwrap_or_default());
-    // What stands between quotes has an odd place.
+    // After splitting on quotes, the odd-numbered pieces are string contents.
     let code = code.flat_map(|line| line.split('"').step_by(2));
     let words = code.flat_map(|code| code.split(|c: char| !c.is_alphanumeric() && c != '_'));
     words.filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
 
-/// `taken` are the names that no package gets. Without packages, types are called by their own
-/// names only.
+/// Builds the view with import aliases that avoid `taken`. Without packages, type names are
+/// unqualified.
 fn view_with(
     taken: BTreeSet<String>,
     contracts: &[QueueContract],
@@ -154,14 +154,14 @@ fn view_with(
                 ("Service", format!("is called with {carried} and replies with {reply}"))
             }
             (None, Some(result)) => {
-                ("ResultQueue", format!("carries {carried} and has results of {result}"))
+                ("ResultQueue", format!("carries {carried} and has the result type {result}"))
             }
             (None, None) => ("Queue", format!("carries {carried}")),
         };
         let types = answer
             .as_ref()
             .map_or_else(|| message.clone(), |answer| format!("{message}, {answer}"));
-        members.push(format!("// {member} is queue {queue}, which {doc}."));
+        members.push(format!("// {member} is the client for queue {queue}, which {doc}."));
         members.push(format!("{member} *{RUNTIME}.{kind}[{types}]"));
         let variable = contract_variable(words);
         let value = format!("{RUNTIME}.New{kind}[{types}](client, &{variable}),");
@@ -238,8 +238,8 @@ fn contract_variable(words: &str) -> String {
     }
 }
 
-/// What the constants of a queue's groups begin with, as in `OrdersGroup_Billing`. No other name of
-/// the file has an underscore.
+/// Returns the prefix of a queue's group constants, as in `OrdersGroup_Billing`. No other name in
+/// the file contains an underscore.
 fn group_prefix(words: &str) -> String {
     let name = words.to_upper_camel_case();
     if name.starts_with(|c: char| c.is_ascii_digit()) {

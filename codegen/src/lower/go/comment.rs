@@ -1,6 +1,6 @@
-//! Comments of the schema as Go comments. A comment directly above a declaration is a doc comment,
-//! and gofmt lays those out: lists, code blocks and headings get one form, `go/doc/comment`'s,
-//! which is followed here. Text is changed only where Go would obey it.
+//! Converts schema comments to Go comments. Doc comments follow the `go/doc/comment` layout that
+//! gofmt applies to lists, code blocks and headings. The wording is changed only where Go would
+//! treat it as a directive.
 
 use prost_types::source_code_info::Location;
 
@@ -9,7 +9,7 @@ pub(super) fn doc(text: &str) -> Vec<String> {
     layout(&lines(text))
 }
 
-/// A comment behind something in its line; more than one line has no place there.
+/// Returns a trailing comment, if it is a single line.
 pub(super) fn trailing(location: Option<&Location>) -> Option<String> {
     let text = location?.trailing_comments.as_deref().filter(|text| !text.is_empty())?;
     let lines = lines(text);
@@ -17,7 +17,7 @@ pub(super) fn trailing(location: Option<&Location>) -> Option<String> {
     Some(format!("//{line}").trim_end().to_owned())
 }
 
-/// A comment that stands for itself: its lines, as they are.
+/// Formats a detached comment without reflowing it.
 pub(super) fn standalone(text: &str) -> Vec<String> {
     lines(text).into_iter().map(|line| format!("//{line}").trim_end().to_owned()).collect()
 }
@@ -25,12 +25,11 @@ pub(super) fn standalone(text: &str) -> Vec<String> {
 /// The text's lines without comment marks.
 fn lines(text: &str) -> Vec<String> {
     let text = text.strip_suffix('\n').unwrap_or(text);
-    text.split('\n').map(harmless).collect()
+    text.split('\n').map(escape_directive).collect()
 }
 
-/// A line that Go's tools do not obey: `go generate` runs `//go:generate`, `// +build` hides the
-/// file, and `//line` moves its errors.
-fn harmless(line: &str) -> String {
+/// Neutralizes Go directives such as `//go:generate`, `// +build` and `//line`.
+fn escape_directive(line: &str) -> String {
     if line.starts_with("go:") || (line.starts_with("line ") && line.contains(':')) {
         return format!(" {line}");
     }
@@ -224,7 +223,7 @@ impl Document {
 fn print_block(block: &Block, out: &mut Vec<String>) {
     match block {
         Block::Paragraph(lines) => {
-            out.extend(curly(&lines.join("\n")).split('\n').map(str::to_owned))
+            out.extend(curly_quotes(&lines.join("\n")).split('\n').map(str::to_owned))
         }
         Block::Heading(text) => out.push(format!("# {text}")),
         Block::Code(lines) => {
@@ -253,7 +252,7 @@ fn print_item(item: &Item, out: &mut Vec<String>) {
         out.push(bullet.clone());
     }
     for (at, paragraph) in item.paragraphs.iter().enumerate() {
-        let text = curly(&paragraph.join("\n"));
+        let text = curly_quotes(&paragraph.join("\n"));
         for (line_at, line) in text.split('\n').enumerate() {
             match (at, line_at) {
                 (0, 0) => out.push(format!("{bullet}{line}")),
@@ -267,9 +266,9 @@ fn print_item(item: &Item, out: &mut Vec<String>) {
     }
 }
 
-/// Two backquotes or two apostrophes are typographic quotes. Three and more backquotes are left
-/// alone, and so are URLs.
-fn curly(text: &str) -> String {
+/// Converts pairs of backquotes or apostrophes to curly quotes, except in URLs and longer runs of
+/// backquotes.
+fn curly_quotes(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(c) = rest.chars().next() {
@@ -297,7 +296,7 @@ fn curly(text: &str) -> String {
     out
 }
 
-/// What stands in brackets, line ends read as spaces.
+/// Returns each bracketed span, with newlines replaced by spaces.
 fn bracketed(text: &str) -> Vec<String> {
     let (mut found, mut open) = (Vec::new(), None);
     for c in text.chars() {
@@ -339,7 +338,7 @@ fn spans(lines: &[&str]) -> Vec<Span> {
             at += 1;
         }
         let mut end = at;
-        // Lists and code that only go on with an indent belong to what follows.
+        // An unindented start of a list or code block belongs to the indented span that follows.
         if at < lines.len() && !lines[at].is_empty() && list_marker(lines[at]).is_none() {
             if list_marker(lines[at - 1]).is_some() {
                 force_indent = end;
@@ -394,7 +393,7 @@ fn is_indented(line: &str) -> bool {
     line.starts_with([' ', '\t'])
 }
 
-/// Without the white space that all lines begin with, and without empty lines around.
+/// Removes common indentation and surrounding blank lines.
 fn unindent(lines: &[&str]) -> Vec<String> {
     let Some(first) = lines.iter().position(|line| !line.is_empty()) else { return Vec::new() };
     let last = lines.iter().rposition(|line| !line.is_empty()).expect("there is a first one");

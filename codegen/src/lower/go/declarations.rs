@@ -1,5 +1,5 @@
-//! The text of a file's enums, messages and extensions, as protoc-gen-go's open struct API has them
-//! and gofmt leaves them.
+//! Generates gofmt-formatted enums, messages and extensions, matching protoc-gen-go's open struct
+//! API.
 
 use qwerq_sdk_templates::go::{
     EnumDeclaration, ExtensionEntry, ExtensionVariables, Extensions, Getter, MessageDeclaration,
@@ -17,7 +17,7 @@ use super::{
 };
 use crate::ir::locations::{ENUM_VALUE, MESSAGE_FIELD, MESSAGE_ONEOF, index as path_index};
 
-/// What an element of a file says about itself in `options.deprecated`.
+/// Reads an element's `options.deprecated`.
 macro_rules! is_deprecated {
     ($proto:expr) => {
         $proto.options.as_ref().is_some_and(|options| options.deprecated())
@@ -94,7 +94,7 @@ pub(super) fn message(source: &mut Source<'_>, at: usize) -> String {
     text
 }
 
-/// Takes a message out of the source for a while, so that both can be used.
+/// Temporarily moves a message out of `source`, so that both can be borrowed.
 fn take<'a>(source: &mut Source<'a>, at: usize) -> Message<'a> {
     let slot = &mut source.messages[at];
     let placeholder = Message {
@@ -134,7 +134,7 @@ fn field_path(message: &Message<'_>, at: usize) -> Vec<i32> {
     [message.path.as_slice(), &[MESSAGE_FIELD, path_index(at)]].concat()
 }
 
-/// The fields that stand in the struct: of a oneof's, the first stands for all.
+/// Returns the struct's fields. A oneof appears once, at the position of its first field.
 fn struct_fields(source: &mut Source<'_>, message: &Message<'_>) -> Vec<String> {
     let mut rows = vec![Row::Cells(vec![
         "state".to_owned(),
@@ -167,7 +167,7 @@ fn oneof_field(source: &Source<'_>, message: &Message<'_>, at: usize, rows: &mut
     for field in message.fields.iter().filter(|field| field.oneof == Some(at)) {
         more.push_str(&format!("\t*{}\n", field.wrapper));
     }
-    // A oneof is never said to be deprecated, not even with its file.
+    // A oneof is never marked deprecated, even if its file is.
     let mut text = source
         .location(&path)
         .and_then(|location| location.leading_comments.clone())

@@ -1,5 +1,4 @@
-//! What stands behind a file's declarations: its descriptor as a string, and the tables by which
-//! the runtime ties Go types to it.
+//! Generates a file's embedded descriptor and the tables that bind Go types to it.
 
 use std::collections::HashMap;
 
@@ -10,12 +9,11 @@ use super::{
     source::Source,
 };
 
-/// The descriptor's bytes as an expression of many lines, one for each byte 0x0a, which messages
-/// often begin with.
+/// Formats the descriptor as a multiline string expression, breaking after each 0x0a byte.
 pub(super) fn raw_expression(descriptor: &[u8]) -> String {
     let mut expression = "\"\"".to_owned();
     let mut pieces: Vec<&[u8]> = descriptor.split_inclusive(|byte| *byte == b'\n').collect();
-    // What ends in 0x0a has an empty piece behind it, as when split between.
+    // Splitting on a trailing 0x0a yields a final empty piece.
     if descriptor.is_empty() || descriptor.ends_with(b"\n") {
         pieces.push(b"");
     }
@@ -26,8 +24,7 @@ pub(super) fn raw_expression(descriptor: &[u8]) -> String {
     expression
 }
 
-/// The two tables: which Go types there are, and which of them each reference means, in the order
-/// in which the runtime looks them up.
+/// The Go type table and the dependency index table, in the runtime's lookup order.
 struct Tables<'a> {
     index: &'a Index<'a>,
     seen: HashMap<String, usize>,
@@ -36,7 +33,7 @@ struct Tables<'a> {
 }
 
 impl<'a> Tables<'a> {
-    /// Enters a type, once.
+    /// Adds a type if it is not in the table yet.
     fn enter(&mut self, of: &Type<'_>, source: &mut Source<'_>) {
         if self.seen.contains_key(&of.full_name) {
             return;
@@ -47,7 +44,7 @@ impl<'a> Tables<'a> {
             Definition::Message(message)
                 if message.options.as_ref().is_some_and(|options| options.map_entry()) =>
             {
-                // The original names it all the same, so that an import may count as used.
+                // protoc-gen-go qualifies the name anyway, which marks its import as used.
                 let _ = source.imports.qualify(&of.ident);
                 "nil".to_owned()
             }
@@ -119,7 +116,7 @@ pub(super) fn tables(source: &mut Source<'_>) -> Vec<String> {
     lines
 }
 
-/// Enters all references, and gives the sub-lists, the last one first.
+/// Records all references and returns the sub-lists in reverse order.
 fn references(
     source: &mut Source<'_>,
     tables: &mut Tables<'_>,
@@ -150,7 +147,8 @@ fn references(
         .iter()
         .flat_map(|service| {
             service.method.iter().map(|method| {
-                // It stands in a comment, and brokers take any text as the name of a method.
+                // Escape the name: it goes into a comment, and brokers accept any string as a
+                // method name.
                 let name =
                     format!("{}.{}", service.name(), qwerq_proto::printable::line(method.name()));
                 (crate::ir::qualified(package, &name), method.input_type(), method.output_type())
@@ -195,8 +193,7 @@ fn block(head: &str, lines: Vec<String>) -> Vec<String> {
     block
 }
 
-/// What the init function does first: the other files of the package that this one needs, then the
-/// oneofs' wrapper types.
+/// Returns the statements that initialize same-package dependencies, then the oneof wrapper types.
 pub(super) fn inits(source: &Source<'_>, same_package: &[String]) -> Vec<String> {
     let mut lines: Vec<String> =
         same_package.iter().map(|file| format!("{}()", Source::init_function(file))).collect();

@@ -20,7 +20,7 @@ use super::{
 pub(super) enum Syntax {
     Proto2,
     Proto3,
-    /// Lowered to the words of proto3.
+    /// An edition file, lowered to proto3.
     Edition,
 }
 
@@ -30,7 +30,7 @@ pub(super) struct Field<'a> {
     pub(super) name: String,
     /// The type that wraps it in a oneof.
     pub(super) wrapper: String,
-    /// Its oneof's index, not of one that only stands for `optional`.
+    /// The index of the containing oneof, unless it is synthetic.
     pub(super) oneof: Option<usize>,
     syntax: Syntax,
 }
@@ -38,12 +38,12 @@ pub(super) struct Field<'a> {
 pub(super) struct Oneof<'a> {
     pub(super) proto_name: &'a str,
     pub(super) name: String,
-    /// It only stands for `optional`.
+    /// Whether this is the synthetic oneof of a proto3 `optional` field.
     pub(super) synthetic: bool,
 }
 
-/// Names that messages have already. protoc-gen-go forgets the last, and what it emits for such a
-/// field does not compile.
+/// Method names that fields must avoid. protoc-gen-go omits the last one and emits invalid code for
+/// it.
 const RESERVED: [&str; 9] = [
     "Reset",
     "String",
@@ -59,9 +59,8 @@ const RESERVED: [&str; 9] = [
 /// Names the fields and oneofs of a message whose Go name is `ident`, and whose nested types have
 /// those of `nested`.
 ///
-/// A name that is taken, or whose getter is, gets an underscore behind, field by field; a oneof is
-/// named after its first field. Whatever one thinks of these rules, they are the names that Go
-/// programs use.
+/// An underscore is appended while a name or its getter is taken. A oneof's name is assigned right
+/// after that of its first field. These rules match protoc-gen-go, whose names Go programs rely on.
 pub(super) fn of_message<'a>(
     message: &'a DescriptorProto,
     ident: &str,
@@ -99,8 +98,8 @@ pub(super) fn of_message<'a>(
             .filter(|at| *at < oneofs.len());
         if let Some(at) = at {
             if !std::mem::replace(&mut begun[at], true) {
-                // protoc-gen-go forgets that oneofs have getters, too, and what it emits for a
-                // field `get_x` beside a oneof `x` does not compile. One of `optional` has none.
+                // Unlike protoc-gen-go, reserve the oneof's getter too, so that a field `get_x`
+                // next to a oneof `x` compiles. Synthetic oneofs have no getter.
                 oneofs[at].name =
                     unique(std::mem::take(&mut oneofs[at].name), !proto.proto3_optional());
             }
@@ -154,7 +153,7 @@ impl<'a> Field<'a> {
         self.proto.type_name.as_deref().and_then(|name| index.get(name))
     }
 
-    /// Unset is something else than a default value.
+    /// Returns whether an unset field is distinguishable from its default value.
     pub(super) fn has_presence(&self) -> bool {
         if self.proto.label() == Label::Repeated {
             return false;
@@ -300,7 +299,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// What the getter returns for an unset field. `message` is the Go name of the message.
+    /// Returns the getter's result for an unset field. `message` is the message's Go name.
     pub(super) fn default_value(
         &self,
         message: &str,
@@ -396,7 +395,7 @@ impl Type<'_> {
     }
 }
 
-/// The bytes that a descriptor's default value means.
+/// Decodes the escapes in a descriptor's default value.
 fn unescape(text: &str) -> Vec<u8> {
     let bytes = text.as_bytes();
     let mut out = Vec::with_capacity(bytes.len());
@@ -436,7 +435,7 @@ fn unescape(text: &str) -> Vec<u8> {
     out
 }
 
-/// Bytes as protobuf's text writes them.
+/// Escapes bytes for the protobuf text format.
 fn escape(bytes: &[u8]) -> String {
     let mut out = String::new();
     for byte in bytes {

@@ -1,6 +1,6 @@
 //! Floating-point defaults, as `strconv.FormatFloat(f, 'g', -1, ...)` writes them.
 
-/// A descriptor's text; what lies beyond the range of 32 bits is infinite, as protoc reads it.
+/// Parses a `float` default. Out-of-range values become infinite, as in protoc.
 #[expect(clippy::cast_possible_truncation, reason = "rounding to 32 bits is what is asked for")]
 pub(super) fn parse_32(text: &str) -> f32 {
     text.parse().unwrap_or_else(|_| parse_64(text) as f32)
@@ -41,7 +41,7 @@ fn named(value: f64) -> Option<String> {
     Some(name.to_owned())
 }
 
-/// From `d.ddde-7`, the shortest digits that give the number.
+/// Converts the shortest scientific form, such as `d.ddde-7`, to Go's format.
 fn shortest(scientific: &str) -> String {
     let (mantissa, exponent) = scientific.split_once('e').expect("Rust writes an exponent");
     let exponent: i32 = exponent.parse().expect("Rust writes a whole exponent");

@@ -1,4 +1,4 @@
-//! Public imports: the file that imports says again, as aliases, all that the other one declares.
+//! Re-exports the declarations of public imports as aliases.
 
 use super::{field::Field, imports::Imports, source::Source};
 
@@ -17,8 +17,7 @@ pub(super) fn forward(of: &Source<'_>, imports: &mut Imports) -> String {
     text
 }
 
-/// What the file declares for others to see, with the keyword of its declaration, in the order of
-/// the text.
+/// Returns the keyword and name of each exported declaration, in source order.
 pub(super) fn exported(of: &Source<'_>) -> Vec<(&'static str, String)> {
     let mut declared: Vec<(&'static str, String)> = Vec::new();
     let mut say = |keyword: &'static str, name: String| {

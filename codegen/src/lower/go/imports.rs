@@ -1,6 +1,5 @@
-//! The imports of one file. A package is called by the end of its path; what clashes with another
-//! one, or with a predeclared identifier, gets a number, in the order in which the text first names
-//! them.
+//! Tracks one file's imports. A package is named after its last path element. Names that collide
+//! with another import or a predeclared identifier are numbered in order of first use.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,8 +8,7 @@ use std::{
 
 use super::{index::Ident, names};
 
-/// Names that no import may have: `x` is what generated methods call their message, and the others
-/// are functions wherever they stand.
+/// Forbidden import names: the receiver `x` of generated methods, and Go's special functions.
 const OWN: [&str; 3] = ["x", "init", "main"];
 
 /// Go's predeclared identifiers.
@@ -68,11 +66,11 @@ pub(super) struct Imports {
     own: String,
     names: BTreeMap<String, String>,
     blank: BTreeSet<String>,
-    /// What the package itself declares.
+    /// The names declared by this package.
     declared: Rc<BTreeSet<String>>,
 }
 
-/// Whether an import may be called so, as far as the language is concerned.
+/// Returns whether `name` can be used as an import alias.
 pub(super) fn is_allowed(name: &str) -> bool {
     !PREDECLARED.contains(&name) && !OWN.contains(&name)
 }
@@ -87,7 +85,7 @@ impl Imports {
         }
     }
 
-    /// The package has these names itself.
+    /// Reserves the names declared by this package.
     pub(super) fn declare(&mut self, names: &Rc<BTreeSet<String>>) {
         self.declared = Rc::clone(names);
     }
@@ -102,7 +100,7 @@ impl Imports {
         self.of(&ident.import_path, &ident.name)
     }
 
-    /// A name of a package as this file writes it.
+    /// Qualifies `name` with its package's import alias.
     pub(super) fn of(&mut self, import_path: &str, name: &str) -> String {
         if import_path == self.own {
             return name.to_owned();

@@ -1,7 +1,7 @@
-//! Every type by its full name: what it is called in Go, where it lives, and its descriptor.
+//! Maps each full type name to its Go name, package and descriptor.
 //!
-//! Two types of one package may become one in Go (`Foo` and `foo`). The first in the text keeps its
-//! name, the next gets a number, which its nested types and values follow.
+//! If two types collide in Go (`Foo` and `foo`), the first keeps its name. The second gets a
+//! numeric suffix, which its nested types and values inherit.
 
 use std::collections::{HashMap, HashSet};
 
@@ -27,11 +27,11 @@ pub(super) struct Type<'a> {
     pub(super) full_name: String,
     pub(super) ident: Ident,
     pub(super) definition: Definition<'a>,
-    /// The Go name that it would have, were it alone.
+    /// The Go name before collisions are resolved.
     pub(super) natural: String,
-    /// Another type has its name already.
+    /// Whether a collision forced a numeric suffix.
     pub(super) numbered: bool,
-    /// What the names of an enum's values begin with.
+    /// The prefix of an enum's value names.
     value_scope: String,
     /// The file's protobuf package.
     package: &'a str,
@@ -46,12 +46,12 @@ pub(super) enum Definition<'a> {
 /// All types of all files.
 pub(super) struct Index<'a> {
     types: HashMap<String, Type<'a>>,
-    /// Names that some type has, or would like to have.
+    /// All assigned and preferred type names.
     wanted: HashSet<Ident>,
     taken: HashSet<Ident>,
 }
 
-/// Where a type stands.
+/// The scope that contains a type.
 struct Scope<'s, 'a> {
     file: &'a FileDescriptorProto,
     package: &'s Package,
@@ -140,13 +140,13 @@ impl<'a> Index<'a> {
 }
 
 impl Type<'_> {
-    /// The enum's name as struct tags say it.
+    /// Returns the enum name used in struct tags.
     pub(super) fn legacy_name(&self) -> String {
         qualified(self.package, &self.natural)
     }
 
-    /// The Go name of one of the enum's values: an enum in a message gives them the message's name.
-    /// `name` and `value` get a number where the enum's own tables are called so.
+    /// Returns an enum value's Go name. Values of a nested enum are prefixed with the message name.
+    /// `name` and `value` get a suffix if they collide with the enum's lookup maps.
     pub(super) fn value_name(&self, value: &str) -> String {
         let plain = format!("{}_{value}", self.value_scope);
         let Definition::Enum(enumeration) = self.definition else { return plain };

@@ -42,8 +42,8 @@ use index::Index;
 use package::Package;
 use source::Source;
 
-/// The version of protoc-gen-go whose text is emitted, and the least one of
-/// google.golang.org/protobuf that runs it.
+/// The protoc-gen-go version that the output matches, and the minimum google.golang.org/protobuf
+/// version.
 const PROTOBUF_VERSION: &str = "v1.36.12";
 
 /// `protoimpl.GenVersion` of that version.
@@ -53,7 +53,7 @@ const GENERATION: u32 = 20;
 const FILE_PACKAGE: i32 = 2;
 const FILE_SYNTAX: i32 = 12;
 
-/// What `Queues` has beside its queues, and the method that serves a service.
+/// The built-in members of `Queues`, and the prefix of its serve methods.
 pub(crate) const RESERVED: Reserved =
     Reserved { members: &["client", "close"], prefixes: &["serve"] };
 
@@ -73,8 +73,8 @@ pub(crate) fn lower(
                 options.module
             ))
             .help(
-                "give the import path that the output folder has in your module: \
-                    example.com/shop/queues",
+                "specify the import path of the output folder in your module, such as \
+                 example.com/shop/queues",
             ),
         );
         return Vec::new();
@@ -124,8 +124,7 @@ fn is_import_path(path: &str) -> bool {
     path.split('/').all(part)
 }
 
-/// The files of the runtime, if it is part of the output. They say that they are generated as the
-/// others do.
+/// Returns the runtime files with a generated-code header, if the runtime is copied.
 fn runtime(options: &GoOptions) -> Vec<OutputFile> {
     if options.runtime == Runtime::Package {
         return Vec::new();
@@ -229,8 +228,8 @@ fn messages(
     .text()
 }
 
-/// Imports what the file imports: the aliases of public imports, and the files of the same Go
-/// package.
+/// Adds the file's imports. Returns the aliases for public imports and the same-package
+/// dependencies.
 fn imported(
     files: &[WholeFile],
     packages: &[Package],

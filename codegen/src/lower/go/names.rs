@@ -1,5 +1,4 @@
-//! Go's words for protobuf's: identifiers as protoc-gen-go makes them, and literals as
-//! `strconv.Quote` writes them.
+//! Go identifiers that match protoc-gen-go, and literals that match `strconv.Quote`.
 
 /// Go's keywords.
 const KEYWORDS: [&str; 25] = [
@@ -30,8 +29,7 @@ const KEYWORDS: [&str; 25] = [
     "var",
 ];
 
-/// An exported identifier. An underscore goes where a lower-case letter follows, which becomes
-/// upper case; `.` becomes an underscore.
+/// Converts a name to an exported identifier: `_x` becomes `X`, and `.` becomes an underscore.
 pub(super) fn camel(name: &str) -> String {
     let bytes = name.as_bytes();
     let lower_at = |at: usize| bytes.get(at).is_some_and(u8::is_ascii_lowercase);
@@ -107,8 +105,8 @@ fn push_escaped(out: &mut String, c: char) {
     }
 }
 
-/// Letters, marks, numbers, punctuation and symbols. Behind another character, Rust's debug form
-/// escapes exactly what is none of these.
+/// Returns whether `c` is a letter, mark, number, punctuation or symbol. After the first character
+/// of a string, Rust's debug format escapes everything else.
 fn is_printable(c: char) -> bool {
     let text: String = ['a', c].iter().collect();
     !text.escape_debug().any(|escaped| escaped == '\\')

@@ -1,11 +1,9 @@
-//! Which Go package a file belongs to: its import path, its name, and where its text goes in the
-//! output.
+//! Assigns each file a Go package and an output path.
 //!
-//! All packages lie below the output folder, whose own import path is the module. What the project
-//! states for a file counts first, and may name a package elsewhere, which is then imported and not
-//! emitted. A `go_package` below the module decides next; elsewhere, and without one, the folder
-//! follows the protobuf package, because somebody else's import path cannot be written to. What a
-//! `go_package` keeps apart within one protobuf package stays apart.
+//! The `files` option takes precedence, and may name an external package, which is imported instead
+//! of generated. Next comes a `go_package` inside the output's import path. Otherwise the folder
+//! follows the protobuf package, since we cannot write outside the output. Files of one protobuf
+//! package stay separate if their `go_package` options differ.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -44,11 +42,11 @@ const WELL_KNOWN: [(&str, &str); 13] = [
     ("google/protobuf/wrappers.proto", "types/known/wrapperspb"),
 ];
 
-/// Names of folders that Go gives a meaning, or refuses because Windows does.
+/// Folder names that are special to Go or reserved on Windows.
 const SPECIAL_FOLDERS: [&str; 8] =
     ["internal", "testdata", "vendor", RUNTIME, "aux", "con", "nul", "prn"];
 
-/// Ends of a file's name by which Go leaves it out of a build.
+/// File name suffixes that Go treats as build constraints.
 const BUILD_SUFFIXES: &str = " aix android darwin dragonfly freebsd hurd illumos ios js linux \
     nacl netbsd openbsd plan9 solaris wasip1 windows zos 386 amd64 amd64p32 arm arm64 arm64be \
     armbe loong64 mips mips64 mips64le mips64p32 mips64p32le mipsle ppc ppc64 ppc64le riscv \
@@ -64,14 +62,13 @@ pub(super) struct Package {
 }
 
 impl Package {
-    /// Whether its files are part of the output: well-known ones are the library's, and others may
-    /// be somebody else's.
+    /// Returns whether the package is generated, rather than well known or external.
     pub(super) fn is_emitted(&self) -> bool {
         !self.folder.is_empty()
     }
 
-    /// As [`GoOptions::files`] says it: the name behind the path, where it is not the path's last
-    /// part.
+    /// Formats the package for [`GoOptions::files`], adding `;name` if it differs from the last
+    /// path element.
     pub(super) fn statement(&self) -> String {
         let says_it = self.import_path.rsplit('/').next() == Some(self.name.as_str());
         if says_it {
@@ -122,15 +119,14 @@ pub(super) fn assign(
     packages
 }
 
-/// The package's name, or another one where Go gives that a meaning: nobody can import `main`, and
-/// `documentation` is not built.
+/// Returns the package name, avoiding `main` (not importable) and `documentation` (not built).
 fn importable(package: &Package) -> String {
     let is_special =
         package.is_emitted() && matches!(package.name.as_str(), "main" | "documentation");
     if is_special { format!("{}_", package.name) } else { package.name.clone() }
 }
 
-/// The packages that the project itself states, by file.
+/// Returns the packages configured by the `files` option, by file.
 fn stated<'a>(
     files: &'a [WholeFile],
     options: &GoOptions,
@@ -148,7 +144,8 @@ fn stated<'a>(
                     "`files` has {pattern}, but the output has no such file"
                 ))
                 .help(
-                    "write .proto files as imports do, with `*` for any text, or remove the entry",
+                    "use the import path of a .proto file, with `*` as a wildcard, or remove the \
+                     entry",
                 ),
             );
         }
@@ -165,8 +162,8 @@ fn stated<'a>(
                     "`files`: {pattern} cannot be the Go package {stated:?}"
                 ))
                 .help(format!(
-                    "give an import path such as {}/shop, not that of the clients \
-                        or of the runtime",
+                    "use an import path such as {}/shop that differs from those of the clients \
+                     and the runtime",
                     options.module
                 )),
             );
@@ -212,8 +209,7 @@ fn wish(file: &WholeFile, module: &str, is_split: bool) -> Package {
     }
     let (path, stated) = go_package(file);
     let below = path.strip_prefix(module).and_then(|rest| rest.strip_prefix('/'));
-    // The option comes from whoever registered the contract, and becomes a folder and a word of the
-    // code.
+    // The option is untrusted input that becomes a folder name and an identifier.
     let below = below.filter(|below| *below != RUNTIME && super::is_import_path(below));
     let base = path.rsplit('/').next().unwrap_or_default();
     let own_folder = || match folder_of(file.proto.package()) {
@@ -246,7 +242,7 @@ fn folder_of(package: &str) -> String {
     package.split('.').map(part).collect::<Vec<_>>().join("/")
 }
 
-/// `shop.v1` -> `shopv1`, because a package called `v1` says nothing where it is used.
+/// Maps `shop.v1` to `shopv1`, since `v1` alone would be a meaningless package name.
 fn name_of(package: &str) -> String {
     let mut parts = package.rsplit('.');
     let last = parts.next().filter(|last| !last.is_empty()).unwrap_or("types");
@@ -280,7 +276,7 @@ pub(super) fn output_path(file: &str, package: &Package, taken: &mut BTreeSet<St
         .into_iter()
         .chain((2..).map(|n| format!("{}_{n}", stem.replace('/', "_"))));
     let path = candidates.map(|stem| format!("{}/{}.pb.go", package.folder, safe(&stem)));
-    // Not only by case, for file systems that do not tell it apart.
+    // Paths must be unique on case-insensitive file systems too.
     let path = path
         .into_iter()
         .find(|path| taken.insert(path.to_lowercase()))
@@ -288,8 +284,7 @@ pub(super) fn output_path(file: &str, package: &Package, taken: &mut BTreeSet<St
     PathBuf::from(path)
 }
 
-/// Go refuses packages that import each other in a circle, protobuf does not: such ones become one
-/// package.
+/// Merges packages that form an import cycle, which protobuf allows but Go does not.
 fn break_cycles(files: &[WholeFile], packages: &mut [Package], diagnostics: &mut Diagnostics) {
     let by_name: BTreeMap<&str, usize> =
         files.iter().enumerate().map(|(at, file)| (file.proto.name(), at)).collect();
@@ -341,7 +336,7 @@ fn break_cycles(files: &[WholeFile], packages: &mut [Package], diagnostics: &mut
         );
         diagnostics.push(
             Diagnostic::warning(message)
-                .help("a go_package option that puts their files in one package says the same"),
+                .help("to make this explicit, give their files the same go_package option"),
         );
         for (package, _) in
             packages.iter_mut().zip(&paths).filter(|(_, path)| circle.contains(&path.as_str()))

@@ -1,5 +1,5 @@
-//! One file on its way to Go: its declarations in the order that the runtime counts them in, their
-//! comments, its imports.
+//! The state of one Go file being generated: its declarations in runtime index order, comments and
+//! imports.
 
 use std::collections::HashMap;
 
@@ -215,7 +215,7 @@ impl<'a> Source<'a> {
         format!("F{}", &self.prefix[1..])
     }
 
-    /// The variable of another file of this Go package.
+    /// Returns the name of a file's init function.
     pub(super) fn init_function(file: &str) -> String {
         format!("file_{}_init", names::sanitized(file))
     }
@@ -224,12 +224,12 @@ impl<'a> Source<'a> {
         self.comments.get(path).copied()
     }
 
-    /// The comment above an element, and what says that it is deprecated.
+    /// Returns an element's leading comment and any deprecation notice.
     pub(super) fn doc(&self, path: &[i32], deprecated: bool) -> Vec<String> {
         self.doc_with(path, "", deprecated)
     }
 
-    /// The same with more behind it.
+    /// Like `doc`, but appends `more`.
     pub(super) fn doc_with(&self, path: &[i32], more: &str, deprecated: bool) -> Vec<String> {
         let mut text = self
             .location(path)

@@ -1,6 +1,5 @@
-//! Types that two files define. Go knows a type by its name in the schema, once in a program, so a
-//! program with both would panic when it starts. Files that only repeat what others define are left
-//! out before; see [`crate::ir::whole`].
+//! Detects types defined in two files, which would make Go's global protobuf registry panic at
+//! startup. Files that only duplicate others were already dropped by [`crate::ir::whole`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +27,7 @@ pub(super) fn check(
             Some(other) => twice.push((full_name, *other)),
             None => drop(defined.insert(full_name, file.proto.name())),
         });
-        // The types of a message come before it, and the message says more.
+        // Nested types come first, so reverse the order to report the enclosing message.
         for (full_name, other) in twice.into_iter().rev() {
             if reported.insert((other, file.proto.name())) {
                 let what = format!(
@@ -38,8 +37,8 @@ pub(super) fn check(
                     place(request, file.proto.name())
                 );
                 diagnostics.push(Diagnostic::error(what).help(
-                    "define it in a file of its own that both import, or make an output for each \
-                     with `queues`, for different programs",
+                    "move it to a separate file that both import, or use `queues` to generate \
+                     separate outputs for separate programs",
                 ));
             }
         }

@@ -1,5 +1,5 @@
-//! What Go's protobuf library has given up: code that it would be emitted for compiles, and panics
-//! when the program starts.
+//! Rejects features that Go's protobuf library has dropped. Their code would compile but panic at
+//! startup.
 
 use super::{index::Index, package::Package, source::Source};
 use crate::{
@@ -30,8 +30,8 @@ pub(super) fn check(
                     Diagnostic::error(what)
                         .at(file.proto.name(), Locations::line_column(&file.proto, &message.path))
                         .help(
-                            "leave out message_set_wire_format, or leave the file out of what \
-                            is generated for Go",
+                            "remove message_set_wire_format, or exclude the file from the Go \
+                             output",
                         ),
                 );
             }

@@ -1,6 +1,5 @@
-//! What the Go runtime knows by heart of the protocol: opcodes, error codes and messages. They are
-//! written down from `qwerq-proto`, so that a change of the protocol reaches Go by
-//! `cargo xtask bless`.
+//! Generates the Go runtime's opcodes, error codes and messages from `qwerq-proto`. Run
+//! `cargo xtask bless` after a protocol change.
 
 use std::{collections::BTreeMap, fs, path::Path};
 
@@ -36,8 +35,8 @@ fn opcodes() -> String {
         .iter()
         .map(|op| cells(&[format!("op{op:?}:"), format!("{:?},", op.name())]))
         .collect();
-    let text = "// Opcodes, one byte each: what a frame asks or says. docs/protocol.md has the \
-        table; a number is never reused.";
+    let text = "// Opcodes identify the type of a frame. See docs/protocol.md. Numbers are never \
+        reused.";
     let constants = block("const (", &constants, ")");
     let names = block("var opcodeNames = map[opcode]string{", &names, "}");
     format!("{HEAD}{text}\n\npackage qwerq\n\n{constants}\n{names}")
@@ -59,7 +58,7 @@ fn codes() -> String {
         .map(|code| cells(&[format!("Err{code:?}:"), format!("{:?},", code.name())]))
         .collect();
     let text =
-        "// The broker's error codes. Each has a page, docs/errors/<name>.md; read on in code.go.";
+        "// Broker error codes. Each is documented in docs/errors/<name>.md. See also code.go.";
     let constants = block("const (", &constants, ")");
     let names = block("var codeNames = map[Code]string{", &names, "}");
     format!("{HEAD}{text}\n\npackage qwerq\n\n{constants}\n{names}")
@@ -72,10 +71,10 @@ fn pool() -> DescriptorPool {
 }
 
 fn messages(pool: &DescriptorPool) -> String {
-    let text = "// The messages of the protocol, field for field as in \
-        proto/proto/qwerq/v1/wire.proto. They are plain structs and not generated\n// messages, \
-        so that two copies of this package in one program never meet in protobuf's registry. \
-        `codec.go` reads the tags;\n// docs/protocol.md says what the fields mean.";
+    let text = "// The protocol messages, mirroring proto/proto/qwerq/v1/wire.proto. They are \
+        plain structs rather than protobuf messages,\n// so that two copies of this package in \
+        one program do not conflict in the protobuf registry. `codec.go` reads the tags,\n// and \
+        docs/protocol.md documents the fields.";
     let mut out = format!("{HEAD}{text}\n\npackage qwerq\n");
     let file = pool.get_file_by_name("qwerq/v1/wire.proto").expect("it was compiled");
     for message in file.messages() {
@@ -122,7 +121,7 @@ fn field_type(field: &FieldDescriptor) -> String {
     };
     match (field.cardinality(), field.containing_oneof()) {
         (Cardinality::Repeated, _) => format!("[]{element}"),
-        // A message is a pointer as it is.
+        // Message types are already pointers.
         (_, Some(_)) if !element.starts_with('*') => format!("*{element}"),
         _ => element,
     }
@@ -153,7 +152,7 @@ fn for_tests(pool: &DescriptorPool) -> String {
         .iter()
         .map(|(name, number)| cells(&[format!("{name:?}:"), format!("{number},")]))
         .collect();
-    let text = "// What the tests compare the protocol's page with.";
+    let text = "// Tables that the tests compare with docs/protocol.md.";
     let opcodes = block("var messageOf = map[string]any{", &opcodes, "}");
     let values = block("var enumValues = map[string]int64{", &values, "}");
     format!("{HEAD}{text}\n\npackage qwerq\n\n// The message of every opcode.\n{opcodes}\n{values}")

@@ -1,5 +1,5 @@
-//! The clients: a constant with the contract of each queue, a typed member for each, and a shorter
-//! way to those that are the rpcs of a service.
+//! Builds the Python clients: a contract constant and typed member per queue, and shortcuts for
+//! service RPCs.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-/// The clients while they are made.
+/// A builder for the client views.
 struct Clients<'a> {
     files: &'a Files,
     types: &'a Types,
@@ -96,7 +96,7 @@ fn outbox_name(files: &Files) -> String {
     name
 }
 
-/// The least version of the runtime that the text works with: `0.1`.
+/// Returns the minimum runtime version, such as `0.1`.
 fn interface() -> String {
     env!("CARGO_PKG_VERSION").split('.').take(2).collect::<Vec<_>>().join(".")
 }

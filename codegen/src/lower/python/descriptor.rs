@@ -1,7 +1,7 @@
-//! A descriptor as protoc's Python code registers it: `json_name` only where it says something, and
-//! the names under which files are known here.
+//! Rewrites descriptors for the Python pool: drops default `json_name`s as protoc does, and
+//! substitutes the registered file names.
 //!
-//! Works on wire bytes, because custom options are nowhere declared and must survive.
+//! Operates on encoded bytes to preserve custom options.
 
 use std::fmt::Write as _;
 
@@ -18,11 +18,11 @@ const FILE_WEAK: u32 = 11;
 const FIELD_NAME: u32 = 1;
 const FIELD_JSON_NAME: u32 = 10;
 
-/// What a file and its imports are called in the pool.
+/// The names of a file and its imports in the descriptor pool.
 pub(super) struct Names<'a> {
     pub(super) own: &'a str,
     pub(super) imports: Vec<&'a str>,
-    /// Places in `imports`.
+    /// The indices of the public imports in `imports`.
     pub(super) public: Vec<usize>,
 }
 
@@ -95,8 +95,7 @@ fn without_json_names(part: Part, bytes: &[u8]) -> Option<Vec<u8>> {
     Some(out)
 }
 
-/// A field's name in JSON by protobuf's rule: an underscore goes, and the letter behind it is upper
-/// case.
+/// Returns a field's default JSON name: underscores are removed and the next letter is capitalized.
 fn json_name(name: &[u8]) -> Vec<u8> {
     let before = std::iter::once(&b' ').chain(name);
     let letters = name.iter().zip(before).filter(|(letter, _)| **letter != b'_');
@@ -105,7 +104,7 @@ fn json_name(name: &[u8]) -> Vec<u8> {
         .collect()
 }
 
-/// Bytes as a literal of Python.
+/// Formats a Python bytes literal.
 pub(super) fn literal(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len() * 2);
     out.push_str("b\"");
@@ -114,7 +113,7 @@ pub(super) fn literal(bytes: &[u8]) -> String {
             b'"' | b'\\' => out.extend(['\\', char::from(*byte)]),
             b'\n' => out.push_str("\\n"),
             b' '..=b'~' => out.push(char::from(*byte)),
-            byte => write!(out, "\\x{byte:02x}").expect("a string takes text"),
+            byte => write!(out, "\\x{byte:02x}").expect("writing to a String cannot fail"),
         }
     }
     out.push('"');

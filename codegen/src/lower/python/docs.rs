@@ -13,7 +13,7 @@ impl<'a> Comments<'a> {
         Comments(locations.map(|location| (location.path.as_slice(), location)).collect())
     }
 
-    /// The comments before and behind an element; no lines, where it has none.
+    /// Returns an element's leading and trailing comments as docstring lines.
     pub(super) fn docstring(&self, path: &[i32], indent: &str) -> Vec<String> {
         let Some(location) = self.0.get(path) else { return Vec::new() };
         let comments =

@@ -1,9 +1,8 @@
-//! The files of an output as protobuf's pool of descriptors takes them: each name once, and each
-//! type in one file.
+//! Prepares files for the descriptor pool, which requires unique file names and one definition per
+//! type.
 //!
-//! Contracts come from different folders, so one definition may be in two files, and one file's
-//! name may stand for two. Of the first the file stays that has all of the other; the second get
-//! names that differ.
+//! Contracts from different folders can break both rules. If two files define a type, the superset
+//! is kept. Different files with the same name are renamed.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -21,17 +20,17 @@ use crate::{
 
 /// A .proto file.
 pub(super) struct File {
-    /// With its source locations; editions are in the words of proto3.
+    /// The descriptor with source locations, and with editions lowered to proto3.
     pub(super) proto: FileDescriptorProto,
-    /// The name by which protobuf knows it.
+    /// The file's name in the descriptor pool.
     pub(super) registered: String,
-    /// What is registered; nothing, where protobuf has it already.
+    /// The encoded descriptor to register. Empty for built-in files.
     pub(super) descriptor: Vec<u8>,
     pub(super) built_in: bool,
     pub(super) module: Module,
-    /// What it imports, as indices into [`Files::all`].
+    /// The imported files, as indices into [`Files::all`].
     pub(super) imports: Vec<usize>,
-    /// Those of them that it imports for others too.
+    /// The public imports.
     pub(super) public: Vec<usize>,
 }
 
@@ -42,10 +41,10 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// Finds them all.
+    /// Collects and deduplicates the linked files.
     ///
     /// # Errors
-    /// `None` when an error went to `diagnostics`.
+    /// Returns `None` after reporting an error to `diagnostics`.
     pub(super) fn new(linked: &Linked, diagnostics: &mut Diagnostics) -> Option<Files> {
         let mut wholes = Vec::with_capacity(linked.files.len());
         for file in &linked.files {
@@ -113,7 +112,7 @@ impl Files {
         Some(Files { all })
     }
 
-    /// The files, each after what it imports.
+    /// Returns file indices in dependency order.
     pub(super) fn imports_first(&self) -> Vec<usize> {
         let (mut seen, mut order) = (BTreeSet::new(), Vec::with_capacity(self.all.len()));
         for root in 0..self.all.len() {
@@ -152,7 +151,7 @@ fn free_module(path: &str, built_in: bool, taken: &mut BTreeSet<String>) -> Modu
     wishes.find(|wish| taken.insert(wish.path().to_lowercase())).expect("the counter is endless")
 }
 
-/// For each file the one that stands for it: itself, or one that has all of its types.
+/// Maps each file to itself, or to a replacement that contains all of its types.
 fn definitions(
     files: &[&FileDescriptorProto],
     diagnostics: &mut Diagnostics,
@@ -160,7 +159,7 @@ fn definitions(
     let mut stands_for: Vec<usize> = (0..files.len()).collect();
     let mut defined: HashMap<String, usize> = HashMap::new();
     let mut is_right = true;
-    // What protobuf brings itself counts before any copy.
+    // Built-in files take precedence over copies.
     let (own, others): (Vec<usize>, Vec<usize>) =
         (0..files.len()).partition(|at| BUILT_IN.contains(&files[*at].name()));
     for at in own.into_iter().chain(others) {
@@ -179,11 +178,11 @@ fn definitions(
             is_right = false;
             let (first, second) = (files[rival].name(), file.name());
             let message = format!(
-                "{name} is defined in {first} and in {second}, and protobuf takes it from one \
-                 file only in Python"
+                "{name} is defined in {first} and in {second}, but Python's protobuf library \
+                 allows only one definition"
             );
-            let help = "define it in a file of its own that both import, or make an output for \
-                each with `queues`";
+            let help = "move it to a separate file that both import, or use `queues` to generate \
+                separate outputs";
             diagnostics.push(Diagnostic::error(message).help(help));
         }
         defined.extend(names.into_iter().map(|name| (name, at)));
@@ -191,7 +190,7 @@ fn definitions(
     is_right.then_some(stands_for)
 }
 
-/// All that stands beside each other in the package.
+/// Returns the names that a file declares at package level.
 pub(super) fn top_level_names(file: &FileDescriptorProto) -> Vec<String> {
     let messages = file.message_type.iter().map(|message| message.name());
     let enums = file.enum_type.iter().map(|enumeration| enumeration.name());
@@ -210,8 +209,7 @@ pub(super) fn top_level_names(file: &FileDescriptorProto) -> Vec<String> {
         .collect()
 }
 
-/// Names become code, and descriptor sets come from anywhere: a name that no .proto can hold is
-/// refused.
+/// Rejects invalid protobuf identifiers, since names from untrusted descriptors end up in code.
 fn check_names(file: &FileDescriptorProto, diagnostics: &mut Diagnostics) -> bool {
     let mut names: Vec<&str> = file.package().split('.').filter(|part| !part.is_empty()).collect();
     let mut open: Vec<&DescriptorProto> = file.message_type.iter().collect();

@@ -30,7 +30,7 @@ use crate::{
 use files::Files;
 use types::Types;
 
-/// What the class of all queues has beside them.
+/// The built-in members of `Queues`.
 pub(crate) const RESERVED: Reserved =
     Reserved { members: &["client", "close", "connect"], prefixes: &[] };
 
@@ -106,13 +106,13 @@ fn messages(files: &Files, types: &Types, at: usize) -> MessagesFile {
         imports,
         root: to_root,
         aliases: types
-            .found_otherwise(at)
+            .renamed_types(at)
             .map(|(name, expression)| format!("{name} = {expression}"))
             .collect(),
     }
 }
 
-/// What a file imports, and what that imports for others.
+/// Returns a file's direct imports and their transitive public imports.
 fn visible(files: &Files, at: usize) -> Vec<usize> {
     let mut seen = BTreeSet::new();
     let mut all = Vec::new();

@@ -1,6 +1,6 @@
-//! Python names: what cannot be one, and the modules that .proto files become, which are protoc's.
+//! Python identifiers and protoc-compatible module names.
 
-/// Words that are no names.
+/// Python's keywords.
 const KEYWORDS: [&str; 35] = [
     "False", "None", "True", "and", "as", "assert", "async", "await", "break", "class", "continue",
     "def", "del", "elif", "else", "except", "finally", "for", "from", "global", "if", "import",
@@ -8,14 +8,14 @@ const KEYWORDS: [&str; 35] = [
     "with", "yield",
 ];
 
-/// Folders of the output that are something else already.
+/// Folder names reserved by the generated package.
 const TAKEN_FOLDERS: [&str; 3] = ["connect", "qwerq", "sync"];
 
 pub(super) fn is_keyword(name: &str) -> bool {
     KEYWORDS.contains(&name)
 }
 
-/// A name that is no keyword and does not begin with a digit.
+/// Converts a name to a valid identifier, escaping keywords and leading digits.
 pub(super) fn identifier(name: &str) -> String {
     match name {
         name if is_keyword(name) => format!("{name}_"),
@@ -24,7 +24,7 @@ pub(super) fn identifier(name: &str) -> String {
     }
 }
 
-/// A name as protobuf has it, which becomes code.
+/// Returns whether `name` is a valid protobuf identifier.
 pub(super) fn is_protobuf_name(name: &str) -> bool {
     !name.is_empty()
         && !name.starts_with(|c: char| c.is_ascii_digit())
@@ -36,13 +36,12 @@ pub(super) fn is_protobuf_name(name: &str) -> bool {
 pub(super) struct Module {
     /// Its folders and its name: `shop`, `v1`, `order_pb2`.
     parts: Vec<String>,
-    /// Protobuf's own: no part of the output.
+    /// Whether the protobuf library provides this module.
     built_in: bool,
 }
 
 impl Module {
-    /// protoc's module of a file, `path` being the file's name without `.proto`. What no `import`
-    /// statement could name is changed.
+    /// Returns protoc's module name for a file, adjusted to be importable. `path` omits `.proto`.
     pub(super) fn of(path: &str, built_in: bool) -> Module {
         let mut parts: Vec<String> = format!("{path}_pb2").split(['/', '.']).map(part).collect();
         let is_taken = parts.len() > 1 && TAKEN_FOLDERS.contains(&parts[0].as_str());
@@ -52,7 +51,7 @@ impl Module {
         Module { parts, built_in }
     }
 
-    /// The same with another name, for a file whose module is taken.
+    /// Adds a numeric suffix to resolve a module name collision.
     pub(super) fn numbered(&self, number: usize) -> Module {
         let mut other = self.clone();
         if let Some(last) = other.parts.last_mut() {
@@ -61,7 +60,7 @@ impl Module {
         other
     }
 
-    /// Where it lies in the output, without an ending.
+    /// Returns the output path without an extension.
     pub(super) fn path(&self) -> String {
         self.parts.join("/")
     }
@@ -71,29 +70,29 @@ impl Module {
         (1..self.parts.len()).map(|end| self.parts[..end].join("/"))
     }
 
-    /// The dots that lead from it to the output folder.
+    /// The relative import prefix of the output root, such as `..`.
     pub(super) fn to_root(&self) -> String {
         ".".repeat(self.parts.len())
     }
 
-    /// What other modules call it, as in protoc's text.
+    /// Returns the import alias that protoc uses.
     pub(super) fn alias(&self) -> String {
         self.parts.iter().map(|part| part.replace('_', "__")).collect::<Vec<_>>().join("_dot_")
     }
 
-    /// The statement that imports it under that name; `to_root` are the dots that lead from there
-    /// to the output folder.
+    /// Returns a statement that imports the module as `alias`. `to_root` is the importer's relative
+    /// prefix for the output root.
     pub(super) fn import_as(&self, to_root: &str, alias: &str) -> String {
         let (name, folders) = self.parts.split_last().expect("a module has a name");
         format!("from {} import {name} as {alias}", self.package(to_root, folders))
     }
 
-    /// The statement that takes over one of its names, for others to import from there.
+    /// Returns a statement that re-exports one of the module's names.
     pub(super) fn import_name(&self, to_root: &str, name: &str) -> String {
         format!("from {} import {name} as {name}", self.package(to_root, &self.parts))
     }
 
-    /// The statement that takes over all of its names.
+    /// Returns a wildcard import of the module.
     pub(super) fn import_all(&self, to_root: &str) -> String {
         format!("from {} import *", self.package(to_root, &self.parts))
     }

@@ -1,7 +1,8 @@
 //! `..._pb2.pyi`: the types of a file's messages. protobuf makes the classes when the program
 //! starts, so type checkers and editors see this.
 //!
-//! What Python cannot say, such as a field `from`, is left out: `getattr` and `setattr` reach it.
+//! Names that Python cannot express, such as a field `from`, are omitted. Use `getattr` and
+//! `setattr` for them.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -24,14 +25,14 @@ const FILE_EXTENSION: i32 = 7;
 const MESSAGE_EXTENSION: i32 = 6;
 const FILE_SYNTAX: i32 = 12;
 
-/// What an enum's class has already.
+/// The built-in attributes of an enum class.
 const ENUM_MEMBERS: [&str; 8] =
     ["DESCRIPTOR", "Name", "Value", "ValueType", "items", "keys", "mro", "values"];
 
-/// Of how many oneofs a message tells which field belongs to which. Checkers give up on more.
+/// The maximum number of oneofs that get their own overload. Type checkers give up on more.
 const OVERLOADS_MAX: usize = 16;
 
-/// What the text may need, by what is in the text then.
+/// Import statements, each with the text whose presence in the stub requires it.
 const IMPORTS: [(&str, &str); 9] = [
     ("_builtins.", "import builtins as _builtins"),
     ("_abc.", "import collections.abc as _abc"),
@@ -47,21 +48,21 @@ const IMPORTS: [(&str, &str); 9] = [
     ("_extension_dict.", "from google.protobuf.internal import extension_dict as _extension_dict"),
 ];
 
-/// The stub of one file while it is made.
+/// A builder for one file's stub.
 struct Stub<'a> {
     files: &'a Files,
     types: &'a Types,
     at: usize,
     comments: Comments<'a>,
-    /// Every name that the file gives to something.
+    /// All names declared in the file.
     names: HashSet<&'a str>,
-    /// Those that something in a message or an enum has.
+    /// The names declared inside messages and enums.
     members: HashSet<&'a str>,
     /// The modules that it needs: the alias and the statement.
     modules: BTreeMap<String, String>,
-    /// Types that have a second name, because some message has a member of their own.
+    /// Types that need an alias because a message member shadows them.
     renamed: BTreeSet<String>,
-    /// Texts of types that stand in the module though they are in a message.
+    /// Declarations of nested types that were moved to module level.
     hoisted: Vec<String>,
 }
 
@@ -110,7 +111,7 @@ pub(super) fn view(files: &Files, types: &Types, at: usize) -> StubFile {
     StubFile { doc: stub.comments.docstring(&[FILE_SYNTAX], ""), imports, has_descriptor, items }
 }
 
-/// The statements that give on what a file has, and what it gives on itself.
+/// Returns statements that re-export a file's names and those of its public imports.
 fn exported(files: &Files, types: &Types, at: usize, to_root: &str) -> Vec<String> {
     let File { proto, module, public, .. } = &files.all[at];
     let class = |name: &str| types.get(&qualified(proto.package(), name)).map(|of| of.path.clone());
@@ -135,7 +136,7 @@ fn exported(files: &Files, types: &Types, at: usize, to_root: &str) -> Vec<Strin
     own.chain(public.iter().flat_map(|public| exported(files, types, *public, to_root))).collect()
 }
 
-/// What a file calls its things: all of them, or those inside of messages and enums.
+/// Returns the names declared inside messages and enums, plus top-level names if `all` is set.
 fn names(file: &File, all: bool) -> HashSet<&str> {
     let mut names = HashSet::new();
     let mut enums: Vec<&EnumDescriptorProto> = file.proto.enum_type.iter().collect();
@@ -161,12 +162,12 @@ impl<'a> Stub<'a> {
         &self.files.all[self.at]
     }
 
-    /// A built-in type or function, whatever the file calls its things.
+    /// Returns a reference to a builtin, qualified if the file shadows it.
     fn builtin(&self, name: &str) -> String {
         if self.names.contains(name) { format!("_builtins.{name}") } else { name.to_owned() }
     }
 
-    /// How the text speaks of a message or of an enum's class.
+    /// Returns the expression that refers to a message or enum class.
     fn reference(&mut self, of: &Type) -> String {
         if of.file != self.at {
             let (module, to_root) = (&self.files.all[of.file].module, self.file().module.to_root());
@@ -175,7 +176,7 @@ impl<'a> Stub<'a> {
             return format!("{alias}.{}", of.path);
         }
         let (first, rest) = of.path.split_at(of.path.find('.').unwrap_or(of.path.len()));
-        // A message's own members hide what the module calls so.
+        // Message members shadow module-level names.
         if !self.members.contains(first) {
             return of.path.clone();
         }
@@ -183,7 +184,7 @@ impl<'a> Stub<'a> {
         format!("_here_{first}{rest}")
     }
 
-    /// The texts of enums and messages that stand beside each other.
+    /// Renders the enums and messages of one scope.
     fn types_of(
         &mut self,
         scope: &Scope<'_>,
@@ -211,10 +212,8 @@ impl<'a> Stub<'a> {
     }
 
     fn put(&mut self, scope: &Scope<'_>, name: &str, text: String, items: &mut Vec<String>) {
-        let is_hoisted = self
-            .types
-            .get(&qualified(scope.full_name, name))
-            .is_some_and(|of| of.found_by.is_some());
+        let is_hoisted =
+            self.types.get(&qualified(scope.full_name, name)).is_some_and(|of| of.lookup.is_some());
         match scope.message {
             Some(_) if is_hoisted => self.hoisted.push(text),
             Some(_) => items.push(indented(&text)),
@@ -247,9 +246,9 @@ impl<'a> Stub<'a> {
             .enumerate()
             .filter(|(_, name)| !is_keyword(name))
             .collect();
-        // In a message the values stand beside the enum, also when the enum itself does not.
+        // Enum values stay in the enclosing message even if the enum is hoisted.
         let is_free = |name: &str| {
-            scope.message.is_none() || (of.found_by.is_none() && !MESSAGE_MEMBERS.contains(&name))
+            scope.message.is_none() || (of.lookup.is_none() && !MESSAGE_MEMBERS.contains(&name))
         };
         let value = |(at, name): &(usize, &str)| ValueStub {
             name: (*name).to_owned(),
@@ -343,7 +342,7 @@ impl<'a> Stub<'a> {
             format!("_typing.Literal[{}]", names.join(", "))
         };
         let fields_of = |at: usize| -> Vec<&str> {
-            // An optional field is in a oneof of its own, of which the schema does not speak.
+            // Skip the synthetic oneofs of optional fields.
             let is_in = |field: &&FieldDescriptorProto| {
                 !field.proto3_optional() && field.oneof_index == Some(locations::index(at))
             };
@@ -405,7 +404,7 @@ impl<'a> Stub<'a> {
             && (is_message || field.oneof_index.is_some() || field.proto3_optional() || !is_proto3)
     }
 
-    /// The lines of extensions: what finds them, and their numbers.
+    /// Renders the extension handles and their field number constants.
     fn extensions(
         &mut self,
         scope: &Scope<'_>,
@@ -493,13 +492,13 @@ impl<'a> Stub<'a> {
     }
 }
 
-/// What a field gives, and what a constructor takes for it.
+/// A field's attribute type and constructor parameter type.
 struct FieldTypes {
     held: String,
     given: String,
     /// Messages and lists are changed in place.
     can_be_set: bool,
-    /// What Python has for the same, which can be assigned.
+    /// The equivalent native Python type, which can also be assigned.
     plain: Option<&'static str>,
 }
 

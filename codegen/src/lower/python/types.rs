@@ -7,7 +7,7 @@ use prost_types::{DescriptorProto, EnumDescriptorProto};
 use super::{files::Files, names::is_keyword};
 use crate::ir::qualified;
 
-/// What every message has already, so that no type in it can be called so.
+/// Built-in message attributes, which nested types must not shadow.
 pub(super) const MESSAGE_MEMBERS: [&str; 22] = [
     "ByteSize",
     "Clear",
@@ -38,11 +38,11 @@ pub(super) const MESSAGE_MEMBERS: [&str; 22] = [
 pub(super) struct Type {
     /// Its file's place in [`Files::all`].
     pub(super) file: usize,
-    /// What the module calls it: `Order.Line`.
+    /// The path within the module, such as `Order.Line`.
     pub(super) path: String,
-    /// Where Python cannot say its name: the expression that finds it. It then stands in the
-    /// module, whatever message it is in.
-    pub(super) found_by: Option<String>,
+    /// A lookup expression, if the name cannot be used in Python. Such types are declared at module
+    /// level.
+    pub(super) lookup: Option<String>,
 }
 
 /// All types of all files.
@@ -58,19 +58,18 @@ impl Types {
         types
     }
 
-    /// The type of that name; a leading dot does not count.
+    /// Looks up a type by full name, ignoring a leading dot.
     pub(super) fn get(&self, full_name: &str) -> Option<&Type> {
         self.0.get(full_name.trim_start_matches('.'))
     }
 
-    /// The types of a file that Python has another name for, and the expressions that find them,
-    /// the outer ones first.
-    pub(super) fn found_otherwise(&self, file: usize) -> impl Iterator<Item = (&str, &str)> {
+    /// Returns a file's renamed types and their lookup expressions, outermost first.
+    pub(super) fn renamed_types(&self, file: usize) -> impl Iterator<Item = (&str, &str)> {
         let mut found: Vec<(&str, &str)> = self
             .0
             .values()
             .filter(|of| of.file == file)
-            .filter_map(|of| Some((of.path.as_str(), of.found_by.as_deref()?)))
+            .filter_map(|of| Some((of.path.as_str(), of.lookup.as_deref()?)))
             .collect();
         found.sort_by_key(|(path, _)| (path.len(), *path));
         found.into_iter()
@@ -100,7 +99,7 @@ impl Types {
 }
 
 fn place(file: usize, parent: Option<&Type>, name: &str) -> Type {
-    let (path, found_by) = match parent {
+    let (path, lookup) = match parent {
         None if is_keyword(name) => (format!("{name}_"), Some(format!("_globals[\"{name}\"]"))),
         None => (name.to_owned(), None),
         Some(parent) if is_keyword(name) || MESSAGE_MEMBERS.contains(&name) => (
@@ -109,5 +108,5 @@ fn place(file: usize, parent: Option<&Type>, name: &str) -> Type {
         ),
         Some(parent) => (format!("{}.{name}", parent.path), None),
     };
-    Type { file, path, found_by }
+    Type { file, path, lookup }
 }

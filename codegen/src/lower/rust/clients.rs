@@ -33,7 +33,7 @@ pub(super) fn view(model: &ClientModel<'_>, names: &Names) -> ClientsFile {
             (None, Some(result)) => (
                 "::qwerq::ResultQueue",
                 "result_queue",
-                format!("carries `{message}` and has results of `{result}`"),
+                format!("carries `{message}` and has the result type `{result}`"),
             ),
             (None, None) => ("::qwerq::Queue", "queue", format!("carries `{message}`")),
         };
@@ -101,7 +101,10 @@ fn groups(model: &ClientModel<'_>, path: &dyn Fn(&str) -> String) -> Vec<RpcGrou
     let rpc = |rpc: &ServiceRpc<'_>| {
         let Member { contract, words } = &model.members[rpc.member];
         RpcMember {
-            doc: format!("Calls queue `{}` and waits for the reply, at most 30 s.", contract.queue),
+            doc: format!(
+                "Calls queue `{}` and waits up to 30 seconds for the reply.",
+                contract.queue
+            ),
             signature: rpc_signature(
                 &ident::snake(rpc.method),
                 &path(&contract.message_type),
@@ -138,7 +141,7 @@ fn rpc_signature(method: &str, request: &str, reply: &str) -> Vec<String> {
         lines.push(") -> ::core::result::Result<".to_owned());
         lines.push(format!("    {reply},"));
         lines.push("    ::qwerq::Error,".to_owned());
-        // As for handles: what rustfmt leaves behind types that are too long themselves.
+        // Match rustfmt's output for types that exceed the line width.
         let too_long = 8 + reply.len() + 1 > layout::WIDTH;
         lines.push(if too_long { ">{" } else { "> {" }.to_owned());
     }
@@ -173,7 +176,7 @@ fn signature(method: &str, handle: &str, types: &[String]) -> Vec<String> {
     } else {
         lines.push(format!(") -> {handle}<"));
         lines.extend(types.iter().map(|of| format!("    {of},")));
-        // What rustfmt leaves behind types that are too long themselves.
+        // Match rustfmt's output for types that exceed the line width.
         let too_long = types.iter().any(|of| 8 + of.len() + 1 > layout::WIDTH);
         lines.push(if too_long { ">{" } else { "> {" }.to_owned());
     }

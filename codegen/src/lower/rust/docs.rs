@@ -1,5 +1,4 @@
-//! Schema comments as rustdoc takes them: what only looks like code must not become a test in the
-//! user's crate.
+//! Adapts schema comments for rustdoc, so that they never become doctests in the user's crate.
 //!
 //! Comments are changed in the descriptor, before prost-build turns them into doc lines.
 
@@ -30,11 +29,11 @@ fn tidy_comment(comment: &str) -> String {
     let mut list: Option<usize> = None;
     for line in comment.lines() {
         let line = line.trim_end().replace('\t', "    ");
-        // Markdown indents only by these. Wider blanks are text.
+        // Only ASCII spaces count as Markdown indentation.
         let text = line.trim_start_matches(' ');
         let indent = (line.len() - text.len()).saturating_sub(1);
         let margin = list.unwrap_or(0);
-        // A fence that is indented like code is none.
+        // A fence indented by four spaces would be parsed as code.
         let fence_blanks = if indent >= margin + 4 { margin + 1 } else { line.len() - text.len() };
         if let Some((mark, least)) = &fence {
             if fence_mark(text) == Some(text) && text.starts_with(mark) {
@@ -113,7 +112,7 @@ fn tidy_comment(comment: &str) -> String {
     out.join("\n")
 }
 
-/// A line of indented code that does not close the fence that it gets.
+/// Escapes a line of indented code so that it cannot close the added fence.
 fn in_block(line: &str) -> String {
     if line.trim_start().starts_with("```") {
         line.replacen('`', "\\`", 1)
@@ -122,8 +121,7 @@ fn in_block(line: &str) -> String {
     }
 }
 
-/// A line in which no code begins behind the marks of quotes and list items, by a fence or by five
-/// blanks.
+/// Prevents a fence or five spaces after a quote or list marker from starting a code block.
 fn without_code(line: &str) -> String {
     let text = line.trim_start_matches(|c: char| c.is_ascii_digit() || " >-*+.)".contains(c));
     let mut marks = String::new();
@@ -170,7 +168,7 @@ fn close_indented(out: &mut Vec<String>, margin: usize) {
     out.insert(out.len() - blanks, format!("{:margin$} ```", ""));
 }
 
-/// How far behind its marker a list item's text begins.
+/// Returns the offset of a list item's text from its marker.
 fn list_text(text: &str) -> Option<usize> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let marker = match text.as_bytes().get(digits) {

@@ -1,5 +1,4 @@
-//! Rust identifiers, by the rules that prost-build names things by: what it will emit has to be
-//! known before it runs.
+//! Predicts the Rust identifiers that prost-build will generate.
 //!
 //! `messages::tests` compares these rules with prost-build's output.
 
@@ -14,7 +13,7 @@ const RAW_KEYWORDS: [&str; 47] = [
     "where", "while", "yield",
 ];
 
-/// Words that cannot be raw; they get an underscore behind.
+/// Keywords that cannot be raw identifiers and get a trailing underscore instead.
 const NEVER_RAW: [&str; 6] = ["_", "super", "self", "Self", "extern", "crate"];
 
 /// Makes a cased name an identifier.

@@ -55,7 +55,7 @@ impl Printer {
         }
     }
 
-    /// What this printer does not know.
+    /// Falls back to prettyplease for an unsupported item.
     fn foreign(&mut self, item: &Item) {
         let file = syn::File {
             shebang: None,
@@ -80,7 +80,7 @@ impl Printer {
         self.text.extend(std::iter::repeat_n("    ", self.depth));
     }
 
-    /// Whether a line of that text keeps the width, `more` columns behind it included.
+    /// Returns whether `text` plus `more` trailing columns fits on a line.
     fn fits(&self, text: &str, more: usize) -> bool {
         self.depth * 4 + text.chars().count() + more <= WIDTH
     }
@@ -415,8 +415,7 @@ impl Printer {
     fn attribute(&mut self, name: &str, arguments: &[String]) {
         let inner = arguments.join(", ");
         let line = format!("#[{name}({inner})]");
-        // rustfmt lays out derives otherwise than the rest, and keeps four columns free behind
-        // them.
+        // rustfmt formats derives differently, reserving four trailing columns.
         let derive = name == "derive";
         let narrow = if derive {
             self.fits(&line, 4)

@@ -1,8 +1,7 @@
-//! The message types: prost-build's output, by module, put right where our module tree differs from
-//! its flat files.
+//! Generates message types with prost-build and adapts its flat files to our module tree.
 //!
-//! What prost nests inside a message may share its module with a package; both end up in that
-//! package's file. Enum values that were renamed get their text names back.
+//! A message's nested types may share a module with a package, in which case both go in the
+//! package's file. Renamed enum values keep their original string names.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -45,7 +44,7 @@ pub(super) fn emit(
         paths.insert(module.clone(), path);
         requests.push((module, file));
     }
-    // A seat belt: prost-build panics on names that collide, all of which have been parted.
+    // prost-build panics on name collisions. They should all be resolved by now, but guard anyway.
     let generated = catch_unwind(AssertUnwindSafe(|| config().generate(requests)));
     let generated = match generated {
         Ok(Ok(generated)) => generated,
@@ -64,7 +63,7 @@ pub(super) fn emit(
                     "prost-build cannot emit these schemas: {}",
                     text.unwrap_or("no reason given")
                 ))
-                .help("this is a defect of qwer-q: please report it with the .proto files"),
+                .help("this is a bug in qwer-q: please report it with the .proto files"),
             );
             return None;
         }
@@ -78,14 +77,14 @@ pub(super) fn emit(
             }
             Err(error) => diagnostics.push(
                 Diagnostic::error(format!(
-                    "the Rust of module {} does not parse: {error}",
+                    "the Rust code generated for module {} does not parse: {error}",
                     path.join("::")
                 ))
-                .help("this is a defect of qwer-q: please report it with the .proto files"),
+                .help("this is a bug in qwer-q: please report it with the .proto files"),
             ),
         }
     }
-    unite(&mut modules);
+    merge_modules(&mut modules);
     let mut texts = BTreeMap::new();
     let full_names = names.full_names();
     for (path, items) in modules {
@@ -166,7 +165,7 @@ pub(super) fn well_known(full_name: &str) -> Option<String> {
 
 /// Moves what is nested in a module that is also a package into the package's file, and joins
 /// modules of one name in one file.
-fn unite(modules: &mut Modules) {
+fn merge_modules(modules: &mut Modules) {
     let mut packages: std::collections::BTreeSet<Vec<String>> = std::collections::BTreeSet::new();
     for path in modules.keys() {
         packages.extend((1..=path.len()).map(|depth| path[..depth].to_vec()));
@@ -215,8 +214,8 @@ fn join(items: &mut Vec<Item>, module: syn::ItemMod) {
     }
 }
 
-/// Says of every message and enum which type of the schema it is, behind its definition: macros
-/// compare it where types meet.
+/// Adds an impl with the full protobuf name after each message and enum. The macros use it to
+/// compare types.
 fn with_full_names(
     items: Vec<Item>,
     path: &[String],
@@ -239,7 +238,7 @@ fn with_full_names(
             }
         };
         let rust = [path, &[ident.to_string()]].concat().join("::");
-        // The enum of a oneof is no type of the schema.
+        // A oneof's enum is not a schema type.
         let named = full_names.get(rust.as_str()).map(|full_name| {
             let of = syn::Ident::new(of, ident.span());
             syn::parse_quote!(impl ::qwerq::#of for #ident { const NAME: &'static str = #full_name; })

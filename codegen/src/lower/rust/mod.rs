@@ -26,17 +26,16 @@ use crate::{
 /// name.
 const CLIENTS_MODULE: &str = "clients";
 
-/// The module of the contracts, which the root gives on. It has another name there where a package
-/// is called so.
+/// The contracts module, which the root re-exports, under an alias if a package has this name.
 const CONTRACTS_MODULE: &str = "contracts";
 
-/// The module of the declared groups, which the root gives on in the same way.
+/// The groups module, which the root re-exports in the same way.
 const GROUPS_MODULE: &str = "groups";
 
-/// What the root module has beside packages; types without a package must not be called so.
+/// Type names reserved in the root module.
 const ROOT_TYPES: [&str; 1] = ["Queues"];
 
-/// What `Queues` has beside its queues.
+/// The built-in members of `Queues`.
 pub(crate) const RESERVED: Reserved = Reserved { members: &["new", "client"], prefixes: &[] };
 
 /// Emits the whole tree. Errors and warnings go to `diagnostics`.
@@ -73,7 +72,7 @@ pub(crate) fn lower(
     tree.render(&schema.contracts, &root)
 }
 
-/// What the root module has beside packages; empty without clients.
+/// The client-related parts of the root module. Empty without clients.
 #[derive(Default)]
 struct Root {
     clients: String,
@@ -122,8 +121,7 @@ impl Tree {
         names.find(|name| !taken(name)).expect("the counter is endless")
     }
 
-    /// How the root gives on a module of the clients: under another name where a package has its
-    /// name.
+    /// Returns the root's re-export of a client module, aliased if a package has the same name.
     fn export(&self, module: &str, diagnostics: &mut Diagnostics) -> String {
         let name = self.free_root_name(module);
         if name == module {

@@ -1,12 +1,11 @@
-//! Names that are different in the .proto and one in Rust: found and parted before prost-build sees
-//! them.
+//! Resolves .proto names that would collide in Rust before prost-build sees them.
 //!
-//! prost names things by the descriptor, and only numbers reach the wire, so a collision is cured
-//! by renaming in the descriptor; each renaming is a warning that names both. The member with the
-//! lowest number, or the first type in the order of the text, keeps its name, the others get `_2`,
-//! `_3`: a new field gets none that an older one has, wherever it stands. Names live in scopes by
-//! module path, which a package and the nested types of a message may share (message `Cluster`
-//! beside package `cluster`).
+//! Only field numbers reach the wire, so collisions are resolved by renaming in the descriptor,
+//! with a warning. The lowest-numbered member or first-declared type keeps its name, and the others
+//! get `_2`, `_3` and so on. A new field therefore does not take an older field's name.
+//!
+//! Names are scoped by module path, which a package may share with a message's nested types
+//! (package `cluster` and message `Cluster`).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -22,7 +21,7 @@ use crate::{
     ir::{Locations, locations, qualified},
 };
 
-/// What the clients and the post-processing need to know about names.
+/// The results of renaming, used for clients and post-processing.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     /// Rust paths from the root module by full name: `shop::v1::order::Line`.
@@ -31,7 +30,7 @@ pub(super) struct Names {
     pub(super) values: HashMap<(Vec<String>, String), Vec<RenamedValue>>,
 }
 
-/// An enum value that is called otherwise in the descriptor that prost saw.
+/// An enum value that was renamed for prost.
 #[derive(Debug)]
 pub(super) struct RenamedValue {
     pub(super) emitted: String,
@@ -50,8 +49,8 @@ impl Names {
     }
 }
 
-/// Renames in `files` what would collide. `reserved` are type names that the root module has beside
-/// the schema's.
+/// Renames colliding elements in `files`. `reserved` lists type names already used in the root
+/// module.
 pub(super) fn rename(
     files: &mut [FileDescriptorProto],
     reserved: &[&str],
@@ -114,7 +113,7 @@ pub(super) fn rename(
     names
 }
 
-/// Where elements stand, kept aside because the descriptors are being changed.
+/// Source locations, saved before the descriptors are modified.
 struct Places {
     files: Vec<FileDescriptorProto>,
 }
@@ -132,8 +131,8 @@ impl Places {
     fn warning(&self, file: usize, at: &[i32], message: String) -> Diagnostic {
         let file = &self.files[file];
         Diagnostic::warning(message).at(file.name(), Locations::line_column(file, at)).help(
-            "rename one of them to choose the Rust names yourself; the wire format knows \
-                only numbers",
+            "rename one of them to choose the Rust names yourself; renaming does not change the \
+             wire format",
         )
     }
 }
@@ -229,9 +228,10 @@ fn plan_types(files: &[FileDescriptorProto], reserved: &[&str]) -> Vec<Node> {
             .collect(),
     );
     while let Some((_, level)) = open.pop_first() {
-        let mut wishes: HashMap<(Vec<String>, String), usize> = HashMap::new();
+        let mut preferred_names: HashMap<(Vec<String>, String), usize> = HashMap::new();
         for node in level.iter().filter(|node| node.kind != TypeKind::MapEntry) {
-            *wishes.entry((node.scope.clone(), ident::camel(&node.name))).or_default() += 1;
+            *preferred_names.entry((node.scope.clone(), ident::camel(&node.name))).or_default() +=
+                1;
         }
         for mut node in level {
             if node.kind != TypeKind::MapEntry {
@@ -240,13 +240,14 @@ fn plan_types(files: &[FileDescriptorProto], reserved: &[&str]) -> Vec<Node> {
                 let clash = |name: &str, first: bool| -> Option<String> {
                     let (camel, snake) = (ident::camel(name), ident::snake(name));
                     if camel.is_empty() {
-                        return Some("nothing of its name is left in Rust".to_owned());
+                        return Some("its name would be empty in Rust".to_owned());
                     }
                     if let Some(owner) = scope.get(&camel) {
                         return Some(owner.clone());
                     }
-                    if !first && wishes.contains_key(&(node.scope.clone(), camel.clone())) {
-                        return Some("another type wants the name".to_owned());
+                    if !first && preferred_names.contains_key(&(node.scope.clone(), camel.clone()))
+                    {
+                        return Some("another type already has that name".to_owned());
                     }
                     let type_is_module = modules
                         .contains(&[node.scope.as_slice(), std::slice::from_ref(&camel)].concat());
@@ -335,7 +336,7 @@ impl Node {
     }
 }
 
-/// The places of members in the order of their numbers.
+/// Returns member indices sorted by number.
 fn in_order<T>(members: &[T], number: fn(&T) -> i32) -> Vec<usize> {
     let mut places: Vec<usize> = (0..members.len()).collect();
     places.sort_by_key(|at| number(&members[*at]));
@@ -384,8 +385,8 @@ fn position(step: i32) -> usize {
     usize::try_from(step).expect("paths hold indices")
 }
 
-/// How an enum's values are called in the changed descriptor: also where two names share a number,
-/// of which prost emits the first.
+/// Maps enum values to their emitted names. Aliases map to the first value with that number, the
+/// only one prost emits.
 type ValueNames = HashMap<String, String>;
 
 fn rename_values(
@@ -394,7 +395,7 @@ fn rename_values(
     diagnostics: &mut Diagnostics,
 ) -> (ValueNames, Vec<RenamedValue>) {
     let enum_name = enumeration.name().to_owned();
-    let wishes: HashSet<String> =
+    let preferred_names: HashSet<String> =
         enumeration.value.iter().map(|v| ident::variant(&enum_name, v.name())).collect();
     let mut by_number: HashMap<i32, String> = HashMap::new();
     let mut taken: HashMap<String, String> = HashMap::new();
@@ -409,13 +410,13 @@ fn rename_values(
         let variant = ident::variant(&enum_name, &original);
         let why = match taken.get(&variant) {
             Some(owner) => Some(format!("{}.{owner} is `{variant}` already", context.full_name)),
-            None if variant.is_empty() => Some("nothing of its name is left in Rust".to_owned()),
+            None if variant.is_empty() => Some("its name would be empty in Rust".to_owned()),
             None => None,
         };
         if let Some(why) = why {
             let free = |name: &str| {
                 let variant = ident::variant(&enum_name, name);
-                !taken.contains_key(&variant) && !wishes.contains(&variant)
+                !taken.contains_key(&variant) && !preferred_names.contains(&variant)
             };
             let emitted = free_name(&original, free);
             let variant = ident::variant(&enum_name, &emitted);
@@ -448,8 +449,7 @@ fn saturate_default(field: &mut FieldDescriptorProto) {
     }
 }
 
-/// Parts fields, oneofs, the variants of a oneof, and the accessors that prost derives for enum and
-/// optional fields.
+/// Resolves collisions among fields, oneofs, oneof variants and the accessors that prost derives.
 fn rename_members(
     message: &mut DescriptorProto,
     proto3: bool,
@@ -468,7 +468,7 @@ fn rename_members(
             field.type_name().trim_start_matches('.') == qualified(context.full_name, name);
         map_values.get(name).filter(|_| scoped).copied()
     };
-    let wishes: HashSet<String> = message
+    let preferred_names: HashSet<String> = message
         .field
         .iter()
         .filter(|f| !is_oneof_member(f))
@@ -485,7 +485,7 @@ fn rename_members(
         let clash = |name: &str| -> Option<String> {
             let snake = ident::snake(name);
             if snake.is_empty() {
-                return Some("nothing of its name is left in Rust".to_owned());
+                return Some("its name would be empty in Rust".to_owned());
             }
             if shape == Accessors::EnumMap && snake.starts_with("r#") {
                 return Some(
@@ -506,7 +506,7 @@ fn rename_members(
         if let Some(why) = clash(field.name()) {
             let original = field.name().to_owned();
             let emitted = free_name(&original, |name| {
-                clash(name).is_none() && !wishes.contains(&ident::snake(name))
+                clash(name).is_none() && !preferred_names.contains(&ident::snake(name))
             });
             context.warn(
                 (locations::MESSAGE_FIELD, at),
@@ -532,7 +532,7 @@ fn rename_members(
         let snake = ident::snake(&original);
         let why = match taken.get(&snake) {
             Some(owner) => Some(format!("{}.{owner} is `{snake}` already", context.full_name)),
-            None if snake.is_empty() => Some("nothing of its name is left in Rust".to_owned()),
+            None if snake.is_empty() => Some("its name would be empty in Rust".to_owned()),
             None => None,
         };
         if let Some(why) = why {
@@ -570,7 +570,7 @@ fn rename_variants(
     context: &Context<'_>,
     diagnostics: &mut Diagnostics,
 ) {
-    let wishes: HashSet<String> =
+    let preferred_names: HashSet<String> =
         members.iter().map(|at| ident::camel(message.field[*at].name())).collect();
     let mut taken: HashMap<String, String> = HashMap::new();
     for &at in members {
@@ -580,13 +580,13 @@ fn rename_variants(
             Some(owner) => {
                 Some(format!("{}.{owner} is the variant `{variant}` already", context.full_name))
             }
-            None if variant.is_empty() => Some("nothing of its name is left in Rust".to_owned()),
+            None if variant.is_empty() => Some("its name would be empty in Rust".to_owned()),
             None => None,
         };
         if let Some(why) = why {
             let emitted = free_name(&original, |name| {
                 let variant = ident::camel(name);
-                !taken.contains_key(&variant) && !wishes.contains(&variant)
+                !taken.contains_key(&variant) && !preferred_names.contains(&variant)
             });
             context.warn(
                 (locations::MESSAGE_FIELD, at),
@@ -642,8 +642,7 @@ impl Accessors {
     }
 }
 
-/// Parts the enums that are emitted for oneofs from each other and from the types nested beside
-/// them.
+/// Resolves collisions between oneof enums and their sibling types.
 fn rename_oneof_types(
     files: &mut [FileDescriptorProto],
     plan: &[Node],

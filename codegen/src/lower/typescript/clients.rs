@@ -1,5 +1,4 @@
-//! The clients: one typed member for each queue, and a shorter way to those that are the rpcs of
-//! one service.
+//! Builds the TypeScript clients: a typed member per queue, and shortcuts for service RPCs.
 
 use heck::{ToLowerCamelCase, ToUpperCamelCase};
 use qwerq_sdk_templates::outbox::OutboxQueue;
@@ -63,7 +62,7 @@ pub(super) fn view(
         };
         clients.members.iter().map(one).collect()
     };
-    // Names first, texts second: see `imports`.
+    // The first pass only collects names. See `imports`.
     members(&mut imports);
     imports.settle();
     let queues = members(&mut imports);
@@ -110,7 +109,7 @@ fn groups(model: &ClientModel<'_>) -> Vec<GroupView> {
     model.services.iter().map(group).collect()
 }
 
-/// What of the runtime the text names.
+/// Imports the runtime symbols that the clients use.
 fn runtime_names(contracts: &[QueueContract], runtime: &str, imports: &mut Imports) {
     let mut names = vec![
         ("connectClient", true),
@@ -142,7 +141,7 @@ fn runtime_names(contracts: &[QueueContract], runtime: &str, imports: &mut Impor
     }
 }
 
-/// What the outbox and the checks of value rules name. These get no alias either.
+/// Imports the symbols for outboxes and value rule checks, which never need aliases.
 fn outbox_names(clients: &ClientModel<'_>, runtime: &str, imports: &mut Imports) {
     if clients.members.iter().any(Member::has_outbox) {
         imports.declare("outbox");
@@ -207,7 +206,7 @@ fn queue(
     }
 }
 
-/// A property or a class may not begin with a digit, and must be none of the language's words.
+/// Escapes reserved words and leading digits in a property or class name.
 fn identifier(name: &str) -> String {
     let name = names::safe_property(name);
     if name.starts_with(|c: char| c.is_ascii_digit()) { format!("_{name}") } else { name }

@@ -1,8 +1,8 @@
 //! Descriptors as this language reads them: with features and editions, which prost's own types
 //! leave out.
 //!
-//! Field numbers are those of google/protobuf/descriptor.proto; what no output needs is not
-//! declared. What features mean is known to `qwerq_contracts::editions`.
+//! Field numbers match google/protobuf/descriptor.proto, and unused fields are omitted.
+//! `qwerq_contracts::editions` interprets the features.
 
 use prost::{Message, bytes::Bytes};
 use qwerq_contracts::editions::{Features, Options, Syntax};
@@ -186,7 +186,7 @@ pub(super) struct EnumValueOptions {
     pub(super) deprecated: bool,
 }
 
-/// Of services and of methods, which have the same number for it.
+/// Service or method options, which use the same field number for `deprecated`.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct MethodOptions {
     #[prost(bool, tag = "33")]
@@ -207,7 +207,7 @@ impl File {
         self.options.as_ref().is_some_and(|options| options.deprecated)
     }
 
-    /// What its elements have that set nothing themselves. A syntax that is not known counts as the
+    /// Returns the features that the file's elements inherit. An unknown syntax is treated as the
     /// newest.
     pub(super) fn features(&self) -> Features {
         let features =
@@ -216,7 +216,7 @@ impl File {
     }
 }
 
-/// The features of an element whose surroundings have `around`.
+/// Resolves an element's features, inheriting from `around`.
 fn own_features(around: Features, options: Option<&impl Message>, of: Options) -> Features {
     options.map_or(around, |options| around.overridden(&options.encode_to_vec(), of))
 }

@@ -1,6 +1,6 @@
-//! Comments: what the schema says, where the element comes from, whether it is deprecated.
+//! Builds doc comments from an element's schema comments, origin and deprecation status.
 //!
-//! The wording is protoc-gen-es's, since the text of message code is its text.
+//! The wording matches protoc-gen-es.
 
 use std::collections::HashMap;
 
@@ -24,7 +24,7 @@ impl<'a> Comments<'a> {
         Comments(locations.map(|location| (location.path.as_slice(), location)).collect())
     }
 
-    /// The comments before and behind an element, one blank of each line's margin taken.
+    /// Returns an element's leading and trailing comments, with one leading space removed per line.
     fn text(&self, path: &[i32]) -> String {
         let Some(location) = self.0.get(path) else { return String::new() };
         let mut text = String::new();
@@ -122,7 +122,7 @@ pub(super) fn syntax(file: &File) -> String {
     }
 }
 
-/// `features.field_presence = IMPLICIT`, ... of what options set.
+/// Formats explicitly set features, such as `features.field_presence = IMPLICIT`.
 pub(super) fn features(feature_sets: &[Bytes]) -> Vec<String> {
     settings(&feature_sets.concat())
         .into_iter()
@@ -130,7 +130,7 @@ pub(super) fn features(feature_sets: &[Bytes]) -> Vec<String> {
         .collect()
 }
 
-/// What follows `@generated from message shop.v1.Order` where the element has features of its own.
+/// Formats an element's explicit features for its `@generated from` comment.
 pub(super) fn with_features(feature_sets: &[Bytes]) -> String {
     let options = features(feature_sets);
     let word = if options.len() > 1 { "options" } else { "option" };

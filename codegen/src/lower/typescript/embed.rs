@@ -1,9 +1,8 @@
-//! The descriptor that a generated file carries: the compiled one without imports, source locations
-//! and json_names that go without saying, in base64.
+//! Builds the base64 descriptor embedded in a generated file, without imports, source locations or
+//! default `json_name`s.
 //!
-//! Works on wire bytes, because custom options are nowhere declared and must survive. Fields are
-//! put in the order in which protobuf-es writes them: declared ones by number, others behind them
-//! as they came.
+//! Operates on encoded bytes to preserve custom options. Fields are ordered as in protobuf-es:
+//! known fields by number, then unknown fields in their original order.
 
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 
@@ -16,18 +15,18 @@ const FILE_LEFT_OUT: [u32; 2] = [3, 9];
 const FIELD_NAME: u32 = 1;
 const FIELD_JSON_NAME: u32 = 10;
 
-/// One field as it stands in the bytes.
+/// An encoded field.
 struct WireField<'a> {
     number: u32,
     wire_type: WireType,
     /// Key included.
     whole: &'a [u8],
-    /// Of a length-delimited field what it holds, else nothing.
+    /// The payload of a length-delimited field, or else empty.
     content: &'a [u8],
 }
 
-/// The base64 text of a FileDescriptorProto, in which some fields and oneofs have other names.
-/// `None` when its bytes are broken.
+/// Applies `renames` to a FileDescriptorProto and encodes it in base64. Returns `None` if it is
+/// malformed.
 pub(super) fn embed(raw: &[u8], renames: &Renames) -> Option<String> {
     Some(base64(&rewrite(Part::File, raw, &mut Vec::new(), renames)?))
 }

@@ -49,7 +49,7 @@ impl Imports {
         }
     }
 
-    /// The file has a name of its own.
+    /// Reserves a name declared by the file.
     pub(super) fn declare(&mut self, name: &str) {
         self.taken.insert(name.to_owned());
     }
@@ -79,7 +79,7 @@ impl Imports {
         self.aliases.get(symbol).unwrap_or(&symbol.name).clone()
     }
 
-    /// All names have been used once: decides what foreign ones are called here.
+    /// Assigns import aliases. Call this after the first pass has used every name.
     pub(super) fn settle(&mut self) {
         for (symbol, _) in &self.foreign {
             let salts = std::iter::once(String::new()).chain((1..).map(|n| format!("${n}")));

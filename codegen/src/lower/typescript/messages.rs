@@ -1,4 +1,4 @@
-//! Message code: one file per .proto file, with the text that protoc-gen-es has for it.
+//! Generates one message file per .proto file, matching the output of protoc-gen-es.
 //!
 //! Everything here happens in the order of that text, because the aliases of imported names follow
 //! from it; see `imports`.
@@ -42,7 +42,7 @@ const MESSAGE_EXTENSION: i32 = 6;
 const PROTOBUF: &str = "@bufbuild/protobuf";
 const CODEGEN: &str = "@bufbuild/protobuf/codegenv2";
 
-/// The wrappers that a singular field holds as their value.
+/// Wrapper types that are unwrapped in singular fields.
 const WRAPPERS: [(&str, i32); 9] = [
     ("google.protobuf.DoubleValue", 1),
     ("google.protobuf.FloatValue", 2),
@@ -65,9 +65,8 @@ pub(super) fn view(
 ) -> Option<MessagesFile> {
     let file = &model.files[at];
     let Some(embedded) = embed::embed(raw, &file.renames) else {
-        diagnostics.push(
-            Diagnostic::error("the descriptor's bytes are broken").at(&file.descriptor.name, None),
-        );
+        diagnostics
+            .push(Diagnostic::error("the descriptor is malformed").at(&file.descriptor.name, None));
         return None;
     };
     let comments = Comments::of(&file.descriptor);
@@ -90,7 +89,7 @@ pub(super) fn view(
     Some(view)
 }
 
-/// The file on its way to a view.
+/// A builder for one file's view.
 struct Layout<'a> {
     model: &'a Model,
     at: usize,
@@ -100,8 +99,7 @@ struct Layout<'a> {
     erasable_syntax: bool,
 }
 
-/// An element's place: its path among the source locations, its index path among what is emitted,
-/// and what is around it.
+/// An element's source location path, emitted index path and enclosing scope.
 #[derive(Clone)]
 struct Place {
     source: Vec<i32>,
@@ -112,8 +110,8 @@ struct Place {
 }
 
 impl Place {
-    /// Of something inside: `number` and `position` say where in the descriptor, `index` where
-    /// among what is emitted.
+    /// Returns a child's position. `number` and `position` locate it in the descriptor, and `index`
+    /// among the emitted elements.
     fn child(&self, number: i32, position: usize, index: usize) -> Place {
         let source = [self.source.as_slice(), &[number, locations::index(position)]].concat();
         Place { source, indices: [self.indices.as_slice(), &[index]].concat(), ..self.clone() }
@@ -233,7 +231,7 @@ impl Layout<'_> {
         }
     }
 
-    /// Fields in the order of the text; a oneof stands where its first field does.
+    /// Returns fields in source order. A oneof appears at the position of its first field.
     fn members(
         &mut self,
         message: &MessageType,

@@ -26,7 +26,7 @@ use crate::{
     output::OutputFile,
 };
 
-/// What the class of all queues has beside them. `then` would make it a promise.
+/// The built-in members of `Queues`, plus `then`, which would make it a thenable.
 pub(crate) const RESERVED: Reserved = Reserved {
     members: &[
         "client",

@@ -58,7 +58,7 @@ pub(super) struct ModelFile {
     /// there already.
     pub(super) is_emitted: bool,
     pub(super) imports: Vec<usize>,
-    /// What is called otherwise in the descriptor that the file carries.
+    /// The renames to apply to the embedded descriptor.
     pub(super) renames: Renames,
 }
 
@@ -67,7 +67,7 @@ impl Model {
     /// [`TypeScriptOptions::files`].
     ///
     /// # Errors
-    /// `None` when an error went to `diagnostics`.
+    /// Returns `None` after reporting an error to `diagnostics`.
     pub(super) fn new(
         linked: &Linked,
         elsewhere: &BTreeMap<String, String>,
@@ -117,8 +117,8 @@ impl Model {
         model.check_map_entries(diagnostics).then_some(model)
     }
 
-    /// A field that is no map may not have the type of a map's entry. Compilers refuse it; older
-    /// brokers took it.
+    /// Rejects non-map fields with a map entry type. Compilers reject them, but older brokers did
+    /// not.
     fn check_map_entries(&self, diagnostics: &mut Diagnostics) -> bool {
         let mut all_right = true;
         for (at, file) in self.files.iter().enumerate() {
@@ -140,8 +140,8 @@ impl Model {
                     field.name,
                     field.type_name.trim_start_matches('.')
                 );
-                let help = "write a message of your own with a key and a value; on the wire it is \
-                    the same";
+                let help = "define your own message with a key and a value field; the wire format \
+                    is the same";
                 diagnostics
                     .push(Diagnostic::error(what).at(&file.descriptor.name, None).help(help));
             }
@@ -209,7 +209,7 @@ impl Model {
     }
 }
 
-/// Where the code of a file is that is not emitted.
+/// Returns the module of a file whose generated code already exists elsewhere.
 fn module_elsewhere(file: &LinkedFile, elsewhere: &BTreeMap<String, String>) -> Option<String> {
     if WELL_KNOWN.contains(&file.name.as_str()) {
         return Some(WELL_KNOWN_MODULE.to_owned());
@@ -224,7 +224,8 @@ fn module_elsewhere(file: &LinkedFile, elsewhere: &BTreeMap<String, String>) -> 
     Some(format!("{}/{stem}_pb.js", below.trim_end_matches('/')))
 }
 
-/// Places become code, and a pattern that fits nothing is a slip of the pen.
+/// Validates `files`. Locations end up in code, and a pattern that matches nothing is probably a
+/// typo.
 fn check_elsewhere(
     linked: &Linked,
     elsewhere: &BTreeMap<String, String>,
@@ -237,24 +238,24 @@ fn check_elsewhere(
                     "`files` has {pattern}, but the output has no such file"
                 ))
                 .help(
-                    "write .proto files as imports do, with `*` for any text, or remove the entry",
+                    "use the import path of a .proto file, with `*` as a wildcard, or remove the \
+                     entry",
                 ),
             );
         }
         let is_place = |c: char| c.is_alphanumeric() || "@/._-+~".contains(c);
         if place.is_empty() || place.starts_with('/') || !place.chars().all(is_place) {
             diagnostics.push(
-                Diagnostic::error(format!("`files`: {pattern} cannot be in {place:?}")).help(
-                    "give a folder relative to the output, such as ../gen, or a package, \
-                        such as @acme/contracts",
+                Diagnostic::error(format!("`files`: {pattern} has the invalid location {place:?}")).help(
+                    "use a folder relative to the output, such as ../gen, or a package, such as \
+                     @acme/contracts",
                 ),
             );
         }
     }
 }
 
-/// Names become code, and descriptor sets come from anywhere: a name that no .proto can hold is
-/// refused.
+/// Rejects invalid protobuf identifiers, since names from untrusted descriptors end up in code.
 fn check_names(file: &File, diagnostics: &mut Diagnostics) -> bool {
     let mut names: Vec<&str> = file.package.split('.').filter(|part| !part.is_empty()).collect();
     let mut open: Vec<&MessageType> = file.messages.iter().collect();

@@ -65,8 +65,7 @@ const RESERVED: [&str; 53] = [
     "Uint8Array",
 ];
 
-/// Words that protoc-gen-es leaves as they are and tsc refuses: no type can be called so, or be
-/// spoken of where types stand.
+/// Words that tsc rejects as type names, although protoc-gen-es does not escape them.
 const REFUSED: [&str; 13] = [
     "any",
     "arguments",
@@ -86,8 +85,8 @@ const REFUSED: [&str; 13] = [
 /// Names that every object has already.
 const RESERVED_PROPERTIES: [&str; 4] = ["constructor", "toString", "toJSON", "valueOf"];
 
-/// What a file's elements are called, by full name. A type has two names: the type's and its
-/// descriptor's.
+/// The TypeScript names of a file's elements, by full name. A type and its descriptor have separate
+/// names.
 #[derive(Debug, Default)]
 pub(super) struct FileNames {
     /// The constant of the file's own descriptor.
@@ -115,7 +114,7 @@ impl FileNames {
             names.shapes.insert(full_name.clone(), free(&identifier(full_name), &mut taken));
         }
         names.file = free(&file_constant(&file.name), &mut taken);
-        // The order decides who gets the plain name: as they stand in the output.
+        // The first element in output order keeps the unsuffixed name.
         let mut rest = Elements::default();
         rest.collect(file);
         for (full_name, is_type) in rest.0 {
@@ -180,7 +179,7 @@ fn file_constant(name: &str) -> String {
     constant
 }
 
-/// An identifier that is none of the language's words.
+/// Escapes an identifier that is a reserved word.
 pub(super) fn safe_identifier(name: &str) -> String {
     if RESERVED.contains(&name) || REFUSED.contains(&name) || name == "Partial" {
         format!("{name}$")
@@ -189,20 +188,19 @@ pub(super) fn safe_identifier(name: &str) -> String {
     }
 }
 
-/// A property that no object has already.
+/// Escapes a name that collides with a built-in object property.
 pub(super) fn safe_property(name: &str) -> String {
     if RESERVED_PROPERTIES.contains(&name) { format!("{name}$") } else { name.to_owned() }
 }
 
-/// A property as the text of a type has it: quoted where it is no identifier, as of a field `_1`.
-/// protoc-gen-es leaves the quotes out, and then its text does not compile.
+/// Quotes a property key that is not an identifier, as for a field `_1`. protoc-gen-es omits the
+/// quotes and emits invalid code.
 pub(super) fn property_key(name: &str) -> String {
     let identifier = !name.is_empty() && !name.starts_with(|c: char| c.is_ascii_digit());
     if identifier { name.to_owned() } else { format!("\"{name}\"") }
 }
 
-/// A field's name in JSON, by protobuf's rule: an underscore goes, and the letter behind it is
-/// upper case.
+/// Returns a field's default JSON name: underscores are removed and the next letter is capitalized.
 pub(super) fn camel(name: &str) -> String {
     let mut out = String::with_capacity(name.len());
     let mut upper = false;
@@ -223,8 +221,8 @@ pub(super) fn lower_first(name: &str) -> String {
     chars.next().map(|first| first.to_ascii_lowercase()).into_iter().chain(chars).collect()
 }
 
-/// A property that none of `taken` is: of names that become one, the later ones get a number. No
-/// descriptor has to agree.
+/// Returns a property name not in `taken`, adding a number if needed. The descriptor need not
+/// match.
 pub(super) fn free_property(name: &str, taken: &mut HashSet<String>) -> String {
     let mut wishes = std::iter::once(name.to_owned())
         .chain((2..).map(|n| format!("{name}_{n}")))
@@ -232,8 +230,8 @@ pub(super) fn free_property(name: &str, taken: &mut HashSet<String>) -> String {
     wishes.find(|wish| taken.insert(wish.clone())).expect("the counter is endless")
 }
 
-/// How long the prefix is that all values share with their enum's name; 0: none, or what remained
-/// would not be a name.
+/// Returns the length of the enum name prefix shared by all values, or 0 if there is none or
+/// stripping it would leave an invalid name.
 pub(super) fn shared_prefix(enumeration: &EnumType) -> usize {
     let mut prefix = String::new();
     for (at, c) in enumeration.name.chars().enumerate() {

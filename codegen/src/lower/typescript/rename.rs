@@ -1,10 +1,8 @@
-//! Fields and oneofs that are different in the .proto and one property in TypeScript: `foo_bar` and
-//! `fooBar`.
+//! Renames fields and oneofs that collide in TypeScript, such as `foo_bar` and `fooBar`.
 //!
-//! protobuf-es makes property names from the descriptor at run time, so a collision is cured by
-//! renaming in the descriptor that the file carries; only numbers reach the wire, and the JSON name
-//! is kept. The one with the lowest number keeps its name, wherever it stands; the others get `_2`,
-//! `_3`, and a warning.
+//! protobuf-es derives property names from the descriptor at run time, so the embedded descriptor
+//! is changed. The wire format and JSON names are unaffected. The lowest-numbered field keeps its
+//! name, and the others get `_2`, `_3` and so on, with a warning.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -20,7 +18,7 @@ use crate::{
 /// New names by the element's path in the descriptor.
 pub(super) type Renames = BTreeMap<Vec<i32>, String>;
 
-/// Renames in `file`, and says what.
+/// Renames colliding members in `file`, warns about them, and returns the renames.
 pub(super) fn rename(file: &mut File, diagnostics: &mut Diagnostics) -> Renames {
     let mut renames = Renames::new();
     for (at, message) in file.messages.iter().enumerate() {
@@ -55,14 +53,15 @@ pub(super) fn rename(file: &mut File, diagnostics: &mut Diagnostics) -> Renames 
                 .map(|number| number + 1)
         };
         diagnostics.push(Diagnostic::warning(what).at(&file.name, number(0).zip(number(1))).help(
-            "rename one of them to choose the names yourself; the wire format knows only numbers",
+            "rename one of them to choose the names yourself; renaming does not change the wire \
+             format",
         ));
     }
     renames
 }
 
 fn collect(message: &MessageType, path: &[i32], renames: &mut Renames) {
-    // Members are fields and oneofs; a oneof's fields are among themselves.
+    // Fields and oneofs share a scope. The fields of each oneof have their own.
     let mut scopes: HashMap<Option<usize>, HashSet<String>> = HashMap::new();
     let names: HashSet<String> = message
         .fields
