@@ -1,10 +1,10 @@
-//! Arithmetic of CRC-32C: joins two checksums, and locates a single flipped bit from a wrong one.
+//! CRC-32C arithmetic: combines two checksums, and locates a single flipped bit from a wrong one.
 //!
 //! The CRC is linear: a flipped bit changes it by a value that depends on the bit's distance from
-//! the end alone. Two bits of data as long as ours never change it alike, so one flipped bit can be
-//! put right. Worse damage looks like one flipped bit with a chance of one in 500 million for each
-//! byte of the data, so long data is given up. A checksum whose bits were all turned on purpose
-//! never looks like that.
+//! the end alone. At our data lengths no two bits cause the same change, so one flipped bit can be
+//! corrected. Worse damage looks like one flipped bit with a chance of one in 500 million for each
+//! byte of the data, so long data is not corrected. A checksum whose bits were all deliberately
+//! inverted never looks like that.
 
 /// CRC-32C's polynomial, reflected.
 const POLYNOMIAL: u32 = 0x82f6_3b78;

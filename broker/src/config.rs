@@ -1,5 +1,5 @@
-//! What a broker is started with. The command line fills it in; nothing in here reads flags, files
-//! or variables.
+//! The broker's startup configuration. The command line fills it in; nothing in here reads flags,
+//! files or variables.
 
 use std::net::IpAddr;
 use std::path::PathBuf;

@@ -1,8 +1,8 @@
-//! Limits that depend on each other, and how: the relations are checked when this compiles.
+//! Interdependent limits, with compile-time checks of their relations.
 //!
-//! What clients must know too is the protocol's and stands in `qwerq_proto`; what the core keeps to
-//! stands in `qwerq_core`. Here both meet the broker's own. A limit that depends on no other stands
-//! beside the code that keeps it.
+//! Limits that clients need are defined in `qwerq_proto`, and those that the core enforces in
+//! `qwerq_core`. This module relates both to the broker's own. An independent limit is defined next
+//! to the code that enforces it.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Numbers, sizes and ages as people read them, in `status` and on the dashboard.
+//! Formats numbers, sizes and ages for `status` and the dashboard.
 
 /// `1,234,567`.
 #[must_use]

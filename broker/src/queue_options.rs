@@ -1,5 +1,5 @@
-//! A queue's options between the wire, where each may be absent, and the core, where each has a
-//! value.
+//! Converts queue options between the wire form, where each is optional, and the core form, where
+//! each has a value.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -153,9 +153,8 @@ pub fn merged(
         }
     }
     if options.visibility_timeout_ms == 0 || options.max_deliveries == 0 {
-        return Err(
-            ErrorCode::InvalidArgument.with("visibility_timeout and max_deliveries are at least 1")
-        );
+        return Err(ErrorCode::InvalidArgument
+            .with("visibility_timeout and max_deliveries must be at least 1"));
     }
     if options.mode == Mode::Stream && has_lane_options(&options) {
         return Err(ErrorCode::WrongMode.with(
@@ -164,8 +163,8 @@ pub fn merged(
         ));
     }
     if options.mode == Mode::Stream && options.keep_finished_ms != 0 {
-        let text = "a stream keeps its messages after an ack, so it takes no keep_finished; say \
-            how long with max_age";
+        let text = "a stream keeps its messages after an ack, so keep_finished does not apply; \
+            set the retention with max_age";
         return Err(ErrorCode::WrongMode.with(text));
     }
     Ok(options)
@@ -191,8 +190,8 @@ fn read_path(option: &str, path: &str) -> Result<String, wire::Error> {
     };
     if path.len() > LANE_BY_BYTES_MAX || !path.split('.').all(is_name) {
         let text = format!(
-            "{option} cannot be `{}`; write the names of fields with dots between them, such as \
-             customer.id, in at most {LANE_BY_BYTES_MAX} bytes",
+            "{option} cannot be `{}`; use a dot-separated field path, such as customer.id, of at \
+             most {LANE_BY_BYTES_MAX} bytes",
             excerpt(path)
         );
         return Err(ErrorCode::InvalidArgument.with(text).detail("field", option));
@@ -204,7 +203,7 @@ fn read_path(option: &str, path: &str) -> Result<String, wire::Error> {
 fn read_dead_letter_queue(target: &str) -> Result<String, wire::Error> {
     let why = match target {
         _ if !name::is_valid(target) => {
-            "that is no name of a queue; write the name of a queue that exists"
+            "it is not a valid queue name; use the name of an existing queue"
         }
         _ if name::is_dlq(target) => {
             "a queue whose name ends in `.dlq` belongs to one queue; create a queue with another \

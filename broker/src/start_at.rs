@@ -1,4 +1,4 @@
-//! Where a consumer group or a reader begins, as the command line and REST take it.
+//! Parses the start position of a consumer group or reader, for the CLI and REST.
 
 use qwerq_proto::wire::start_at::At;
 

@@ -1,4 +1,4 @@
-//! Points in time as RFC 3339, from and to milliseconds since the Unix epoch.
+//! Converts between RFC 3339 timestamps and milliseconds since the Unix epoch.
 //!
 //! Writes UTC and reads any offset. It reads no clock and knows no time zone.
 

@@ -1,12 +1,12 @@
-//! The audit trail: records of what was changed, and of what was refused. The shard makes the
-//! records. This module reads only who has done what, to share the room fairly.
+//! Stores the audit trail of changes and refused requests. The shard creates the records. This
+//! module reads only their principal and action, to share the capacity fairly.
 //!
 //! Refusals have a list of their own, so that a flood of refused requests cannot evict changes.
 //! Records are numbered in the order of their arrival. If a list is full, the principal with the
 //! most records loses the oldest ones (docs/adr/0038).
 //!
-//! Commit a5a4c78 takes an entry and a row of this for a descriptor file that no contract refers
-//! to, as it does with `seen_clients.rs`.
+//! Commit a5a4c78 reads these entries and rows as descriptor files that no contract refers to, as
+//! it does with `seen_clients.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

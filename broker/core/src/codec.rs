@@ -5,10 +5,10 @@
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The bytes end inside a value.
-    #[error("the bytes end inside a value")]
+    #[error("unexpected end of data")]
     Truncated,
     /// A value that its field cannot have.
-    #[error("{field} has the impossible value {value}")]
+    #[error("{field} has the invalid value {value}")]
     Invalid {
         /// Which field.
         field: &'static str,
@@ -26,7 +26,7 @@ pub enum DecodeError {
         number: u64,
     },
     /// Bytes are left over behind the last field.
-    #[error("{0} bytes are left over")]
+    #[error("{0} unexpected trailing bytes")]
     Trailing(usize),
     /// Text that is not UTF-8.
     #[error("a name is not UTF-8")]

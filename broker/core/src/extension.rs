@@ -1,6 +1,6 @@
-//! Extensions: the one way in which format 9 and later add something to a stored message.
+//! Extensions: the mechanism by which format 9 and later add fields to a stored message.
 //!
-//! A list of extensions is, for each one, its tag and its content, and then a 0. A message without
+//! A list of extensions is a series of tag and content pairs, terminated by a 0. A message without
 //! extensions has no list, so it keeps its old bytes and its old format. A reader refuses a tag
 //! that it does not know.
 //!

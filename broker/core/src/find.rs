@@ -1,7 +1,8 @@
-//! [`FindHashes`]: eight bytes beside a message, by which a scan finds it without reading the others. [`Probe`] is what a scan looks for.
+//! [`FindHashes`]: eight bytes of hashes per message, which let a scan find candidates without
+//! reading payloads. [`Probe`] is the search key.
 //!
-//! Hashes collide, so whoever scans verifies each candidate in its stored form. This module knows
-//! neither contracts nor payloads. `Messages::candidates` scans a chunk. docs/adr/0065 says why
+//! Hashes collide, so the caller verifies each candidate in its stored form. This module knows
+//! neither contracts nor payloads. `Messages::candidates` scans a chunk. docs/adr/0065 explains why
 //! there is no index.
 
 use crate::codec::{DecodeError, Decoder};

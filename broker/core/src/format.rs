@@ -1,8 +1,8 @@
-//! The format: one number for all that is stored, in entries, in rows and in the store.
+//! The data format version, which is shared by entries, rows and the store.
 //!
 //! A value is written in the oldest format that can hold it, and every format up to the newest is
-//! read. So an older version opens the directory, and an older node follows the log, as long as
-//! nobody uses what came after it. docs/adr/0027 gives the reasons.
+//! read. So an older version opens the directory, and an older node follows the log, as long as no
+//! newer feature is used. docs/adr/0027 explains the design.
 //!
 //! # Optional kinds
 //!

@@ -1,5 +1,5 @@
-//! A consumer group's durable progress: the floor, what is settled above it, and the attempts that
-//! ended.
+//! A consumer group's durable progress: the floor below which all messages are settled, the settled
+//! messages above it, and attempt counts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
-//! Counts what the deletion of a group, or a seek, would do to messages.
+//! Previews how many messages a group deletion or a seek would affect.
 //!
-//! It changes nothing. `state.rs` and `state/moves.rs` carry the changes out, and the simulation
-//! compares them with these counts.
+//! It changes nothing. `state/mod.rs` and `state/moves.rs` carry the changes out, and the
+//! simulation compares them with these counts.
 
 use std::ops::Range;
 

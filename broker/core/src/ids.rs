@@ -160,7 +160,7 @@ impl FromStr for MessageId {
 
 /// A text that is no message id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a message id is 26 letters and digits of Crockford's base 32, the first at most 7")]
+#[error("a message id must be 26 letters and digits in Crockford base32, starting with 0 to 7")]
 pub struct NoMessageId;
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! [`LaneCensus`]: counts the messages of each lane of a queue, and finds the largest lanes.
 //!
-//! Nothing keeps these numbers, so it reads the columns of all stored messages. It works in steps,
-//! and messages may come and go in between. It knows lanes by their hashes only. The broker's
-//! `shard/admin/queues/lanes.rs` reads their names.
+//! These counts are not maintained, so it reads the columns of all stored messages. It works in
+//! steps, and messages may be added or removed in between. It knows lanes by their hashes only. The
+//! broker's `shard/admin/queues/lanes.rs` reads their names.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! How many messages each lane of a queue holds, delayed ones included. `admit.rs` compares that
+//! Counts the messages in each lane of a queue, delayed ones included. `admit/mod.rs` compares that
 //! with the option `lane_max_messages`.
 //!
 //! Every queue counts, so that setting the option needs no scan. The counts follow from the stored

@@ -1,10 +1,10 @@
-//! The pure machines of the broker: durable [`State`], volatile [`Dispatch`], and [`Calls`], which
-//! needs neither.
+//! The pure state machines of the broker: durable [`State`], volatile [`Dispatch`], and [`Calls`],
+//! which needs neither.
 //!
 //! `State` changes only by [`State::apply`] of a durable [`Entry`]; the same entries give the same
-//! state on every replica. `Dispatch` holds leases and credit for whoever leads and is rebuilt from
+//! state on every replica. `Dispatch` holds leases and credit for the leader and is rebuilt from
 //! `State`. The crate never sees a socket, a file, a clock or a random number: time and secrets are
-//! arguments. Read on in [`entry`], then `state.rs`, then `dispatch/`.
+//! arguments. See [`entry`], then `state/mod.rs`, then `dispatch/`.
 
 #![deny(clippy::iter_over_hash_type)]
 

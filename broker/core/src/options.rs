@@ -10,7 +10,7 @@ use crate::rate::Rate;
 
 /// A word that an option does not know.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{given}` is not a {option}; known are {known}")]
+#[error("`{given}` is not a {option}; expected one of {known}")]
 pub struct UnknownWord {
     /// The option.
     pub option: &'static str,

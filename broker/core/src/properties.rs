@@ -1,7 +1,7 @@
-//! [`Properties`]: what the broker knows of a message besides its bytes, as one value that travels with it.
+//! [`Properties`]: the metadata of a message, passed along with it as one value.
 //!
 //! The code that stores the value names every field. So a new field does not compile until entries
-//! (`entry/item.rs`), stored messages (`messages.rs`), delayed messages (`delayed.rs`) and dead
+//! (`entry/item.rs`), stored messages (`messages.rs`), delayed messages (`delayed/mod.rs`) and dead
 //! letters all handle it.
 
 use crate::codec::{DecodeError, Decoder};

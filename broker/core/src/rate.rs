@@ -1,6 +1,6 @@
-//! [`Rate`]: how many deliveries a span of time may have.
+//! [`Rate`]: a rate limit, expressed as deliveries per time span.
 //!
-//! It is a setting, and does not know what was delivered. Dispatch keeps to it.
+//! This is only the setting. Dispatch counts deliveries and enforces it.
 
 use crate::codec::{DecodeError, Decoder};
 

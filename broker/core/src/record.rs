@@ -1,8 +1,8 @@
-//! [`Record`]: what a queue with `keep_finished` keeps when a group ends a message.
+//! [`Record`]: the record that a queue with `keep_finished` stores when a group finishes a message.
 //!
 //! A record is a message of a hidden stream (`state/records.rs`). Its stored form is that of the
-//! message that has ended, and then one more field with the facts. So whatever reads a stored form
-//! reads a record too. docs/adr/0065 gives the reasons.
+//! message that has ended, and then one more field with the outcome. So whatever reads a stored
+//! form reads a record too. docs/adr/0065 explains the design.
 
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::ids::{Millis, Seq};

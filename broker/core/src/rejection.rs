@@ -1,5 +1,5 @@
-//! Why a request is refused before the journal. A refusal writes nothing; the caller changes the
-//! request.
+//! The reasons for rejecting a request before it reaches the journal. Nothing is written, and the
+//! caller must change the request.
 
 /// A refused request. The shard maps each to a stable wire code.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -45,8 +45,8 @@ pub enum Rejection {
     },
     /// No room for another idempotency key.
     #[error(
-        "queue `{queue}` remembers dedup_max_keys = {max} idempotency keys; publish without one, \
-         or raise the limit"
+        "queue `{queue}` has reached its limit of dedup_max_keys = {max} idempotency keys; \
+         publish without one, or raise the limit"
     )]
     DedupFull {
         /// Which queue.
@@ -82,7 +82,7 @@ pub enum Obstacle {
     #[error("it has no consumers")]
     NoGroup,
     /// A stream keeps the messages that were read.
-    #[error("a stream keeps what was read, until max_age or on_full = drop-oldest removes it")]
+    #[error("a stream keeps consumed messages until max_age or on_full = drop-oldest removes them")]
     Stream,
     /// It would not fit into the empty queue.
     #[error("this message alone has {0} bytes")]

@@ -4,7 +4,7 @@
 //! `dedup_window`.
 //!
 //! A key is text like any idempotency key (docs/protocol.md, "Retried publishes"); users' own keys
-//! are `queue.rs`'s.
+//! are kept in `queue.rs`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

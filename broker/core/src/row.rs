@@ -1,5 +1,5 @@
-//! The rows of the store: what each key holds, and how it is read back. This page is the whole
-//! format; messages' payloads are elsewhere.
+//! Defines and decodes the store's rows. The table below is the complete format, except for message
+//! payloads, which are stored separately.
 //!
 //! | key | value |
 //! |---|---|

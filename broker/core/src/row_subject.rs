@@ -1,4 +1,4 @@
-//! What a row is about, in an operator's words. `row.rs` lists the rows.
+//! Describes a store row in terms that an operator understands. `row.rs` lists the rows.
 
 use crate::format::Format;
 use crate::ids::{GroupId, QueueId};
@@ -49,7 +49,7 @@ impl State {
             (Some(QueueRow::SchemaVersion | QueueRow::SchemaMarks), _) => "its contract".to_owned(),
             (Some(QueueRow::Group), Some(group)) => format!("the filter of group {group}"),
             (Some(QueueRow::Chunk | QueueRow::Delayed), _) if format >= Format::V0_1_1 => {
-                "messages that came under `--find-by` or `--keep-finished`".to_owned()
+                "messages published with `--find-by` or `--keep-finished`".to_owned()
             }
             (Some(QueueRow::Chunk), _) => "messages with a lane or a priority".to_owned(),
             (Some(QueueRow::Delayed), _) => {

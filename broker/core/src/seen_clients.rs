@@ -1,5 +1,5 @@
-//! Which clients were seen on which day. It survives a restart and a failover. The record of a
-//! client is opaque bytes here.
+//! Records which clients were seen on each day. The data survives a restart and a failover. The
+//! record of a client is opaque bytes here.
 //!
 //! Commit a5a4c78 reads these entries and rows as descriptor files that no contract refers to. It
 //! records no clients. A gap in the epochs reveals that, and tracking then starts again.

@@ -4,8 +4,8 @@
 //! The journal, the store and the MESSAGE frame hold the same bytes. A test in the broker compares
 //! this encoder with prost's.
 //!
-//! An *attachment* may stand before them, as field 14: bytes that a front end keeps with the
-//! message. Only a delivery with a receipt has it.
+//! An *attachment* may precede them, as field 14: bytes that a front end keeps with the message.
+//! Only a delivery with a receipt has it.
 
 use crate::ids::{MessageId, Millis};
 use crate::properties::Priority;

@@ -1,8 +1,8 @@
 //! The leases that survive a restart: those of deliveries with receipts. A group stores them in its
 //! row.
 //!
-//! All other leases live in dispatch alone. `dispatch/lease/restore.rs` makes running leases of
-//! these again.
+//! All other leases live in dispatch alone. `dispatch/lease/restore.rs` reactivates the stored
+//! ones.
 
 use std::collections::BTreeMap;
 

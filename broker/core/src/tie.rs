@@ -1,4 +1,5 @@
-//! [`Tie`]: what binds a message to others. It has a latest due time that its replacements inherit, waits for parts, or is a part.
+//! [`Tie`]: a message's relation to other messages. It holds the latest due time that replacements
+//! inherit, the set of parts that the message waits for, or the set that it belongs to.
 //!
 //! Few messages have one, so a queue keeps ties beside its messages, in the bytes of their rows.
 //! `state/parts.rs` has the rules of parts, and docs/adr/0067 the reasons.

@@ -1,5 +1,5 @@
-//! A button with its command line. `action.html` prints it, and `assets/actions.js` sends it to
-//! REST.
+//! An action button and the equivalent CLI command. `action.html` renders it, and
+//! `assets/actions.js` sends it to REST.
 
 use serde_json::{Map, Value};
 

@@ -1,5 +1,5 @@
-//! The path and query of a page's address. People edit addresses by hand, so what cannot be parsed
-//! is ignored.
+//! Parses the path and query of a page's URL. Invalid parts are ignored, because people edit URLs
+//! by hand.
 
 use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
@@ -29,8 +29,8 @@ impl<S: Send + Sync> FromRequestParts<S> for QueueName {
         match Path::from_request_parts(parts, state).await {
             Ok(Path(name)) => Ok(QueueName(name)),
             Err(_) => {
-                let error = ErrorCode::QueueNotFound
-                    .with("What the address names is not the name of a queue.");
+                let error =
+                    ErrorCode::QueueNotFound.with("The URL contains an invalid queue name.");
                 Err(ErrorPage { look: Look::of(&parts.headers, false), error: Box::new(error) })
             }
         }

@@ -1,4 +1,5 @@
-//! What the pages load: one style sheet, the icon and the modules, all part of the binary.
+//! Serves the static assets embedded in the binary: the style sheet, the icon and the JavaScript
+//! modules.
 
 use axum::extract::Path;
 use axum::http::{HeaderMap, StatusCode, header};

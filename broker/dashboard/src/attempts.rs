@@ -1,4 +1,4 @@
-//! Where a message stands in a group, and the page of one message with its failed attempts.
+//! Renders a message's state in a group, and the page that lists its failed attempts.
 
 use askama::Template;
 use axum::response::Response;
@@ -109,7 +109,7 @@ pub(super) async fn message(
     let wrong = || {
         visit.refused(
             ErrorCode::InvalidArgument
-                .with("The address needs the position of a message, such as ?seq=12."),
+                .with("The URL must include the position of a message, such as ?seq=12."),
         )
     };
     let seq = which.seq.trim().parse().map_err(|_| wrong())?;

@@ -1,4 +1,4 @@
-//! Who has changed what, and who was refused.
+//! The audit trail page, which lists changes and refused requests.
 
 use askama::Template;
 use axum::response::Response;

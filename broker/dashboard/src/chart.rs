@@ -1,7 +1,7 @@
-//! Charts of the broker's history, and the small trends in tables. The server draws them, so they
-//! are there when the page is.
+//! Charts of the broker's history, and the sparklines in tables. The server draws them, so they
+//! load with the page.
 //!
-//! `chart.html` prints a chart, and `assets/chart.js` shows the values under the pointer.
+//! `chart.html` renders a chart, and `assets/chart.js` shows the values under the pointer.
 
 use std::fmt::Write;
 

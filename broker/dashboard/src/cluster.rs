@@ -1,5 +1,5 @@
-//! The cluster: its nodes, who leads, and how far behind the others are. Any node shows it; the
-//! leader knows most.
+//! The cluster page: nodes, leader and replication lag. Any node can serve it, but the leader has
+//! the most detail.
 
 use askama::Template;
 use axum::http::StatusCode;
@@ -70,7 +70,7 @@ pub(super) async fn cluster(visit: Visit) -> Result<Response, ErrorPage> {
 
 fn warning(status: &ClusterStatus) -> String {
     if let Some(waits) = &status.waits {
-        return format!("No cluster has begun yet: {waits}.");
+        return format!("The cluster has not been bootstrapped yet: {waits}.");
     }
     let text = if status.cluster_id.is_empty() {
         "This node is not in a cluster yet. Add it at the leader: qwer-q cluster add."
@@ -78,8 +78,8 @@ fn warning(status: &ClusterStatus) -> String {
         "This node has lost files. It does not vote until it has copied everything from the \
          others."
     } else if status.leader.is_none() {
-        "No node leads, so clients are not served. A majority of the voting nodes must run and \
-         reach each other."
+        "The cluster has no leader, so clients are not served. A majority of the voting nodes \
+         must run and reach each other."
     } else {
         ""
     };

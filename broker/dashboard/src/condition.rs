@@ -1,5 +1,5 @@
-//! The expression that a visitor filters messages by, as `--where` takes it, and the broker's word
-//! on what is wrong with it.
+//! The filter expression that a visitor entered, in `--where` syntax, and the broker's error for
+//! it, if any.
 
 use qwerq_proto::{ErrorCode, wire};
 

@@ -1,4 +1,4 @@
-//! Who is connected, and what each consumes.
+//! The connections page, which lists connected clients and their subscriptions.
 
 use askama::Template;
 use axum::response::Response;

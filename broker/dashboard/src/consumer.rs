@@ -1,4 +1,4 @@
-//! Who consumes, reads and serves, as pages show it.
+//! View models for consumers, readers and responders.
 
 use qwerq_broker::quantity::count;
 use qwerq_http::dashboard::{self, Consumer};

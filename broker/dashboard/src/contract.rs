@@ -1,5 +1,5 @@
-//! The contract of a queue: its versions, the text of one, who uses which, and a form that checks
-//! or registers another.
+//! A queue's contract page: its versions, their source and clients, and a form to check or register
+//! a new version.
 
 use askama::Template;
 use axum::response::Response;

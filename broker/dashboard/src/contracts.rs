@@ -1,4 +1,4 @@
-//! All contracts: the active version of every queue that has one.
+//! The contracts page, which lists the active contract version of each queue.
 
 use askama::Template;
 use axum::response::Response;

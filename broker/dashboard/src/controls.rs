@@ -1,7 +1,6 @@
-//! Pauses and limits as pages show them: the rows on a queue's page, and the buttons that pause and
-//! resume.
+//! Renders pauses and limits: the rows on a queue's page, and the buttons that pause and resume.
 //!
-//! `pause_form.html` prints the buttons, and `assets/actions.js` sends them to REST. `lanes.rs`
+//! `pause_form.html` renders the buttons, and `assets/actions.js` sends them to REST. `lanes.rs`
 //! uses the same buttons.
 
 use qwerq_proto::controls::{InForce, summary};

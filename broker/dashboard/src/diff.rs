@@ -87,9 +87,8 @@ pub(super) async fn diff(
             .ok()
             .flatten();
     let unread = || {
-        ErrorCode::Internal.with(
-            "a version that is stored cannot be read; the log of the broker's start says more",
-        )
+        ErrorCode::Internal
+            .with("cannot read a stored contract version; see the broker's startup log")
     };
     let changes = compared.ok_or_else(|| visit.refused(unread()))?;
     Ok(page(&DiffPage {

@@ -1,8 +1,8 @@
 //! The search box: finds queues by a part of their name, and messages in every state by FIND, in
 //! the queues that the visitor may see.
 //!
-//! One request looks in a limited number of queues, and says where to continue. `assets/search.js`
-//! repeats the request.
+//! One request looks in a limited number of queues, and returns a continuation cursor.
+//! `assets/search.js` repeats the request.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,8 +1,6 @@
-//! What all pages have in common: the frame around their content, the response headers, and the
-//! error page.
+//! The parts shared by all pages: the layout, the response headers, and the error page.
 //!
-//! Handlers respond with [`page`]. This module knows no queue. Pages about a queue also use
-//! `queue_head.rs`.
+//! Handlers respond with [`page`]. Pages about a queue also use `queue_head.rs`.
 
 use askama::Template;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -172,7 +170,7 @@ pub(super) fn page_with(status: StatusCode, template: &impl Template) -> Respons
             tracing::error!(target: "qwerq_broker::http::dashboard::frame", %error, "a page could not be rendered");
             (
                 StatusCode::INTERNAL_SERVER_ERROR,
-                "the page could not be rendered; the log says why\n",
+                "the page could not be rendered; see the broker's log\n",
             )
                 .into_response()
         }

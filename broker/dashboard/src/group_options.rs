@@ -1,4 +1,5 @@
-//! The form for the own options of a group. A field says `inherit` while the queue's value holds.
+//! The form for a group's option overrides. A field shows `inherit` while the queue's value
+//! applies.
 
 use askama::Template;
 use axum::response::Response;

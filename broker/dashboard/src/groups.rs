@@ -158,11 +158,12 @@ async fn explained(
     match question.about.as_str() {
         _ if which.is_empty() => {}
         "seq" => {
-            request.seq = Some(which.parse().map_err(|_| no_such("a position is a number", which))?)
+            request.seq =
+                Some(which.parse().map_err(|_| no_such("a position must be a number", which))?)
         }
         "id" => {
             request.id = parse_id(which)
-                .ok_or_else(|| no_such("a message id has 26 letters and digits", which))?
+                .ok_or_else(|| no_such("a message id must have 26 letters and digits", which))?
         }
         // Keys may begin and end with spaces.
         _ => request.ordering_key = question.which.clone(),
@@ -191,5 +192,5 @@ fn of_calls(responders: Option<u64>) -> ExplanationView {
 }
 
 fn no_such(rule: &str, given: &str) -> wire::Error {
-    qwerq_proto::ErrorCode::InvalidArgument.with(format!("{rule}, and `{given}` is none"))
+    qwerq_proto::ErrorCode::InvalidArgument.with(format!("{rule}, got `{given}`"))
 }

@@ -32,7 +32,7 @@ pub(super) async fn instead_of_problems(request: Request, next: Next) -> Respons
             in_words(look, StatusCode::NOT_FOUND, ErrorCode::Unsupported, "There is no such page.")
         }
         StatusCode::SERVICE_UNAVAILABLE => {
-            let text = "The broker reads what it has stored. Load this page again in a moment.";
+            let text = "The broker is loading its stored data. Reload this page in a moment.";
             in_words(look, StatusCode::SERVICE_UNAVAILABLE, ErrorCode::Starting, text)
         }
         StatusCode::GATEWAY_TIMEOUT => in_words(

@@ -1,5 +1,5 @@
-//! Dead letters by their error, as `kinds.html` prints them. The broker counts in steps, and one
-//! page adds up a limited number of them.
+//! Groups dead letters by error for `kinds.html`. The broker counts in steps, and one page sums a
+//! limited number of steps.
 
 use qwerq_broker::quantity::{count, counted};
 use qwerq_broker::timestamp;

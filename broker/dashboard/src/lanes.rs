@@ -1,6 +1,6 @@
 //! The largest lanes of a queue, with the buttons that pause and resume them.
 //!
-//! The broker reads all messages to count them, so the page does not renew itself.
+//! The broker reads all messages to count them, so the page does not refresh automatically.
 
 use askama::Template;
 use axum::response::Response;

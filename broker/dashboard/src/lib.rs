@@ -2,7 +2,7 @@
 //! in assets/ make all changes through /api/v1. No page changes anything itself.
 //!
 //! A handler asks the broker through `visit::Visit`, decides what to show, and fills a template
-//! from templates/. `qwerq-http` serves the routes, and decides who may ask.
+//! from templates/. `qwerq-http` serves the routes, and handles access control.
 
 mod action;
 mod asked;

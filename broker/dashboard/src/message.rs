@@ -1,4 +1,4 @@
-//! A stored message as pages show it. The payload is decoded by its contract. If that fails, the
+//! The view model of a stored message. The payload is decoded by its contract. If that fails, the
 //! page says why, and shows text or bytes.
 //!
 //! A page fetches each contract version once.
@@ -204,7 +204,7 @@ fn body(payload: &[u8], stated: u32, readable: Option<&Readable>) -> Body {
             violation: None,
             note: None,
         },
-        Err(error) => raw(None, Some(format!("JSON cannot hold it: {error}"))),
+        Err(error) => raw(None, Some(format!("It cannot be represented as JSON: {error}"))),
     }
 }
 

@@ -1,7 +1,7 @@
 //! The lists of a queue's page for all states but `dead`. Listing leases nothing.
 //!
-//! One request reads a limited number of messages, and says where to continue. `assets/search.js`
-//! repeats it for a search.
+//! One request reads a limited number of messages, and returns a continuation cursor.
+//! `assets/search.js` repeats it for a search.
 
 use askama::Template;
 use qwerq_broker::token::Right;

@@ -1,4 +1,4 @@
-//! The options of a queue, to read and to change, and the page that makes a queue.
+//! The pages for viewing and editing a queue's options, and for creating a queue.
 
 use askama::Template;
 use axum::response::Response;

@@ -1,5 +1,5 @@
-//! The first page: what is wrong and what helps, all queues, those in trouble first, and one chart.
-//! Without queues it shows how to create one.
+//! The overview page: current problems and their remedies, all queues (those with problems first),
+//! and one chart. If there are no queues, it shows how to create one.
 
 use std::cmp::Reverse;
 

@@ -1,4 +1,4 @@
-//! The links between the pages of a list.
+//! Pagination links for lists.
 
 /// What pager.html prints.
 #[derive(Debug, Default)]

@@ -1,5 +1,4 @@
-//! A sentence of the broker on a page. The broker puts names between backticks, and the page shows
-//! them as code.
+//! Renders text written by the broker, showing names in backticks as code.
 //!
 //! It is not for the text of a client, such as the error of a handler. Pages show that text as it
 //! is.

@@ -1,5 +1,5 @@
-//! The publish page: a form that is made from the contract, or without one a text whose bytes are
-//! the payload.
+//! The publish page: a form generated from the contract, or a text field for the raw payload if
+//! there is no contract.
 
 use askama::Template;
 use axum::response::Response;

@@ -1,4 +1,4 @@
-//! What a visitor has typed into the search box of a queue. It means the same in every state.
+//! Parses the input of a queue's search box. The syntax is the same for every message state.
 
 use super::link::encoded;
 use super::queue::Shown;

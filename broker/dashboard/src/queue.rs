@@ -1,4 +1,4 @@
-//! The page of one queue: its troubles, its messages by state, one search box, and its charts.
+//! The page of one queue: its problems, its messages by state, one search box, and its charts.
 //!
 //! `messages.rs` and `dead_letters.rs` make the lists. A search that names no state shows the hits
 //! of each state.

@@ -1,5 +1,4 @@
-//! The last refusals of a queue on its page, with the messages that a value rule has only warned
-//! of.
+//! Renders a queue's recent refusals and value rule warnings.
 
 use qwerq_broker::quantity::{bytes, count};
 use qwerq_proto::{op, wire};

@@ -1,8 +1,8 @@
 //! Searches the messages of a queue or stream as pages show them, from the newest to the oldest.
 //!
-//! One request scans a limited number of messages and says where to continue. `assets/search.js`
-//! repeats the request until it is stopped. The shard returns few messages at a time, and a
-//! separate thread decodes them.
+//! One request scans a limited number of messages and returns a continuation cursor.
+//! `assets/search.js` repeats the request until it is stopped. The shard returns few messages at a
+//! time, and a separate thread decodes them.
 
 use qwerq_broker::quantity::{count, counted};
 use qwerq_contracts::{Filter, Unknown};

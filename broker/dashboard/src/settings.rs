@@ -1,4 +1,4 @@
-//! The page of the broker's settings. It begins with when an acknowledged message is durable.
+//! The broker settings page, which starts with the durability guarantee.
 
 use askama::Template;
 use axum::response::Response;

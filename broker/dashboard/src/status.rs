@@ -1,8 +1,8 @@
-//! The troubles that STATUS names, as `troubles.html` prints them: a title, its cause, and one main
-//! button. A menu has the other remedies.
+//! View models for the problems that STATUS reports. `troubles.html` renders each with a title, a
+//! cause, a main button and a menu of other remedies.
 //!
-//! The broker decides what is wrong and what helps. This module only knows which request or page
-//! does the same as a command.
+//! The broker determines the problems and remedies. This module maps each suggested command to the
+//! equivalent request or page.
 
 use qwerq_broker::quantity::{bytes, count, counted};
 use qwerq_broker::timestamp;

@@ -1,4 +1,4 @@
-//! All streams: what they keep, and the backlog of their groups.
+//! The streams page, which lists each stream's retained messages and the backlog of its groups.
 
 use askama::Template;
 use axum::response::Response;

@@ -1,5 +1,5 @@
-//! What has happened to a message in one group, as the search and the list of finished messages
-//! show it.
+//! Renders the timeline of a message in one group, for search results and the list of finished
+//! messages.
 
 use qwerq_broker::quantity;
 use qwerq_json::{Event, Payload};

@@ -1,7 +1,6 @@
-//! A visitor's request for a page: a session with the broker, and how the visitor wants to see
-//! things.
+//! The context of a page request: a broker session and the visitor's display preferences.
 //!
-//! What the broker refuses becomes an [`ErrorPage`], so that handlers can pass it on with `?`.
+//! Broker errors convert to an [`ErrorPage`], so that handlers can propagate them with `?`.
 
 use std::sync::Arc;
 

@@ -106,8 +106,8 @@ impl Access {
         for origin in request.headers().get_all(header::ORIGIN) {
             if !self.is_own_origin(origin, request.headers()) && !self.allows(origin) {
                 let text = format!(
-                    "pages of {:?} may not use this broker; to allow them, start it with \
-                     --allowed-origins",
+                    "web pages from origin {:?} may not use this broker; to allow them, start it \
+                     with --allowed-origins",
                     String::from_utf8_lossy(origin.as_bytes())
                 );
                 return Err(Problem::new(ErrorCode::OriginRefused, text));
@@ -312,8 +312,8 @@ fn with_cors_headers(origin: HeaderValue, mut response: Response) -> Response {
 
 fn foreign_host(host: &str) -> Problem {
     let text = format!(
-        "this broker has no token, so it answers only to addresses, localhost and \
-         --allowed-hosts, not to {host:?}"
+        "this broker has no token, so it accepts requests only for IP addresses, localhost and \
+         --allowed-hosts, not for {host:?}"
     );
     Problem::new(ErrorCode::OriginRefused, text)
 }

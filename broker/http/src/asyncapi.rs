@@ -1,5 +1,5 @@
-//! The AsyncAPI document: queues and streams as channels, their contracts as messages. It is made
-//! from what is in force at that moment.
+//! The AsyncAPI document: queues and streams as channels, their contracts as messages. It is
+//! generated from the current state.
 //!
 //! Payloads are described by JSON Schemas of their protobuf JSON, which every tool can read;
 //! `x-protobuf` names the type itself.

@@ -1,4 +1,5 @@
-//! The border to the crate `qwerq-dashboard`: the routes that it adds, and what its pages read.
+//! The interface to the `qwerq-dashboard` crate: the routes that it adds and the data that its
+//! pages read.
 //!
 //! The dashboard is a crate of its own so that the first build can leave it unoptimised. No request
 //! of the API runs its code.

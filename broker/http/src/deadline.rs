@@ -1,8 +1,8 @@
-//! Ends requests that take too long, with a status that says whether they may have had an effect.
+//! Times out slow requests, with a status that indicates whether they may have had an effect.
 //!
-//! 408 says that the request did not arrive whole, so clients and proxies send it again (RFC 9110,
-//! 15.5.9). A request that did arrive may have been carried out, and gets 504. It knows no route;
-//! `router` gives each group its limit.
+//! 408 means that the request did not arrive completely, so clients and proxies send it again (RFC
+//! 9110, 15.5.9). A request that did arrive may have been carried out, and gets 504. `router` sets
+//! the timeout of each route group.
 
 use std::time::Duration;
 

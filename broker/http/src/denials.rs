@@ -1,8 +1,8 @@
 //! Records HTTP requests in the audit trail that were refused because of their token or their
 //! origin.
 //!
-//! It does not record a missing right: the broker does that where it checks the right, because it
-//! knows the action there.
+//! It does not record a missing permission: the broker does that where it checks the permission,
+//! because it knows the action there.
 
 use axum::extract::{Request, State};
 use axum::http::StatusCode;

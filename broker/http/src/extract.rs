@@ -1,4 +1,4 @@
-//! Extractors for handlers. They are those of axum, but they refuse with our problems.
+//! Request extractors that wrap those of axum and report failures as RFC 9457 problems.
 //!
 //! Every route that changes something takes [`JsonBody`], [`RawBody`] or [`NoBody`], and each of
 //! them checks the Content-Type. A form on another site can send a body without a preflight, but
@@ -175,8 +175,7 @@ fn parse_text<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
     if let Some(given) = given {
         return Err(refused(format!("the body {given}, and this route takes an object")));
     }
-    serde_json::from_str(text)
-        .map_err(|error| refused(format!("this route does not take this body: {error}")))
+    serde_json::from_str(text).map_err(|error| refused(format!("invalid request body: {error}")))
 }
 
 /// Reads one JSON object, or finds the elements of an array.
@@ -188,10 +187,7 @@ pub(crate) fn parse_one_or_many<T: DeserializeOwned>(
         return parse_text(text).map(OneOrMany::One);
     }
     let items: Vec<&RawValue> = serde_json::from_str(text).map_err(|error| {
-        Problem::new(
-            ErrorCode::InvalidArgument,
-            format!("the body is not an array in JSON: {error}"),
-        )
+        Problem::new(ErrorCode::InvalidArgument, format!("the body is not a JSON array: {error}"))
     })?;
     Ok(OneOrMany::Many(items))
 }
@@ -212,14 +208,14 @@ pub(crate) fn limit(given: Option<usize>, default: usize, max: usize) -> Result<
         Some(limit) if (1..=max).contains(&limit) => Ok(limit),
         Some(limit) => Err(Problem::new(
             ErrorCode::InvalidArgument,
-            format!("limit is {limit}; it is 1 to {max}"),
+            format!("limit is {limit}, but must be 1 to {max}"),
         )),
     }
 }
 
 /// The refusal of a Content-Type.
 fn content_type(what: &str) -> Problem {
-    Problem::new(ErrorCode::Unsupported, format!("{what}; set the header Content-Type"))
+    Problem::new(ErrorCode::Unsupported, format!("{what}; set the Content-Type header"))
         .with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE)
 }
 
@@ -238,6 +234,5 @@ impl FromRequestParts<HttpState> for Session {
 /// Who has sent a request, as the access check has found.
 pub fn caller(parts: &Parts) -> Result<Arc<Caller>, Problem> {
     let caller = parts.extensions.get::<Arc<Caller>>().cloned();
-    caller
-        .ok_or_else(|| Problem::new(ErrorCode::Internal, "it is not known who sends this request"))
+    caller.ok_or_else(|| Problem::new(ErrorCode::Internal, "the request has no caller identity"))
 }

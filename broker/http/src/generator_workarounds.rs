@@ -1,5 +1,5 @@
 //! Workarounds for client generators that mishandle parts of a valid OpenAPI document. Each one
-//! says the same in a form that they accept.
+//! substitutes an equivalent form that they accept.
 //!
 //! `tests/http/openapi/` runs these generators on the document.
 

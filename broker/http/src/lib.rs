@@ -2,9 +2,9 @@
 //! the [`dashboard`].
 //!
 //! It is a [front end](qwerq_broker::front_end): it reaches the broker through sessions and
-//! read-only views, and knows neither the shard, the journal nor the store. `access.rs` decides who
-//! may ask, once for each group of routes. `routes!` adds a route to its group and to the OpenAPI
-//! document. Only WebSockets are added without it. Read on in `router`, then in `api/`.
+//! read-only views, and knows neither the shard, the journal nor the store. `access.rs` checks
+//! access, once for each group of routes. `routes!` adds a route to its group and to the OpenAPI
+//! document. Only WebSockets are added without it. See `router`, then `api/`.
 //!
 //! Each log line names its target, `qwerq_broker::http::MODULE`, because operators filter the
 //! broker's log by `RUST_LOG=qwerq_broker`.
@@ -215,7 +215,7 @@ async fn when_ready(State(state): State<HttpState>, request: Request, next: Next
     match state.broker.phase() {
         Phase::Starting => {
             let problem = ErrorCode::Starting
-                .with("the broker is starting; /readyz says when it is ready")
+                .with("the broker is starting; /readyz reports when it is ready")
                 .retry_after_ms(1_000);
             Problem::from(problem).into_response()
         }
@@ -293,7 +293,7 @@ async fn not_found(request: Request) -> Problem {
 
 async fn method_not_allowed(request: Request) -> Problem {
     let text = format!(
-        "{} does not take {}; the header Allow lists what it takes",
+        "{} does not support {}; the Allow header lists the supported methods",
         request.uri().path(),
         request.method()
     );

@@ -1,4 +1,5 @@
-//! Logins of browsers. A browser sends the token once, and gets a cookie that scripts cannot read.
+//! Browser login sessions. A browser sends the token once, and gets a cookie that scripts cannot
+//! read.
 //!
 //! A login is a random id, and this process keeps its digest. A restart ends all logins. Clients
 //! that send the token with each request need no login. Long polls and WebSockets end with their
@@ -166,7 +167,7 @@ pub(crate) async fn end_with_login(
     }
     (
         [(header::WWW_AUTHENTICATE, "Bearer")],
-        Problem::new(ErrorCode::Unauthorized, "the login has ended; log in again"),
+        Problem::new(ErrorCode::Unauthorized, "the login session is no longer valid; log in again"),
     )
         .into_response()
 }
@@ -211,8 +212,8 @@ pub(crate) async fn login(
         }
         None => {
             access.tokens().refuse(peer.map(|Extension(peer)| peer.address.ip())).await;
-            let text = "the broker does not know this token; use the one of --auth-token, or one \
-                that `qwer-q token create` has printed";
+            let text = "the broker does not know this token; use the value of --auth-token, or a \
+                secret from `qwer-q token create`";
             Err(Problem::new(ErrorCode::Unauthorized, text))
         }
     }

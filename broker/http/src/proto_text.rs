@@ -81,10 +81,11 @@ pub(crate) struct NoProtoText;
 #[cfg(test)]
 impl ProtoText for NoProtoText {
     fn compile(&self, _: &str, _: &BTreeMap<String, String>) -> Result<CompiledText, String> {
-        Err("this broker compiles no text; send a descriptor set".to_owned())
+        Err("this broker cannot compile .proto source; send a descriptor set".to_owned())
     }
 
     fn service(&self, _: &Definition, _: &str, _: Option<&str>) -> Result<CompiledService, String> {
-        Err("this broker knows no services; register each rpc by its message types".to_owned())
+        Err("this broker cannot read service definitions; register each rpc by its message types"
+            .to_owned())
     }
 }

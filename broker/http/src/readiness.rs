@@ -1,4 +1,4 @@
-//! Whether the broker takes requests: what /readyz answers.
+//! Determines whether the broker is ready for requests, for /readyz.
 
 use std::borrow::Cow;
 

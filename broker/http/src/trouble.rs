@@ -1,5 +1,5 @@
-//! A trouble as rows and live events show it. The broker finds the troubles
-//! (`qwerq_broker::troubles`).
+//! The summary of a problem for table rows and live events. `qwerq_broker::troubles` detects the
+//! problems.
 
 use qwerq_broker::troubles::Trouble;
 use serde::Serialize;

@@ -28,7 +28,7 @@ pub(crate) async fn protocol(State(state): State<HttpState>, mut request: Reques
     if state.broker.phase() != Phase::Ready {
         return Problem::new(
             ErrorCode::Draining,
-            "the broker is starting or shutting down; /readyz says when it is ready",
+            "the broker is starting or shutting down; /readyz reports when it is ready",
         )
         .into_response();
     }
@@ -37,7 +37,7 @@ pub(crate) async fn protocol(State(state): State<HttpState>, mut request: Reques
     let name = peer.as_ref().map_or_else(String::new, |peer| peer.address.to_string());
     let upgraded = async move {
         let upgraded =
-            upgrade.await.inspect_err(|error| tracing::debug!(target: "qwerq_broker::http::ws", %error, "a WebSocket was not opened"));
+            upgrade.await.inspect_err(|error| tracing::debug!(target: "qwerq_broker::http::ws", %error, "WebSocket upgrade failed"));
         upgraded.ok().map(|upgraded| Box::new(TokioIo::new(upgraded)) as Box<dyn Stream>)
     };
     state.broker.serve_websocket(
@@ -64,16 +64,16 @@ fn key_of(request: &Request) -> Result<HeaderValue, &'static str> {
         || !has_token(headers, &header::UPGRADE, "websocket")
     {
         return Err(
-            "this is for WebSocket: connect to ws://HOST:PORT/ws and send HELLO in a binary \
-             message",
+            "this endpoint requires WebSocket: connect to ws://HOST:PORT/ws and send HELLO in a \
+             binary message",
         );
     }
     if headers.get(header::SEC_WEBSOCKET_VERSION).is_none_or(|version| version != VERSION) {
-        return Err("this is for WebSocket of version 13");
+        return Err("only WebSocket version 13 is supported");
     }
     match headers.get(header::SEC_WEBSOCKET_KEY) {
         Some(key) if key.len() == KEY_CHARS => Ok(key.clone()),
-        _ => Err("the WebSocket handshake has no Sec-WebSocket-Key of 16 bytes in base64"),
+        _ => Err("the WebSocket handshake needs a Sec-WebSocket-Key of 16 base64-encoded bytes"),
     }
 }
 

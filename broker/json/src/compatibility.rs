@@ -1,4 +1,4 @@
-//! What a compatibility check of two versions has found.
+//! The result of a compatibility check between two contract versions.
 
 use qwerq_contracts::compatibility::{Change, Layer, is_break};
 use qwerq_proto::wire;

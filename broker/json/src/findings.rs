@@ -1,5 +1,5 @@
-//! Joins the replies to FIND of several queues: the messages in the order of their publishes, and
-//! what the search could not see.
+//! Merges the FIND replies of several queues: the messages in publish order, and notes on what the
+//! search did not cover.
 
 use qwerq_proto::{name, wire};
 
@@ -67,7 +67,7 @@ impl Findings {
         }
         if found.more {
             self.notes.push(format!(
-                "queue `{}` has more that match; these are the newest {}",
+                "queue `{}` has more matches; these are the newest {}",
                 queue.name,
                 found.messages.len()
             ));
@@ -96,7 +96,7 @@ impl Findings {
             notes.extend(reaches.into_iter().take(NAMED_MAX).flatten());
             notes.extend((others > 0).then(|| {
                 format!(
-                    "`qwer-q queue info QUEUE` says how far back the records of {others} more \
+                    "`qwer-q queue info QUEUE` shows how far back the records of {others} more \
                      reach"
                 )
             }));

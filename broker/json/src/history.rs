@@ -1,4 +1,4 @@
-//! The figures of the last hour or week.
+//! The statistics of the last hour or week.
 
 use qwerq_broker::timestamp::format_ms;
 use qwerq_proto::wire;

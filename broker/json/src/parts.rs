@@ -1,4 +1,4 @@
-//! A set of parts, as its waiting message and its parts show it.
+//! A fan-in set, as shown on its waiting message and on its parts.
 
 use qwerq_proto::wire;
 use serde::Serialize;

@@ -1,4 +1,4 @@
-//! Errors: the body of an RFC 9457 problem, and what stands in it.
+//! The body of an RFC 9457 problem response, and its nested types.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Troubles, explanations, and the commands that help.
+//! Problems, explanations and suggested commands.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! What has happened to a message in one group since its publish, as sentences with their times.
-//! The command line and the dashboard show the same ones.
+//! Builds the timeline of a message in one group, as timestamped sentences. The CLI and the
+//! dashboard share it.
 
 use qwerq_broker::quantity::counted;
 use qwerq_proto::tracked::{outcome, state};

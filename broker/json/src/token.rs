@@ -1,4 +1,4 @@
-//! Tokens, their rights, and new secrets.
+//! Tokens, their permissions, and new secrets.
 
 use qwerq_broker::timestamp::format_ms;
 use qwerq_proto::wire;

@@ -1,5 +1,5 @@
 //! A message in one group, in any state from delayed to finished; the status of a message; and a
-//! queue's records in sum.
+//! summary of a queue's records.
 
 use std::collections::BTreeMap;
 

@@ -50,7 +50,7 @@ pub(crate) async fn admit(
     // A browser sends this header with every POST, and a page cannot prevent that.
     let who = match headers.contains_key(header::ORIGIN) {
         true => Err(ErrorCode::OriginRefused.with(
-            "the SQS port takes no request with the header Origin; a web page must use REST",
+            "the SQS port rejects requests with an Origin header; web pages must use the REST API",
         )),
         false => identify(broker, Credential::of(headers).token, address).await,
     };

@@ -96,7 +96,7 @@ fn check_name(name: &str, value: &str) -> Result<(), String> {
         _ => {
             let names = STORED.map(|(name, _)| name).join(", ");
             return Err(format!(
-                "`{}` is no attribute of SQS; use one of {names}, {FIFO_QUEUE}",
+                "`{}` is not an SQS attribute; use one of {names}, {FIFO_QUEUE}",
                 excerpt(name)
             ));
         }

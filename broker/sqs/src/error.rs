@@ -1,5 +1,4 @@
-//! The errors of SQS, and which of them stands for each error of the broker. `protocol/` writes
-//! them.
+//! SQS error types, and the mapping from broker errors to them. `protocol/` serialises them.
 
 use axum::http::StatusCode;
 use qwerq_proto::{Class, ErrorCode, Excerpt, excerpt, wire};

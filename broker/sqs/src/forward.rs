@@ -1,9 +1,9 @@
-//! In a cluster a follower passes each request to the leader's SQS port, because SDKs follow no
-//! redirect.
+//! Forwards requests from a follower to the leader's SQS port, because the SDKs do not follow
+//! redirects.
 //!
-//! A request makes one hop at most: a node that gets one from another node and does not lead says
-//! so, and passes nothing on. This module does not read the request. The broker opens the
-//! connections (`Broker::hop`).
+//! A request makes one hop at most: a node that gets one from another node and does not lead
+//! returns an error instead of forwarding it. This module does not read the request. The broker
+//! opens the connections (`Broker::hop`).
 
 use std::io;
 use std::net::SocketAddr;
@@ -143,8 +143,10 @@ impl Forwarder {
             Some(connection) => connection,
             None => connect(broker, status, leader).await.map_err(|error| match error.kind() {
                 io::ErrorKind::Unsupported => {
-                    let why =
-                        format!("{error}; start all nodes with --sqs-port, and alike for TLS");
+                    let why = format!(
+                        "{error}; start all nodes with --sqs-port and the same TLS \
+                            settings"
+                    );
                     Failure::Final(Error { kind: Kind::Misconfigured, ..unavailable(&why) })
                 }
                 _ => not_reached(&error),

@@ -1,8 +1,8 @@
-//! The SQS port of the broker: it answers the SDKs of Amazon SQS.
+//! The broker's SQS port, which serves the Amazon SQS API.
 //!
 //! It is a [front end](qwerq_broker::front_end): it reaches the broker through sessions and
-//! read-only views, and it alone knows the words of SQS. docs/sqs.md says how they map to queues.
-//! Read on in `request.rs`, then in `actions/mod.rs`.
+//! read-only views, and is the only crate that uses SQS concepts. docs/sqs.md explains how they map
+//! to queues. See `request.rs`, then `actions/mod.rs`.
 //!
 //! Each log line names its target, `qwerq_broker::sqs`, because operators filter the broker's log
 //! by `RUST_LOG=qwerq_broker`.

@@ -1,4 +1,4 @@
-//! The values of requests, and the rules that several actions have for them.
+//! Parses and validates request parameters that several actions share.
 
 use std::collections::BTreeMap;
 use std::fmt;

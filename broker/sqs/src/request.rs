@@ -81,7 +81,11 @@ async fn handle(
         // Some consumers end at the first 5xx of a poll, which every restart and every election
         // would cause.
         Err(error) if error.kind == Kind::ServiceUnavailable && is_receive(protocol, request) => {
-            tracing::debug!(target: "qwerq_broker::sqs", error = error.message, "a receive gets an empty answer");
+            tracing::debug!(
+                target: "qwerq_broker::sqs",
+                error = error.message,
+                "returning an empty response to a receive"
+            );
             tokio::time::sleep(EMPTY_ANSWER_DELAY).await;
             Ok(protocol.answer(RECEIVE, b"{}".to_vec()))
         }
@@ -145,7 +149,7 @@ async fn run(
     let forwarded = tokio::select! {
         biased;
         forwarded = endpoint.forwarder.forward(broker, peer, request) => forwarded?,
-        true = ends_poll => return Err(Kind::ServiceUnavailable.with("This node stops. Repeat the request.")),
+        true = ends_poll => return Err(Kind::ServiceUnavailable.with("This node is shutting down. Retry the request.")),
     };
     if let Some(response) = forwarded {
         return Ok(response);

@@ -349,7 +349,7 @@ fn checked_value(name: &str, value: String) -> Result<String, Error> {
             .map(|policy| policy.write())
             .map_err(|reason| invalid(name, &value, reason)),
         POLICY if !serde_json::from_str::<Value>(&value).is_ok_and(|policy| policy.is_object()) => {
-            Err(wrong_value(name, "Must be an object in JSON."))
+            Err(wrong_value(name, "Must be a JSON object."))
         }
         ALLOW_POLICY if AllowPolicy::read(&value).is_none() => Err(invalid(
             name,
@@ -376,9 +376,8 @@ impl RedrivePolicy {
             dead_letter_target_arn: String,
             max_receive_count: Integer,
         }
-        let given: Given = serde_json::from_str(text).map_err(
-            |_| "Must be an object in JSON with deadLetterTargetArn and maxReceiveCount.",
-        )?;
+        let given: Given = serde_json::from_str(text)
+            .map_err(|_| "Must be a JSON object with deadLetterTargetArn and maxReceiveCount.")?;
         let queue = queue_of_arn(&given.dead_letter_target_arn)
             .ok_or("deadLetterTargetArn must be the QueueArn of a queue.")?;
         let receives_max = u32::try_from(given.max_receive_count.0)

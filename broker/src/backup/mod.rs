@@ -1,9 +1,9 @@
-//! The file of a backup: a manifest, the chunks of a snapshot, and an end record. docs/backup.md
-//! describes the bytes, which are a promise.
+//! The backup file format: a manifest, the chunks of a snapshot, and an end record. The format is
+//! stable, and is specified in docs/backup.md.
 //!
-//! This module knows neither the meaning of a row nor where the file goes.
-//! `shard/storage/backup.rs` sends it, and `restore.rs` uses it. `write` is below, and `read.rs`
-//! has the other direction.
+//! This module treats rows as opaque, and does not choose the file's destination.
+//! `shard/storage/backup.rs` sends it, and `restore/mod.rs` uses it. `write` is below, and
+//! `read.rs` has the reader.
 
 mod read;
 
@@ -91,7 +91,10 @@ pub(crate) fn write<E: From<StoreError>>(
     snapshot.read(|piece| {
         match piece {
             Piece::Row(key, _) if cluster::is_cluster_row(key) => return Ok(()),
-            Piece::Damaged(key, _) => tracing::warn!(message = %key, "a message is damaged in the store, and so it is in the backup"),
+            Piece::Damaged(key, _) => tracing::warn!(
+                message = %key,
+                "a stored message is damaged; the backup contains the damaged copy"
+            ),
             Piece::Row(..) | Piece::Message(..) => {}
         }
         end.count(piece);

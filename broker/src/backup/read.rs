@@ -1,4 +1,5 @@
-//! [`Backup`]: reads the file of a backup from its first byte to its last, so a pipe will do. It gives out nothing that fails a checksum.
+//! [`Backup`] reads a backup file sequentially, so the input may be a pipe. It returns only data
+//! that passes its checksum.
 
 use std::io::{self, Read};
 
@@ -23,7 +24,7 @@ pub enum ReadError {
     #[error("it is empty")]
     Empty,
     /// It does not begin as a backup does.
-    #[error("it is not a backup of QWER-Q: it does not begin with `QWERQBAK` at byte 0")]
+    #[error("it is not a backup made by QWER-Q: it does not begin with `QWERQBAK` at byte 0")]
     Foreign,
     /// It is compressed or encrypted. The text is the command that unpacks it.
     #[error(
@@ -37,7 +38,10 @@ pub enum ReadError {
     )]
     Newer(u32),
     /// It ends too early.
-    #[error("it is cut: it ends at byte {end}, and the last whole record ends at byte {whole}")]
+    #[error(
+        "it is truncated: it ends at byte {end}, and the last complete record ends at byte \
+        {whole}"
+    )]
     Cut {
         /// Its length.
         end: u64,
@@ -112,7 +116,8 @@ impl<R: Read> Backup<R> {
         }
         let manifest = serde_json::from_slice(&bytes).ok().filter(|_| kind == MANIFEST);
         Ok(Backup {
-            manifest: manifest.ok_or_else(|| records.damaged("the first record is no manifest"))?,
+            manifest: manifest
+                .ok_or_else(|| records.damaged("the first record is not a manifest"))?,
             records,
         })
     }
@@ -134,22 +139,20 @@ impl<R: Read> Backup<R> {
                 break kind;
             }
             for piece in Chunk::pieces(&body) {
-                let piece = piece.map_err(|_| records.damaged("the chunk does not decode"))?;
+                let piece = piece.map_err(|_| records.damaged("the chunk cannot be decoded"))?;
                 counted.count(piece);
                 each(piece)?;
             }
         };
         if last != END || serde_json::from_slice(&body).ok() != Some(counted) {
-            return Err(records
-                .damaged("the record is neither a chunk nor the end of these chunks")
-                .into());
+            return Err(records.damaged("expected a chunk or a matching end record").into());
         }
         records.start = records.offset;
         records.up_to(1, &mut body)?;
         if body.is_empty() {
             Ok(records.offset)
         } else {
-            Err(records.damaged("other bytes follow the end record").into())
+            Err(records.damaged("unexpected data after the end record").into())
         }
     }
 }
@@ -162,7 +165,7 @@ impl<R: Read> Records<R> {
         let (kind, length) =
             (body[0], u32::from_le_bytes(body[1..].try_into().expect("four bytes")));
         if ![MANIFEST, CHUNK, END].contains(&kind) || length > NODE_FRAME_BYTES_MAX {
-            return Err(self.damaged("no record begins there"));
+            return Err(self.damaged("invalid record header"));
         }
         let head = crc32c::crc32c_append(self.crc, body);
         self.exactly(length as usize + 4, body)?;
@@ -171,7 +174,7 @@ impl<R: Read> Records<R> {
         if stored == self.crc.to_le_bytes() {
             Ok(kind)
         } else {
-            Err(self.damaged("the record that begins there fails its checksum"))
+            Err(self.damaged("the record fails its checksum"))
         }
     }
 

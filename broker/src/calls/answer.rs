@@ -1,4 +1,5 @@
-//! What callers are told when there is no reply, and how each call is counted.
+//! Builds the errors for calls that end without a reply, and classifies each call's outcome for
+//! metrics.
 
 use qwerq_core::calls::{End, NotTaken};
 use qwerq_proto::{ErrorCode, wire};
@@ -19,9 +20,8 @@ pub(super) fn not_taken(queue: &str, not_taken: NotTaken) -> wire::Error {
             .retry_after_ms(FULL_LINE_RETRY_MS)
             .detail("waiting", calls)
             .detail("waiting_bytes", bytes),
-        NotTaken::RequestIdInUse => ErrorCode::InvalidArgument.with(format!(
-            "queue `{queue}`: {not_taken}; use a request id again only after its reply"
-        )),
+        NotTaken::RequestIdInUse => ErrorCode::InvalidArgument
+            .with(format!("queue `{queue}`: {not_taken}; reuse a request id only after its reply")),
     };
     error.detail("queue", queue)
 }
@@ -31,8 +31,8 @@ pub(super) fn ended(queue: &str, end: End) -> wire::Error {
     let error = match end {
         End::TimedOut { handed: true } => ErrorCode::Timeout
             .with(format!(
-                "the responder of queue `{queue}` did not reply before the deadline; \
-                the work may have been done all the same"
+                "the responder of queue `{queue}` did not reply before the deadline; the work may \
+                 have been done anyway"
             ))
             .detail("handed", true),
         End::TimedOut { handed: false } => ErrorCode::Timeout
@@ -42,19 +42,19 @@ pub(super) fn ended(queue: &str, end: End) -> wire::Error {
             ))
             .detail("handed", false),
         End::ResponderLost => ErrorCode::ResponderLost.with(format!(
-            "the responder of queue `{queue}` disconnected before it replied; the \
-                work may have been done all the same"
+            "the responder of queue `{queue}` disconnected before it replied; the work may have \
+             been done anyway"
         )),
         End::NoResponders => ErrorCode::NoResponders.with(format!(
             "the last responder of queue `{queue}` left while the call waited; none \
                 of them has seen the request"
         )),
         End::Cancelled => {
-            ErrorCode::Cancelled.with(format!("the call of queue `{queue}` was cancelled"))
+            ErrorCode::Cancelled.with(format!("the call to queue `{queue}` was cancelled"))
         }
         End::CallerLost => ErrorCode::Draining.with(format!(
-            "the broker shuts down before queue `{queue}` has replied; the work may have been \
-             done all the same. Connect again."
+            "the broker began shutting down before queue `{queue}` replied; the work may have \
+             been done anyway. Reconnect to the broker."
         )),
     };
     error.detail("queue", queue)

@@ -1,5 +1,5 @@
-//! Contracts of calls: which version checks, and what it says to requests, replies and responders.
-//! It holds no calls.
+//! Selects the contract version for a call, and validates requests, replies and responders against
+//! it.
 
 use std::sync::Arc;
 
@@ -112,14 +112,14 @@ impl Checker {
         check_queue(&consume.queue)?;
         if !consume.group.is_empty() {
             return Err(ErrorCode::InvalidArgument.with(format!(
-                "responders have no group, because each call goes to one of all responders; leave \
-                 out the group `{}`",
+                "responders cannot join a group, because a call can go to any responder of the \
+                 queue; omit the group `{}`",
                 consume.group
             )));
         }
         if consume.prefetch > PREFETCH_MAX {
             return Err(ErrorCode::InvalidArgument.with(format!(
-                "prefetch is {}, at most {PREFETCH_MAX} is possible",
+                "prefetch is {}, but the maximum is {PREFETCH_MAX}",
                 consume.prefetch
             )));
         }

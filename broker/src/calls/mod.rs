@@ -1,10 +1,10 @@
-//! CALL and its reply, from connection to connection. The core's machine decides; this shell checks
-//! payloads, keeps the time and puts frames into outboxes.
+//! Routes calls and replies between connections. The core's state machine makes the decisions. This
+//! module validates payloads, runs the timers and writes frames to outboxes.
 //!
-//! Calls need no commit, so they do not pass through the shard: connection tasks run the machine
-//! themselves, one at a time behind a lock that no I/O is done under. Only what concerns
-//! subscriptions comes by way of the shard, which owns their numbers. Nothing here knows sockets,
-//! journal or store. Read on in `check.rs` and `answer.rs`.
+//! Calls need no commit, so they do not pass through the shard: connection tasks run the state
+//! machine themselves, one at a time behind a lock that is never held during I/O. Only subscription
+//! changes go through the shard, which owns their numbers. This module does not use sockets,
+//! journal or store. See `check.rs` and `answer.rs`.
 
 mod answer;
 mod check;
@@ -166,7 +166,7 @@ impl Calls {
         self.with_state(|state, now| {
             if state.draining {
                 return Err(ErrorCode::Draining
-                    .with("the broker is shutting down; connect again and repeat the call"));
+                    .with("the broker is shutting down; reconnect and retry the call"));
             }
             state.uses.used(caller.session, queue, false, contract);
             let deadline = now + wait_ms + BEGUN_MS;
@@ -194,7 +194,7 @@ impl Calls {
         let Some(id) = CallId::from_bytes(&response.call_id) else {
             let error = ErrorCode::InvalidArgument
                 .with(format!(
-                    "a call_id has 16 bytes, this one {}; repeat the one of the CALL",
+                    "call_id must have 16 bytes, got {}; use the call_id from the CALL frame",
                     response.call_id.len()
                 ))
                 .detail("call", answer::shown_id(&response.call_id));
@@ -212,7 +212,7 @@ impl Calls {
             // The broker replaces the error's text. A caller that is a responder too may pass the
             // error on, and its own call has started.
             let error = ErrorCode::ResponderLost
-                .with("the responder left before it had begun with the call; call again");
+                .with("the responder left before it started handling the call; call again");
             response = wire::CallResponse {
                 call_id: response.call_id,
                 error: Some(error),
@@ -431,7 +431,11 @@ fn is_not_started(response: &wire::CallResponse) -> bool {
     const IN_WORDS: [(ErrorCode, &str); 3] = [
         (ErrorCode::ResponderLost, "the responder is leaving; call again"),
         (ErrorCode::ResponderLost, "the responder has stopped serving"),
-        (ErrorCode::NoResponders, "the responder stopped serving before it began with this call"),
+        (
+            ErrorCode::NoResponders,
+            "the responder stopped serving before it started handling this \
+            call",
+        ),
     ];
     let says = |error: &wire::Error| {
         IN_WORDS

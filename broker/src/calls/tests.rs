@@ -1,5 +1,5 @@
-//! The shell around the machine, with outboxes and without sockets. Contracts and connections are
-//! tested from outside.
+//! Tests call routing with outboxes but no sockets. Integration tests cover contracts and
+//! connections.
 
 use std::sync::Arc;
 
@@ -136,7 +136,7 @@ async fn a_call_that_was_not_begun_comes_whole_to_another_responder_also_from_cl
         old(ErrorCode::ResponderLost, "the responder has stopped serving"),
         old(
             ErrorCode::NoResponders,
-            "the responder stopped serving before it began with this call",
+            "the responder stopped serving before it started handling this call",
         ),
     ] {
         scene.calls.call(CALLER, 9, Sender::default(), ask(1_500));

@@ -1,5 +1,5 @@
-//! Who calls a queue and who serves it, by connection, with the contract that each was generated
-//! from.
+//! Tracks the callers and responders of each queue by connection, with the contract that each was
+//! generated from.
 //!
 //! SCHEMA_CLIENTS reports it. The shard (`shard/admin/clients/seen.rs`) has the clients' names, and
 //! takes a connection's entries over when it closes.

@@ -1,8 +1,8 @@
-//! Lets a node find out whether it has applied all that was committed until now. Only then may it
-//! say that something does not exist.
+//! Checks whether a node has applied everything committed so far. Only then may it report that
+//! something does not exist.
 //!
-//! It sends nothing: Raft's requests say what is committed, also in an idle cluster. It does not
-//! know what the caller looks for. Read on in `net/mod.rs`, which asks before it refuses a token.
+//! It sends no requests, because Raft's messages carry the commit index even in an idle cluster.
+//! `net/mod.rs` runs this check before it refuses a token.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The settings of a node of a cluster. The command line fills them in.
+//! The settings of a cluster node, which are filled in from the command line.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;

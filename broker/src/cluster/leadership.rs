@@ -1,4 +1,5 @@
-//! When a shard begins and stops to serve as the leader. `shard/replication/` applies these rules.
+//! Decides when a shard starts and stops serving as the leader. `shard/replication/` applies these
+//! rules.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
-//! The shard's end of the cluster: it proposes turns, takes what is committed, and asks whether it
-//! may serve.
+//! The shard's interface to the cluster: it proposes turns, receives committed entries, and checks
+//! whether it may serve clients.
 
 use std::collections::BTreeSet;
 use std::pin::pin;

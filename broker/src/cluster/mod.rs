@@ -1,9 +1,8 @@
-//! The cluster: several brokers that keep the same state by Raft over their journals, one of which
-//! leads and serves clients.
+//! Clustering: several brokers replicate their journals with Raft, and the leader serves clients.
 //!
-//! The only place that names openraft. It decides who leads and what is committed; what an entry
-//! means is the core's, and when one is applied is the shard's. What others see of it is in
-//! `status.rs`.
+//! This is the only module that uses openraft. It elects the leader and commits entries. The core
+//! interprets the entries, and the shard decides when to apply them. `status.rs` is the interface
+//! for other modules.
 
 mod bootstrap;
 mod catch_up;

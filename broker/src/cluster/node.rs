@@ -69,16 +69,16 @@ pub enum MemberError {
     Member,
     /// The directory holds a lone broker's data.
     #[error(
-        "it holds the data of a broker that ran alone; add --cluster-bootstrap to make it the \
-         first node of a cluster, or choose an empty --data-dir for a node that is to join one"
+        "it holds the data of a standalone broker; add --cluster-bootstrap to make it the first \
+         node of a cluster, or choose an empty --data-dir for a node that is to join one"
     )]
     Alone,
     /// The directory holds data, and the nodes that this one was to begin a cluster with are in
     /// one.
     #[error(
         "it holds data of its own, and node {node} of --cluster-peers is in cluster {cluster}, \
-         which has other data; to join that cluster, choose an empty --data-dir; to begin another \
-         cluster with this data, take that cluster's nodes out of --cluster-peers"
+         which has other data; to join that cluster, choose an empty --data-dir; to bootstrap \
+         another cluster with this data, take that cluster's nodes out of --cluster-peers"
     )]
     TwoClusters {
         /// A member.
@@ -88,10 +88,10 @@ pub enum MemberError {
     },
     /// It has begun a cluster alone and is a member of another one.
     #[error(
-        "it belongs to cluster {own}, which this node began alone although it is a member of \
-         cluster {other}. Cluster {other} goes on, with the data from before. This directory has \
-         what clients have published here meanwhile: move it away, and start the node with an \
-         empty directory, which the other nodes fill"
+        "it belongs to cluster {own}, which this node bootstrapped on its own although it is a \
+         member of cluster {other}. Cluster {other} still has the earlier data. This directory \
+         holds the messages published here since then: move it away, and start the node with an \
+         empty directory so that it replicates from the other nodes"
     )]
     GivesWay {
         /// What it has begun.
@@ -104,7 +104,7 @@ pub enum MemberError {
     Recovering,
     /// Its cluster was recovered from another node.
     #[error(
-        "it belongs to cluster {own}, whose majority was lost, and which goes on as cluster \
+        "it belongs to cluster {own}, whose majority was lost, and which was recovered as cluster \
          {other}; empty the directory, start the node, and add it with `qwer-q cluster add`"
     )]
     Recovered {
@@ -116,9 +116,9 @@ pub enum MemberError {
     /// The votes of a member are gone.
     #[error(
         "it holds the data of a node of a cluster, but not the file {}, without which the node \
-         could vote twice. If the other nodes run, start this one with an empty directory, and \
-         they fill it. If it was the only one, or a majority is lost for good, `qwer-q cluster \
-         recover` goes on with what is there",
+         could vote twice. If the other nodes are running, start this one with an empty directory \
+         to replicate from them. If it was the only one, or a majority is lost for good, `qwer-q \
+         cluster recover` recovers the remaining data",
         super::raft::hard_state::NAME
     )]
     NoVotes,
@@ -126,7 +126,7 @@ pub enum MemberError {
     #[error("this is the only node of its cluster, so no other node has a copy of its data: {0}")]
     OnlyCopy(String),
     /// Raft does not start.
-    #[error("Raft does not start: {0}")]
+    #[error("cannot start Raft: {0}")]
     Raft(String),
 }
 
@@ -309,11 +309,7 @@ impl Node {
     pub(crate) fn asked(&self, outcome: BootstrapDecision) {
         *self.view.waits.lock().unwrap_or_else(PoisonError::into_inner) = None;
         if let BootstrapDecision::Joins { node, cluster } = &outcome {
-            tracing::info!(
-                node,
-                cluster,
-                "there is a cluster already, so this node does not begin one"
-            );
+            tracing::info!(node, cluster, "a cluster already exists; skipping bootstrap");
         }
         // The peers are asked only once.
         let _ = self.beginning.set(outcome);
@@ -392,7 +388,7 @@ impl Node {
         tracing::info!(
             cluster = hard_state.cluster_id,
             node = hard_state.node_id,
-            "a cluster begins with this node"
+            "bootstrapping a new cluster on this node"
         );
         Ok(hard_state)
     }
@@ -472,7 +468,7 @@ impl Node {
         let thread = std::thread::Builder::new().name("raft".to_owned()).spawn(run).map_err(io)?;
         let raft = raft
             .recv()
-            .map_err(|_| MemberError::Raft("its thread has ended".to_owned()))?
+            .map_err(|_| MemberError::Raft("its thread exited".to_owned()))?
             .map_err(MemberError::Raft)?;
         Ok(Link {
             raft,
@@ -550,7 +546,7 @@ impl Task {
             let _ = started.send(Ok(raft.clone()));
             self.run_background_tasks(listener, &raft, stopped).await;
             if let Err(error) = raft.shutdown().await {
-                tracing::warn!(%error, "Raft did not stop in order");
+                tracing::warn!(%error, "Raft did not shut down cleanly");
             }
         });
     }
@@ -568,7 +564,7 @@ impl Task {
         let listener = match listener {
             Ok(listener) => listener,
             Err(error) => {
-                tracing::error!(%error, "the node cannot listen for others");
+                tracing::error!(%error, "cannot listen for peer connections");
                 self.flags.failed.store(true, Ordering::Release);
                 return self.queue.nudge();
             }

@@ -1,4 +1,4 @@
-//! The cluster's status, changes and errors as messages of the protocol, and back.
+//! Converts cluster status, changes and errors to and from protocol messages.
 
 use qwerq_proto::{ErrorCode, excerpt, wire};
 
@@ -56,7 +56,7 @@ impl Cluster {
     /// # Errors
     /// The error for the client.
     pub(crate) async fn apply(&self, caller: &Caller, change: Change) -> Result<(), wire::Error> {
-        tracing::info!(%caller, ?change, "a change of the cluster is asked for");
+        tracing::info!(%caller, ?change, "cluster change requested");
         let changed = match change {
             Change::Add { id, raft_address } => self.add(id, raft_address).await,
             Change::Remove { id } => self.remove(id).await,
@@ -76,8 +76,10 @@ pub(crate) fn change(change: wire::ClusterChange) -> Result<Change, wire::Error>
         Some(Wire::Add(node)) => add(node.id, node.raft_address),
         Some(Wire::Remove(id)) => Ok(Change::Remove { id }),
         Some(Wire::Transfer(id)) => Ok(Change::Transfer { id }),
-        None => Err(ErrorCode::InvalidArgument
-            .with("CLUSTER_CHANGE says neither add nor remove nor transfer")),
+        None => {
+            Err(ErrorCode::InvalidArgument
+                .with("CLUSTER_CHANGE must specify add, remove or transfer"))
+        }
     }
 }
 
@@ -88,11 +90,11 @@ pub(crate) fn change(change: wire::ClusterChange) -> Result<Change, wire::Error>
 fn add(id: u64, raft_address: String) -> Result<Change, wire::Error> {
     if id == 0 {
         return Err(ErrorCode::InvalidArgument
-            .with("node numbers begin with 1; use the --cluster-node-id of the node"));
+            .with("node ids start at 1; use the node's --cluster-node-id"));
     }
     if raft_address.contains(['@', '?']) {
         return Err(ErrorCode::InvalidArgument
-            .with("the address of a node has no user, password or query; write HOST:PORT"));
+            .with("a node address takes no user, password or query; use HOST:PORT"));
     }
     let is_host = |host: &str| {
         (1..=HOST_BYTES_MAX).contains(&host.len())
@@ -103,8 +105,8 @@ fn add(id: u64, raft_address: String) -> Result<Change, wire::Error> {
     if !raft_address.rsplit_once(':').is_some_and(|(host, port)| is_host(host) && is_port(port)) {
         let raft_address = excerpt(&raft_address);
         let text = format!(
-            "`{raft_address}` is not HOST:PORT; give the address of the node for other nodes, \
-             such as 10.0.0.4:9878"
+            "`{raft_address}` is not HOST:PORT; use the address that other nodes connect to, such \
+             as 10.0.0.4:9878"
         );
         return Err(ErrorCode::InvalidArgument.with(text));
     }
@@ -113,8 +115,10 @@ fn add(id: u64, raft_address: String) -> Result<Change, wire::Error> {
 
 /// The answer of a standalone broker to each cluster request.
 pub fn runs_alone() -> wire::Error {
-    ErrorCode::Unsupported
-        .with("this broker runs alone; start it with --cluster-node-id, see docs/clustering.md")
+    ErrorCode::Unsupported.with(
+        "this broker is not part of a cluster; start it with --cluster-node-id, see \
+            docs/clustering.md",
+    )
 }
 
 impl From<ClusterError> for wire::Error {

@@ -1,7 +1,7 @@
-//! What the rest of the broker sees of the cluster: its status as plain values, and [`Cluster`],
-//! the handle for asking and changing it.
+//! The cluster's interface to the rest of the broker: its status as plain values, and the
+//! [`Cluster`] handle for querying and changing it.
 //!
-//! It names no type of Raft. The other side of the handle is `node.rs`, or a test that calls
+//! It exposes no Raft types. The other side of the handle is `node.rs`, or a test that calls
 //! [`Cluster::new`].
 
 use std::collections::BTreeSet;
@@ -134,7 +134,7 @@ impl ClusterStatus {
             .find(|member| member.id == self.node_id && member.missing_bytes > 0);
         let lacks = own.map(|own| {
             format!(
-                "cannot catch up: its disk needs {} more room",
+                "cannot catch up: its disk needs {} more space",
                 crate::quantity::bytes(own.missing_bytes)
             )
         });
@@ -186,12 +186,12 @@ impl ClusterStatus {
         let why = match older.format {
             Some(_) => "runs an older version, which cannot read it; update that node first",
             None => {
-                "has not said yet whether it can read it; start that node, or remove it from the \
-                 cluster"
+                "has not yet reported whether it can read it; start that node, or remove it from \
+                 the cluster"
             }
         };
         Err(ErrorCode::Unsupported
-            .with(format!("{what} is new, and node {} {why}", older.id))
+            .with(format!("{what} needs a newer data format, and node {} {why}", older.id))
             .detail("node", older.id))
     }
 
@@ -225,8 +225,8 @@ impl ClusterStatus {
                 );
                 return ErrorCode::NotLeader.with(text).retry_after_ms(LEADER_UNKNOWN_RETRY_MS);
             }
-            let text = "no node of the cluster leads at the moment, as far as this one knows; try \
-                again, or another node";
+            let text = "this node knows of no cluster leader at the moment; try again, or try \
+                another node";
             return ErrorCode::NotLeader.with(text).retry_after_ms(LEADER_UNKNOWN_RETRY_MS);
         };
         let text = format!("node {} leads; connect to {}", leader.id, leader.client_address);
@@ -353,7 +353,7 @@ impl Cluster {
                     tracing::info!(node = successor, reason, "a node cannot become the leader")
                 }
                 Err(error) => {
-                    return tracing::warn!(%error, "this node stops, and has not handed over");
+                    return tracing::warn!(%error, "shutting down without transferring leadership");
                 }
             }
         }
@@ -362,7 +362,7 @@ impl Cluster {
     async fn change(&self, change: Change) -> Result<(), ClusterError> {
         let (answer, answered) = oneshot::channel();
         let stopping =
-            || ClusterError::Unfinished("the node is stopping; ask another one".to_owned());
+            || ClusterError::Unfinished("the node is stopping; try another node".to_owned());
         self.changes.send((change, answer)).map_err(|_| stopping())?;
         answered.await.map_err(|_| stopping())?
     }
@@ -466,7 +466,7 @@ mod tests {
                 .check_format(2, "the option")
                 .unwrap_err()
                 .message
-                .contains("node 2 has not said yet")
+                .contains("node 2 has not yet reported")
         );
         status.members[1].format = Some(3);
         assert!(status.check_format(2, "the option").is_ok());

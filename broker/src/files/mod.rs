@@ -1,7 +1,8 @@
-//! The seam between the journal and the disk: every file operation that durability rests on.
+//! The file system abstraction under the journal. It covers every file operation that durability
+//! depends on.
 //!
-//! Owns the two traits and the real implementation ([`DiskFiles`]). It knows names inside one
-//! directory and nothing of what the files hold. The crash simulation (`broker/tests/journal/`)
+//! Owns the two traits and the real implementation ([`DiskFiles`]). It manages the files of one
+//! directory and treats their contents as opaque. The crash simulation (`broker/tests/journal/`)
 //! implements the same traits over memory and forgets, tears or flips what was not synced.
 
 mod disk;

@@ -1,7 +1,7 @@
 //! [`Reserve`]: the ballast file `reserve` in the data directory. It shrinks in small steps when the disk is full.
 //!
-//! So a broker starts, acknowledges and purges with 0 bytes free, whoever has filled the disk. It
-//! does not know what is written. `store/capacity.rs` says which writes stop long before that.
+//! This lets a broker start, acknowledge and purge even with 0 bytes free, whatever filled the
+//! disk. `store/capacity.rs` decides which writes are refused long before that.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -79,7 +79,7 @@ impl Reserve {
             if let Err(error) =
                 file.and_then(|file| Ok(fallocate(&file, FallocateFlags::empty(), 0, wanted)?))
             {
-                tracing::debug!(%error, "the reserve file does not get its size");
+                tracing::debug!(%error, "cannot allocate the reserve file");
             }
         }
     }

@@ -1,5 +1,5 @@
-//! What stands in for [`DiskFiles`] in unit tests: a real directory, or one on the simulated disk
-//! of the journal's tests, so that a shard and its cluster can run on either.
+//! Replaces [`DiskFiles`] in unit tests: a real directory, or one on the simulated disk of the
+//! journal's tests, so that a shard and its cluster can run on either.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -2,8 +2,8 @@
 //! read-only views.
 //!
 //! A view that takes a [`Caller`] shows only what that caller may see. With the other views the
-//! front end checks the rights itself. This module knows no protocol of a front end. Read on in
-//! `local.rs`.
+//! front end checks the permissions itself. This module is independent of the front end's protocol.
+//! See `local.rs`.
 
 use std::future::Future;
 use std::net::IpAddr;

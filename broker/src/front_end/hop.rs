@@ -1,5 +1,5 @@
-//! What a front end of a follower needs to pass requests on to the leader.
-//! `cluster/network/front_ends.rs` opens the connections.
+//! Lets a follower's front end forward requests to the leader. `cluster/network/front_ends.rs`
+//! opens the connections.
 
 use std::io;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
-//! A session without a socket: a front end asks the broker through it, exactly as a client asks
-//! through its connection.
+//! An in-process session. A front end sends requests through it exactly as a client does through a
+//! connection.
 //!
-//! Requests go through `requests::handle` and come back through an outbox, so no rule of the broker
-//! is written a second time. It knows neither JSON nor paths. `local_requests.rs` has the requests
-//! that only a front end can make.
+//! Requests go through `requests::handle` and come back through an outbox, so no broker logic is
+//! duplicated. It knows neither JSON nor paths. `local_requests.rs` has the requests that only a
+//! front end can make.
 
 use std::future::ready;
 use std::pin::{Pin, pin};
@@ -147,7 +147,7 @@ impl LocalSession {
             let length = request.len();
             if length > MAX_FRAME_BYTES as usize {
                 let text = format!(
-                    "the request has {length} bytes, at most {MAX_FRAME_BYTES} fit one frame"
+                    "the request has {length} bytes, at most {MAX_FRAME_BYTES} fit in one frame"
                 );
                 return Err(ErrorCode::FrameTooLarge
                     .with(text)
@@ -188,7 +188,7 @@ impl LocalSession {
                 false => Ok(frame),
                 true => Err(wire::Error::decode(frame.payload).unwrap_or_else(|_| {
                     ErrorCode::Internal
-                        .with(format!("the refusal of {} cannot be read", opcode.name()))
+                        .with(format!("cannot decode the error reply to {}", opcode.name()))
                 })),
             };
         }
@@ -201,7 +201,7 @@ impl LocalSession {
         loop {
             let decoded = decoder.decode(&mut self.received);
             match decoded.map_err(|error| {
-                ErrorCode::Internal.with(format!("the broker's answer is broken: {error}"))
+                ErrorCode::Internal.with(format!("the broker's reply is malformed: {error}"))
             })? {
                 Some(frame) => return Ok(frame),
                 None => match self.outbox.take(Vec::new()).await {
@@ -217,7 +217,7 @@ impl LocalSession {
                     }
                     None => {
                         return Err(ErrorCode::Draining.with(
-                            "the broker is shutting down; repeat the request when it is back",
+                            "the broker is shutting down; retry the request after it restarts",
                         ));
                     }
                 },
@@ -234,8 +234,8 @@ pub(super) fn decode_answer<Answer: Message + Default>(
 }
 
 fn undecodable(opcode: Opcode, error: &DecodeError) -> wire::Error {
-    tracing::error!(opcode = opcode.name(), %error, "the broker does not understand its own answer");
-    ErrorCode::Internal.with(format!("the answer to {} cannot be read", opcode.name()))
+    tracing::error!(opcode = opcode.name(), %error, "cannot decode an internal reply");
+    ErrorCode::Internal.with(format!("cannot decode the reply to {}", opcode.name()))
 }
 
 impl Drop for LocalSession {

@@ -1,9 +1,9 @@
-//! What only a front end can ask for: labels of a new queue, attachments of deliveries, receipts,
-//! and moves between any two queues.
+//! Requests that are available only to front ends: labels of a new queue, attachments of
+//! deliveries, receipts, and moves between any two queues.
 //!
-//! Each request passes the check of rights, and is answered through the session's outbox, as those
-//! of the protocol are. None creates a queue by the way. `session/local.rs` has their types and
-//! rights, and docs/adr/0060 the reasons.
+//! Each request passes the permission check, and is answered through the session's outbox, as those
+//! of the protocol are. None creates a queue implicitly. `session/local.rs` has their types and
+//! permissions, and docs/adr/0060 the reasons.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -248,7 +248,7 @@ fn check_count(what: &str, count: usize, max: usize) -> Result<(), wire::Error> 
         return Ok(());
     }
     Err(ErrorCode::InvalidArgument
-        .with(format!("the request is about {count} {what}; ask for at most {max} at once")))
+        .with(format!("the request has {count} {what}; the maximum is {max}")))
 }
 
 impl Broker {

@@ -1,11 +1,11 @@
-//! What a front end sees of the broker. A front end is a crate that serves another protocol on a
+//! The broker's interface for front ends. A front end is a crate that serves another protocol on a
 //! port of its own, such as `qwerq-http`.
 //!
 //! The program passes its [`FrontEnd`]s to [`serve`](crate::serve()). Each one gets a [`Port`] for
 //! its connections, and a [`Broker`] for sessions and read-only views. Besides this module it may
 //! use the plain values of `config`, `metrics`, `quantity`, `queue_options`, `timestamp`, `token`
-//! and `troubles`. It never sees the shard, its commands, the journal or the store. Read on in
-//! `handle.rs` and `local.rs`.
+//! and `troubles`. It never sees the shard, its commands, the journal or the store. See `handle.rs`
+//! and `local.rs`.
 
 mod handle;
 mod hop;

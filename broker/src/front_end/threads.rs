@@ -1,5 +1,5 @@
-//! The threads of a front end. JSON of a large payload takes long, and clients of the binary
-//! protocol must not wait for it.
+//! Runs a front end on its own threads, so that slow JSON conversion of large payloads does not
+//! delay clients of the binary protocol.
 
 use std::io;
 use std::sync::Arc;

@@ -6,7 +6,7 @@
 //! Header, 64 bytes, little-endian: `magic u32 | crc u32 | segment u32 | length u32 | number u64 |
 //! synced u64 | first index u64 | previous term u64 | records u32 | previous crc u32 | last crc
 //! u32 | 0 u32`. Its CRC also covers the store's id and the header's own offset, so that a copy
-//! elsewhere (in a payload, say) is none. Batches start at multiples of eight bytes.
+//! elsewhere (in a payload, say) is invalid. Batches start at multiples of eight bytes.
 
 use super::layout::{put, u32_at, u64_at};
 use super::record::{self, Applied, Position, RECORD_HEADER, Record};

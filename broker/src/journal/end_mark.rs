@@ -6,7 +6,7 @@
 //! brokers ignore the file. Their writes have higher numbers, so the mark stays a valid lower
 //! bound.
 //!
-//! The file has two places of 512 bytes that are written in turn: `magic [8] | crc u32 | closed
+//! The file has two slots of 512 bytes that are written in turn: `magic [8] | crc u32 | closed
 //! u32 | store id u128 | turn u64 | number u64 | index u64`, little-endian.
 
 use crate::files::{File, Files};

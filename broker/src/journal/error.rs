@@ -1,6 +1,6 @@
-//! What can go wrong with the journal. All of it is a fault: the process stops, nothing is retried.
+//! Journal errors. All of them are fatal: the process exits without retrying.
 //!
-//! Every error names the file, where in it, and what to do next. docs/errors/ explains them to
+//! Every error names the file, the offset, and what to do next. docs/errors/ explains them to
 //! operators.
 
 use std::io;
@@ -9,9 +9,9 @@ use std::io;
 pub type ReplayError = Box<dyn std::error::Error + Send + Sync>;
 
 /// What an operator does about damage.
-const NEXT: &str = "Nothing was changed. `qwer-q doctor --data-dir DIR` says what is lost, and \
-    with `--repair` it repairs the directory, so that the broker starts; or restore the whole \
-    data directory from a copy";
+const NEXT: &str = "Nothing was changed. `qwer-q doctor --data-dir DIR` reports what is lost, and \
+    `--repair` repairs the directory so that the broker can start; or restore the whole data \
+    directory from a copy";
 
 /// A journal that cannot go on, or that refuses to start.
 #[derive(Debug, thiserror::Error)]
@@ -37,7 +37,7 @@ pub enum JournalError {
     #[error(
         "{file} is corrupt at byte {offset}: {defect}, but {proof_file} holds a later write at \
          byte {proof_offset} that was made after this one was on disk. The records up to {kept} \
-         are whole. {NEXT}"
+         are intact. {NEXT}"
     )]
     Corrupt {
         /// Path of the broken file.
@@ -54,7 +54,7 @@ pub enum JournalError {
         kept: u64,
     },
     /// A segment's file is shorter than it was when the segment began.
-    #[error("{file} is cut short: it has {length} bytes, and had {expected} at least. {NEXT}")]
+    #[error("{file} is truncated: it has {length} bytes, expected at least {expected}. {NEXT}")]
     Cut {
         /// Path of the file.
         file: String,
@@ -93,7 +93,7 @@ pub enum JournalError {
     },
     /// The directory is empty, although the store has had a journal.
     #[error(
-        "{directory} is empty, and this store has had a journal there: what was written since the \
+        "{directory} is empty, but this store had a journal there: everything written since the \
          last checkpoint is missing. {NEXT}"
     )]
     Missing {
@@ -101,7 +101,7 @@ pub enum JournalError {
         directory: String,
     },
     /// A pinned segment is missing.
-    #[error("{directory} has no segment {segment}, and stored messages are in it. {NEXT}")]
+    #[error("{directory} has no segment {segment}, which holds stored messages. {NEXT}")]
     KeptGone {
         /// Path of the journal.
         directory: String,
@@ -109,10 +109,7 @@ pub enum JournalError {
         segment: u32,
     },
     /// A structure that recovery needs contradicts the rest of the journal.
-    #[error(
-        "{file} does not belong where it is: {defect}. \
-         {NEXT}"
-    )]
+    #[error("{file} is out of place in the journal: {defect}. {NEXT}")]
     Misplaced {
         /// Path of the file.
         file: String,

@@ -1,6 +1,6 @@
-//! Little-endian fields at fixed offsets, as all structures of a segment are laid out.
+//! Reads and writes little-endian fields at fixed offsets, the layout of all segment structures.
 //!
-//! Callers pass slices whose length they have checked; what the fields mean is theirs.
+//! Callers must check the length of the slices that they pass.
 
 pub(super) fn u32_at(bytes: &[u8], at: usize) -> u32 {
     let field = bytes[at..at + 4].try_into();

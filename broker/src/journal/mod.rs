@@ -1,4 +1,5 @@
-//! The journal: where what the broker accepts becomes durable, one write and one sync a batch.
+//! The journal: a write-ahead log that makes accepted requests durable, with one write and one sync
+//! per batch.
 //!
 //! It stores opaque records in order, chained by checksum, in segments that are reused once a
 //! checkpoint covers them. It knows nothing of queues, of the store or of tokio: it is synchronous,
@@ -165,7 +166,7 @@ impl<F: Files> Journal<F> {
     ) -> Result<Journal<F>, JournalError> {
         assert!(
             segment::is_valid_size(options.segment_bytes),
-            "segments of {} bytes are not possible",
+            "invalid segment size of {} bytes",
             options.segment_bytes
         );
         let recovered = recovery::recover(&files, &options, after)?;
@@ -368,8 +369,8 @@ impl<F: Files> Journal<F> {
         self.poisoning(Self::sync_current)?;
         self.mark(true);
         if let Some(Err(error)) = self.mark.as_ref().map(EndMark::sync) {
-            tracing::warn!(%error, "the end of the journal could not be marked; the next start \
-                will treat this stop as a crash");
+            tracing::warn!(%error, "cannot write the journal's end mark; the next startup will \
+                treat this shutdown as a crash");
         }
         Ok(())
     }
@@ -383,7 +384,7 @@ impl<F: Files> Journal<F> {
     fn mark(&mut self, closed: bool) {
         let end = End { number: self.synced, index: self.last.index, closed };
         if let Some(Err(error)) = self.mark.as_mut().map(|mark| mark.write(end)) {
-            tracing::debug!(%error, "the journal's end mark stays where it was");
+            tracing::debug!(%error, "cannot update the journal's end mark");
         }
     }
 

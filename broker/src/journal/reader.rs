@@ -1,4 +1,5 @@
-//! Reads the journal beside its writer, from any thread: bytes at a position, or records by index.
+//! Reads the journal concurrently with its writer, from any thread: bytes at a position, or records
+//! by index.
 //!
 //! Owns the list of segments that both sides share. A segment that a reader holds is not reused;
 //! one that was recycled is not found any more, so a stale position never yields another segment's
@@ -183,7 +184,10 @@ impl<H: File> Reader<H> {
                     .map_err(|error| segment.slot.read_failed(error))?
                     .map_err(|defect| JournalError::Misplaced {
                         file: segment.slot.path.clone(),
-                        defect: format!("{defect} at byte {offset}, where record {next} was"),
+                        defect: format!(
+                            "{defect} at byte {offset}, where record {next} was \
+                            expected"
+                        ),
                     })?;
                 for (record, applied) in batch.records() {
                     if record.index < next || record.index > last {

@@ -1,9 +1,10 @@
-//! One record: its place, its layout, and the chain that ties it to the record before it.
+//! A journal record: its position, its layout, and the checksum chain that links it to the previous
+//! record.
 //!
 //! Layout, little-endian: `crc u32 | payload length u32 | term u64 | kind u8 | payload`. The CRC
 //! covers the previous record's CRC and everything after the field itself. The index is not stored:
-//! the batch states that of its first record (`batch.rs`), and the chain fixes the order. What a
-//! payload means is the caller's.
+//! the batch states that of its first record (`batch.rs`), and the chain fixes the order. Payloads
+//! are opaque.
 
 use super::layout::{put, u32_at, u64_at};
 

@@ -1,9 +1,8 @@
-//! Opening a journal: which files hold it, where it ends, and whether that end is a torn tail or
-//! corruption.
+//! Opens a journal: finds its files and its end, and distinguishes a torn tail from corruption.
 //!
-//! Everything is read and checked before anything is changed. The journal goes on from segment to
+//! Everything is read and checked before anything is changed. The journal continues from segment to
 //! segment as long as the chain does, and ends at the first batch that breaks it. If a later write
-//! proves that the broken one had been on disk, the start is refused; otherwise the rest was never
+//! proves that the broken one had been on disk, startup fails; otherwise the rest was never
 //! acknowledged and is made unreadable, so that it cannot come back. The rules are in
 //! docs/architecture.md.
 

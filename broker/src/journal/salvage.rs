@@ -1,5 +1,5 @@
-//! Reads as much as possible of a corrupt journal for `qwer-q doctor`, and changes nothing. A start
-//! refuses such a journal (`recovery.rs`).
+//! Reads as much as possible of a corrupt journal for `qwer-q doctor`, and changes nothing. Normal
+//! startup refuses such a journal (`recovery.rs`).
 //!
 //! After a gap it continues at the next valid header, and reports how many records are missing. The
 //! caller decides what that means.
@@ -104,7 +104,7 @@ impl<F: Files> Salvage<F> {
                 self.flaw(
                     slot,
                     0,
-                    format!("it belongs to another store ({found:032x}), so nothing of it is used"),
+                    format!("it belongs to another store ({found:032x}), so it is ignored"),
                     0,
                 );
                 self.may_be_more();
@@ -179,7 +179,7 @@ impl<F: Files> Salvage<F> {
                 self.flaw(
                     slot,
                     length,
-                    format!("the file is cut short: it had {} bytes", header.file_bytes),
+                    format!("the file is truncated: it had {} bytes", header.file_bytes),
                     0,
                 );
                 self.may_be_more();
@@ -193,7 +193,7 @@ impl<F: Files> Salvage<F> {
                 self.flaw(
                     place,
                     u64::from(offset),
-                    "a part of the journal is missing after this place".to_owned(),
+                    "part of the journal is missing after this offset".to_owned(),
                     lost,
                 );
             }

@@ -1,5 +1,5 @@
-//! Reads batches out of a segment's file through a window, one after the other or wherever they
-//! are.
+//! Reads batches from a segment file through a sliding buffer, either sequentially or by searching
+//! for them.
 //!
 //! It reports what it finds. Recovery decides what that means for the journal.
 

@@ -2,9 +2,9 @@
 //! before it.
 //!
 //! Owns the header, which names the store, the segment and the record before its first; a header
-//! also re-chains the journal after a cut. Files are slots (`0003.seg`) whose name says nothing
-//! about the segment in them, so that reuse renames nothing and needs no directory sync. Recovery
-//! (`recovery.rs`) puts them in order.
+//! also re-chains the journal after a truncation. Files are slots (`0003.seg`) whose name says
+//! nothing about the segment in them, so that reuse renames nothing and needs no directory sync.
+//! Recovery (`recovery.rs`) puts them in order.
 //!
 //! Header, 512 bytes, little-endian: `magic [8] | version u32 | crc u32 | store id u128 | segment
 //! u32 | cut u32 | number u64 | synced u64 | first index u64 | previous term u64 | previous crc

@@ -1,4 +1,5 @@
-//! [`SlowCommits`]: counts the commits that the disk has held up, and logs some of them with what may have been the cause.
+//! [`SlowCommits`] counts commits delayed by the disk, and logs some of them with their possible
+//! cause.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -56,7 +57,7 @@ impl SlowCommits {
             beside_a_spare_segment = background.has(BackgroundWork::Spare),
             beside_a_checkpoint = background.has(BackgroundWork::Checkpoint),
             not_logged_before = std::mem::take(&mut self.unlogged),
-            "the disk was slow to take a commit; publishes waited for it"
+            "slow journal commit; publishes were delayed by the disk"
         );
     }
 }

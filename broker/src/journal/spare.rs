@@ -1,5 +1,5 @@
-//! Spares: files for the next segments. Most are written in full, so that the syncs of small
-//! batches are cheap.
+//! Preallocates spare files for future segments. Most are written in full, so that the syncs of
+//! small batches are cheap.
 //!
 //! Writing one takes a while, so the journal returns the work as a job for another thread. A spare
 //! holds no data.

@@ -1,4 +1,4 @@
-//! Makes what was appended so far durable from another thread, while appends go on.
+//! Syncs the journal from another thread while appends continue.
 //!
 //! Used at intervals in the modes that do not sync each append, and before every checkpoint in all
 //! modes. The two may run at once, and beside the last sync of the journal itself. Linux reports a

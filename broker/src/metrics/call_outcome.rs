@@ -1,4 +1,4 @@
-//! How calls end, for the counts of calls.
+//! The outcomes by which calls are counted.
 
 /// How a call ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

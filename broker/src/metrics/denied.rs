@@ -1,4 +1,4 @@
-//! What was refused, summed up by minute, caller, action and reason, until the shard writes the
+//! Aggregates refused requests by minute, caller, action and reason, until the shard writes the
 //! sums into the audit trail. A node that does not lead passes its sums to the leader
 //! (`cluster/network/refusals.rs`).
 //!

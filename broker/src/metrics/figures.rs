@@ -1,5 +1,5 @@
-//! The current values of the broker. Each request reads them from the shard, so that they cannot
-//! drift.
+//! Point-in-time statistics of the broker. Each request reads them from the shard, so that they
+//! cannot drift.
 
 use std::sync::Arc;
 

@@ -1,9 +1,8 @@
 //! The broker's metrics.
 //!
-//! Counters are relaxed atomics that a shard adds to once per turn; nothing on the way of a message
-//! takes a lock or allocates. What is a property of the moment, such as a queue's depth, is not
-//! counted here but asked of the shards at each scrape ([`Stats`]), so that it cannot drift from
-//! the truth. How any of it is shown is not known here: that is `qwerq-http`'s. Read on in
+//! Counters are relaxed atomics that the shard updates once per turn, so the message path neither
+//! locks nor allocates. Point-in-time values, such as a queue's depth, are read from the shard at
+//! each scrape ([`Stats`]), so that they cannot drift. `qwerq-http` exports the metrics. See
 //! `instrument.rs`.
 
 mod call_outcome;

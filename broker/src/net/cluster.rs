@@ -1,4 +1,4 @@
-//! CLUSTER_STATUS and CLUSTER_CHANGE. `crate::cluster` carries them out.
+//! Handles CLUSTER_STATUS and CLUSTER_CHANGE by delegating to `crate::cluster`.
 
 use std::sync::Arc;
 

@@ -487,7 +487,7 @@ impl Reader<'_> {
                 Err(_) if draining.is_some() => return Ok(()),
                 Err(_) => {
                     let text = format!(
-                        "nothing was heard for {} s; send a heartbeat every {} s",
+                        "no data received for {} s; send a heartbeat every {} s",
                         SILENCE.as_secs(),
                         HEARTBEAT.as_secs()
                     );
@@ -530,10 +530,8 @@ impl Reader<'_> {
             match timeout(LIVENESS_INTERVAL, &mut wait).await {
                 Ok(done) => break Ok(done),
                 Err(_) if self.outbox.is_stalled(SILENCE) => {
-                    let text = format!(
-                        "the answers to earlier requests were not read for {} s",
-                        SILENCE.as_secs()
-                    );
+                    let text =
+                        format!("the client has not read its replies for {} s", SILENCE.as_secs());
                     break Err(Disconnect::protocol(ErrorCode::HeartbeatLost.with(text)));
                 }
                 Err(_) => {}
@@ -583,7 +581,7 @@ async fn read_on(
         }
         if partial.moved.0.elapsed() >= STALL_TIMEOUT && budget.requests.is_wanted() {
             let text = format!(
-                "{} bytes of a frame came, the rest does not, and others wait for the memory",
+                "a frame stalled after {} bytes while other connections were waiting for memory",
                 buffer.len()
             );
             return Err(Disconnect::protocol(ErrorCode::HeartbeatLost.with(text)));
@@ -660,7 +658,7 @@ impl Writer {
             if self.outbox.is_in_the_way() {
                 tracing::warn!(
                     session = self.session.0,
-                    "a client does not read, and others need the memory; the broker closes its \
+                    "a client is not reading and other connections need the memory; closing its \
                      connection"
                 );
                 return Err(io::ErrorKind::TimedOut.into());

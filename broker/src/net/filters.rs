@@ -1,8 +1,8 @@
 //! Compiles filters on other threads before the shard needs them, so that an expression with large
 //! patterns holds up only its own connection.
 //!
-//! It answers no request. The shard finds the result, an error too, and checks the request as a
-//! whole.
+//! This module sends no replies. The shard looks up the compiled filter or its error, and validates
+//! the whole request.
 
 use std::sync::Arc;
 

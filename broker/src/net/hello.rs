@@ -33,8 +33,8 @@ pub(super) fn check(
         let text = if hello.token.is_empty() {
             "the broker needs a token; set --auth-token or QWERQ_AUTH_TOKEN"
         } else if hello.token.contains(char::is_whitespace) {
-            "the broker does not know this token, which has a blank or a line end in it; check \
-             --auth-token or QWERQ_AUTH_TOKEN"
+            "the broker does not know this token, which contains whitespace or a line break; \
+             check --auth-token or QWERQ_AUTH_TOKEN"
         } else {
             "the broker does not know this token; check --auth-token or QWERQ_AUTH_TOKEN"
         };
@@ -60,7 +60,7 @@ pub(super) fn check(
         // cluster.
         if way != Way::Setup && shared.lifecycle.phase() == Phase::Starting {
             return Err(ErrorCode::Starting
-                .with("the broker applies the file of --apply; try again in a moment"));
+                .with("the broker is still applying the --apply file; try again in a moment"));
         }
     }
     let ack = wire::HelloAck {

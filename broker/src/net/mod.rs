@@ -1,8 +1,9 @@
-//! Client sockets, and the only place that touches them: accept, HELLO, frames in, frames out.
+//! Owns the client sockets: accepts connections, performs the HELLO handshake, and reads and writes
+//! frames.
 //!
 //! A connection decodes, authorises and validates requests, and sends them to the shard as
-//! commands, in order. Replies come back through the connection's outbox. Read on in
-//! `connection.rs`, then `requests.rs`.
+//! commands, in order. Replies come back through the connection's outbox. See `connection.rs`, then
+//! `requests.rs`.
 
 pub(crate) mod cluster;
 pub(crate) mod connection;

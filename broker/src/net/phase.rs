@@ -1,4 +1,5 @@
-//! Whether the broker takes requests. `serve` advances the phase, and front ends read it.
+//! The broker's lifecycle phase, which determines whether it accepts requests. `serve` advances the
+//! phase, and front ends read it.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 

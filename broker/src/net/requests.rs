@@ -1,8 +1,7 @@
-//! From a frame to a command: decode the message that the opcode demands, check payloads, hand it
-//! to the shard.
+//! Turns a frame into a shard command: decodes the message for its opcode, validates payloads, and
+//! sends it to the shard.
 //!
-//! This module does not know which right a request needs. Read on in `session/request.rs`, which
-//! makes the requests of their table.
+//! `session/request.rs` defines the request types and the permission that each one needs.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -154,7 +153,7 @@ impl Incoming<'_> {
     fn malformed(self, error: &DecodeError) -> wire::Error {
         let name = self.opcode.name();
         ErrorCode::MalformedMessage
-            .with(format!("the payload of {name} does not decode: {error}"))
+            .with(format!("cannot decode the payload of {name}: {error}"))
             .detail("opcode", name)
     }
 }
@@ -302,7 +301,7 @@ async fn carry_out(
         }
         Request::Hello(_) => {
             return Err(ErrorCode::HelloRequired
-                .with("HELLO is the first frame of a connection, and only the first")
+                .with("HELLO is only allowed as the first frame of a connection")
                 .into());
         }
         Request::Operation(request) => {
@@ -611,6 +610,6 @@ async fn blocking<T: Send + 'static>(
 ) -> Option<Result<T, wire::Error>> {
     let done = tokio::task::spawn_blocking(work)
         .await
-        .inspect_err(|panic| tracing::error!(%panic, "a contract made the compiler panic"));
+        .inspect_err(|panic| tracing::error!(%panic, "the compiler panicked on a contract"));
     Some(done.ok()?.map_err(|error| error.code().with(error.to_string())))
 }

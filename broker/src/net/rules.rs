@@ -1,8 +1,8 @@
 //! Evaluates the value rules for a publish on its connection's task, in slices, so that other
 //! connections get their turn.
 //!
-//! The engine bounds the work for one message, but a frame has up to 65,536 of them. This module
-//! does not know what a rule is. `shard/publish/rules.rs` takes the result.
+//! The engine bounds the work for one message, but a frame has up to 65,536 of them.
+//! `shard/publish/rules.rs` takes the result.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -72,8 +72,8 @@ pub(super) async fn check(
                 )
             }),
             true if contract.enforced().is_some() => {
-                let text = "the value rules take long for this publish, and other clients wait \
-                    for its memory; send fewer messages at once";
+                let text = "checking the value rules of this publish took too long while other \
+                    clients were waiting for memory; send fewer messages at once";
                 Err(ErrorCode::Overloaded.with(text).retry_after_ms(100))
             }
             true => version

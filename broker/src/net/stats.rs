@@ -1,4 +1,4 @@
-//! Asks the shard for the figures of queues. After the shard has ended they are empty.
+//! Fetches queue statistics from the shard. They are empty once the shard has stopped.
 
 use std::sync::Arc;
 

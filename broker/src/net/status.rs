@@ -1,5 +1,5 @@
-//! STATUS: finds the troubles of all queues from their figures, and asks the shard for the causes
-//! of the worst ones, a few in each turn.
+//! STATUS: finds the problems of all queues from their statistics, and asks the shard for the
+//! causes of the worst ones, a few in each turn.
 //!
 //! The rules are in `crate::troubles`.
 
@@ -130,7 +130,7 @@ impl Shared {
     ) -> Result<wire::StatusResponse, wire::Error> {
         let draining = || {
             ErrorCode::Draining
-                .with("the broker is shutting down; repeat the request when it is back")
+                .with("the broker is shutting down; retry the request after it restarts")
         };
         // The figures of a shard that has ended are empty, which must not look like a healthy
         // broker.

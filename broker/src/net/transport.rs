@@ -1,7 +1,7 @@
 //! The traits that let a connection speak the same protocol over TCP and over WebSocket.
 //!
 //! A transport reads bytes and writes whole frames, and does not interpret them. TCP is below,
-//! WebSocket in `websocket/`. Read on in `connection.rs`, which uses both ends.
+//! WebSocket in `websocket/`. See `connection.rs`, which uses both ends.
 
 use std::future::{Future, poll_fn};
 use std::io;

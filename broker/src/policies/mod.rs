@@ -1,8 +1,8 @@
-//! The options by which connection tasks read a queue's payloads: whether the queue is strict, and
-//! which field gives the lane.
+//! The queue options that connection tasks need to process payloads: whether the queue is strict,
+//! and which field determines the lane.
 //!
-//! It is a copy of what the state says. It knows no contract: those are in the registry. `views.rs`
-//! has whole options for front ends.
+//! They are copied from the state. Contracts are in the registry, and `views.rs` caches the full
+//! options for front ends.
 
 mod views;
 

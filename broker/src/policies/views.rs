@@ -1,5 +1,5 @@
-//! The options and labels of the queues that front ends have asked for, so that a request need not
-//! ask the shard for them.
+//! Caches queue options and labels for front ends, to save a round trip to the shard on each
+//! request.
 //!
 //! Only the shard adds and forgets views, and only while it leads. It forgets one before it answers
 //! the request that changed the queue.

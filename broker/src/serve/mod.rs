@@ -1,4 +1,4 @@
-//! `serve`: puts the parts together, runs until told to stop, takes them apart in order.
+//! `serve`: starts the broker's components, runs until asked to stop, and shuts them down in order.
 
 mod no_access;
 
@@ -43,7 +43,7 @@ pub enum ServeError {
         source: std::io::Error,
     },
     /// A certificate or key cannot be used.
-    #[error("cannot use TLS on the ports")]
+    #[error("cannot set up TLS")]
     Tls(#[from] qwerq_tls::FileError),
     /// What is in the data directory cannot be used.
     #[error("cannot start on the data directory {}: {source}", directory.display())]
@@ -65,7 +65,7 @@ pub enum ServeError {
     #[error("the broker had to stop")]
     Fault(#[source] Box<Fault>),
     /// The system refused a thread, or a task died.
-    #[error("the broker lost its {what}")]
+    #[error("the broker failed to start or keep running its {what}")]
     Lost {
         /// What is missing.
         what: &'static str,
@@ -225,7 +225,7 @@ async fn serve_until_stopped(
     ));
     let threads: Result<Vec<Threads>, _> =
         front_ends.iter().map(|front_end| Threads::start(front_end.name)).collect();
-    let threads = threads.map_err(|_| ServeError::Lost { what: "threads for HTTP" })?;
+    let threads = threads.map_err(|_| ServeError::Lost { what: "HTTP threads" })?;
     let parts = Parts {
         config: Arc::clone(&config),
         metrics,
@@ -254,8 +254,8 @@ async fn serve_until_stopped(
             // Recovery may take longer than an engine waits, and ends with the process as it would
             // with a kill.
             reserve.stop_waiting();
-            tracing::info!("stopping before the stored data was read; the next start reads it \
-                from the beginning");
+            tracing::info!("shutting down before the stored data finished loading; the next \
+                startup will load it from the beginning");
             return Ok(());
         }
     };
@@ -311,9 +311,7 @@ async fn serve_until_stopped(
             _ = timeout(HAND_OVER, cluster.hand_over()) => {}
         }
     }
-    tracing::info!(
-        "stopping: the broker takes no new connections, and finishes what is in progress"
-    );
+    tracing::info!("stopping: no longer accepting connections; finishing requests in progress");
     calls.drain();
     let goaway = Instant::now();
     let until = (told + DRAIN).max(goaway + DRAIN_MIN);
@@ -383,7 +381,7 @@ async fn save(history: Option<Unsaved>) {
     });
     if thread.is_err() || timeout(LAST_ANSWERS, saved).await.is_err() {
         tracing::warn!(
-            "the broker stops before it has saved the history of figures; no message is affected"
+            "shutting down before the metrics history was saved; no messages are affected"
         );
     }
 }
@@ -415,7 +413,7 @@ fn become_node(
     let port = ports.cluster.ok_or_else(lost)?.port();
     let http = ports
         .front_end(HTTP)
-        .ok_or(ServeError::Lost { what: "HTTP port, which a node of a cluster needs" })?;
+        .ok_or(ServeError::Lost { what: "HTTP port, which a cluster node needs" })?;
     let listener = listener.into_std().map_err(|_| lost())?;
     let address = cluster.address(port, ports.broker.port(), http.port());
     tracing::info!(
@@ -423,7 +421,7 @@ fn become_node(
         raft = address.raft,
         client = address.client,
         http = address.http,
-        "a node of a cluster"
+        "running as a cluster node"
     );
     let endpoints = Endpoints { listener, address, front_ends };
     let node = Node::new(

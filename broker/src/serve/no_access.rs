@@ -39,7 +39,7 @@ impl NoAccess {
         }
         let (uid, shown) = (rustix::process::geteuid().as_raw(), directory.display());
         let remedy = match source.kind() {
-            io::ErrorKind::ReadOnlyFilesystem => "mount that file system for writing".to_owned(),
+            io::ErrorKind::ReadOnlyFilesystem => "mount that file system read-write".to_owned(),
             _ if has_other_owner(directory, uid) => {
                 format!(
                     "make that user the owner of the whole data directory (chown -R {uid} {shown})"

@@ -1,4 +1,4 @@
-//! The rules of headers, which messages, requests and replies share.
+//! Validates the headers of messages, requests and replies.
 
 use qwerq_proto::{ErrorCode, excerpt, wire};
 
@@ -25,7 +25,7 @@ pub(crate) fn check_headers(headers: &[wire::Header]) -> Result<(), wire::Error>
         if header.name.starts_with(RESERVED_HEADER) {
             return Err(ErrorCode::InvalidHeader
                 .with(format!(
-                    "header `{}`: names that start with `qwerq-` are the broker's",
+                    "header `{}`: names that start with `qwerq-` are reserved for the broker",
                     excerpt(&header.name)
                 ))
                 .detail("header", &header.name));

@@ -1,9 +1,8 @@
-//! The lists that requests can have, and their limits. The broker counts a list before it decodes
-//! it, because an entry of two bytes in a frame takes up to some hundred in memory.
+//! Limits the length of lists in requests. The broker counts a list before it decodes it, because
+//! an entry of two bytes in a frame takes up to several hundred in memory.
 //!
-//! It does not know what an entry means: stricter rules stand beside the code that uses a list. A
-//! new list of a request needs a row in [`check`]. tests/http/bounds/ sends every list of
-//! wire.proto with millions of entries.
+//! Stricter rules are enforced by the code that uses a list. A new list of a request needs a row in
+//! [`check`]. tests/http/bounds/ sends every list of wire.proto with millions of entries.
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use qwerq_proto::{ErrorCode, LEASE_ID_BYTES, MAX_FRAME_BYTES, Opcode, wire};
@@ -49,7 +48,7 @@ impl List {
             entries if entries <= max => Ok(entries),
             entries => {
                 let text = format!(
-                    "{entries} {name}, at most {max} fit one {}; send fewer",
+                    "{entries} {name}, at most {max} fit in one {}; send fewer",
                     opcode.name()
                 );
                 Err(ErrorCode::InvalidArgument.with(text).detail("limit", max))

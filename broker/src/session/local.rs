@@ -1,8 +1,7 @@
-//! The requests that only a front end can make, and the right that each one needs. The protocol has
-//! no frames for them.
+//! The requests that only a front end can make, and the permission that each one needs. The
+//! protocol has no frames for them.
 //!
-//! This module does not know what they do. `front_end/local_requests.rs` sends them, and says what
-//! comes back.
+//! `front_end/local_requests.rs` sends these requests and documents their replies.
 
 use bytes::Bytes;
 use qwerq_core::dispatch::Redemption;

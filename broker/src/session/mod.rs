@@ -1,8 +1,8 @@
 //! The state of a session that its connection and the shard share: the outbox, the caller and its
-//! rights, the publish window, the memory budget, and the rules of headers.
+//! permissions, the publish window, the memory budget, and the rules of headers.
 //!
-//! Nothing here knows what a request does, or the transport. A front end's session has no socket.
-//! Read on in `net/`.
+//! This module is independent of request handling and of the transport. A front end's session has
+//! no socket. See `net/`.
 
 mod budget;
 mod caller;

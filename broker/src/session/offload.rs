@@ -1,5 +1,4 @@
-//! Keeps costly value rules from holding up the other connections of a thread. It does not know
-//! what a rule is.
+//! Keeps expensive value rule checks from blocking the other connections on a thread.
 
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};

@@ -1,6 +1,6 @@
-//! The bytes that wait for a connection's writer. The shard appends whole frames and wakes the
-//! writer once a turn. If the writer is idle, a short answer goes to the socket without it, which
-//! saves a step between threads.
+//! A connection's outgoing buffer. The shard appends whole frames and wakes the writer once a turn.
+//! If the writer is idle, a short answer goes to the socket without it, which saves a step between
+//! threads.
 //!
 //! It tracks how much the client has read. A client that does not read gets no further deliveries,
 //! and the broker stops reading from it. Its connection is closed when others need the memory.
@@ -223,7 +223,7 @@ impl Outbox {
         if inner.memory() > OUTBOX_BYTES_MAX as u64 {
             tracing::warn!(
                 bytes = inner.memory(),
-                "a client does not read its answers; the broker closes its connection"
+                "a client is not reading its replies; closing its connection"
             );
             inner.give_up();
         }

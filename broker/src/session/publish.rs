@@ -1,8 +1,8 @@
 //! Decodes a PUBLISH as prost does, only faster: it allocates the list of items once, and takes
 //! each payload as a slice of the frame.
 //!
-//! It knows two fields. prost reads all others, and says what is wrong with a request that does not
-//! decode.
+//! It decodes two fields itself. prost decodes the others, and reports the error for a malformed
+//! request.
 
 use bytes::Bytes;
 use prost::encoding::{DecodeContext, decode_key, skip_field};

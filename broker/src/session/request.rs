@@ -1,8 +1,8 @@
-//! The requests as types, made of the table in `proto/src/opcode/table.rs`: the message, the claim
+//! Request types, generated from the table in `proto/src/opcode/table.rs`: the message, the claim
 //! and the audit name of each.
 //!
-//! This module does not know what a request does. `net/requests.rs` matches every [`Request`], and
-//! the shard matches every [`Operation`], so a row without a handler does not compile.
+//! `net/requests.rs` matches every [`Request`], and the shard matches every [`Operation`], so a row
+//! without a handler does not compile.
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};

@@ -1,8 +1,8 @@
-//! How much of a process's address space the store's map takes: what was asked for, or as much as
-//! there is room for.
+//! Sizes the store's memory map: the requested size, or as much as fits in the process's address
+//! space.
 //!
-//! 64 bits are not always 47 to work with: kernels of small arm64 machines have 39, and `ulimit -v`
-//! may leave less. LMDB raises a map that is too small for its file by itself.
+//! A 64-bit process does not always have 47 address bits: kernels of small arm64 machines have 39,
+//! and `ulimit -v` may leave less. LMDB automatically grows a map that is too small for its file.
 
 use rustix::process::{Resource, getrlimit};
 

@@ -6,7 +6,7 @@
 //! little-endian; `end` counts from the start of the payloads, and a number without a message is
 //! a gap of no bytes. Each checksum covers the key too, so that a misplaced value is caught.
 //!
-//! Large messages may stay in the journal (`pinned.rs`). A block of these has their locations
+//! Large messages may stay in the journal (`pinned/mod.rs`). A block of these has their locations
 //! instead, and a flag in `count`.
 
 use std::borrow::Cow;
@@ -301,8 +301,8 @@ impl<'a> Block<'a> {
         let key = self.first.at(number);
         let payload = self.sound(index).ok_or(StoreError::CorruptMessage(key))?;
         if matches!(payload, Cow::Owned(_)) {
-            tracing::warn!(stored = %key, "one bit of a message in the store was wrong, and is \
-                corrected. Check the disk");
+            tracing::warn!(stored = %key, "corrected a flipped bit in a message in the store. \
+                Check the disk");
         }
         Ok((!payload.is_empty()).then_some(payload))
     }

@@ -1,4 +1,5 @@
-//! [`Builder`]: the one builder of a whole store. Snapshots from other nodes, restores, repairs and compaction write through it.
+//! [`Builder`] writes a complete new store. Snapshots from other nodes, restores, repairs and
+//! compaction write through it.
 //!
 //! It takes [`Piece`]s and does not know where they come from. No message of its store stays in a
 //! journal, so only the rows decide its format. `replacement.rs` puts such a store in the place of

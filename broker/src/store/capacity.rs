@@ -1,4 +1,4 @@
-//! [`Capacity`]: how much the store can still take, and the reserve that publishes may not touch.
+//! [`Capacity`]: the store's remaining space, and the reserve that publishes may not touch.
 //!
 //! On a full map LMDB cannot even delete, so the shard refuses publishes while the reserve is
 //! untouched. Dead letters may take a quarter of it, and messages that move a half. The rest
@@ -93,7 +93,7 @@ impl Capacity {
         let info = environment.env.info();
         let map_used = environment.used_bytes(&*environment.read()?)?;
         let disk = rustix::fs::statvfs(environment.dir()).map_err(|error| StoreError::Io {
-            action: "ask for the free space of",
+            action: "query the free space of",
             path: environment.dir().to_owned(),
             source: error.into(),
         })?;

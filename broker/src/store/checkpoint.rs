@@ -1,4 +1,4 @@
-//! [`Checkpoint`]: what a frozen generation changes, and how it is written.
+//! [`Checkpoint`]: the changes of a frozen generation, and the code that writes them to the store.
 //!
 //! Payloads are streamed from the journal into blocks. A large checkpoint is several durable
 //! transactions, because LMDB keeps what a transaction wrote in memory until it commits: all but

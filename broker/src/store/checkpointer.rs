@@ -1,4 +1,5 @@
-//! [`Checkpointer`]: the thread that writes checkpoints, so that the shard never waits for LMDB. Between them it gives free pages back.
+//! [`Checkpointer`]: the thread that writes checkpoints, so that the shard never waits for LMDB.
+//! Between them it releases free pages to the file system.
 //!
 //! The shard decides when to checkpoint, and what a failure means.
 
@@ -255,7 +256,7 @@ fn write<P: Payloads>(
 fn yield_to_the_shard() {
     const NICE: i32 = 10;
     if let Err(error) = rustix::process::nice(NICE) {
-        tracing::debug!(%error, "the checkpoint thread keeps its priority");
+        tracing::debug!(%error, "cannot lower the priority of the checkpoint thread");
     }
     set_time_slice(Duration::from_millis(20));
 }

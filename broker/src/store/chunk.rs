@@ -1,4 +1,5 @@
-//! [`Chunk`]: pieces of a store as bytes. Nodes send each other chunks, and a backup is a file of them.
+//! [`Chunk`]: the serialised form of store rows and messages. Nodes send each other chunks, and a
+//! backup is a file of them.
 //!
 //! A chunk is a series of items. Lengths are little-endian.
 //!
@@ -23,7 +24,7 @@ pub struct Chunk(Vec<u8>);
 
 /// Bytes that are not a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a chunk does not decode")]
+#[error("cannot decode a chunk")]
 pub struct BrokenChunk;
 
 impl Chunk {

@@ -1,5 +1,5 @@
-//! Compaction: a store that nobody writes to is copied without its free pages, and the copy takes
-//! its place.
+//! Offline compaction: copies a store without its free pages, and replaces the original with the
+//! copy.
 //!
 //! `snapshot.rs` reads, `builder.rs` writes, and `replacement.rs` makes the switch safe against a
 //! kill. This module does not know what the journal holds: the caller says whether the journal is

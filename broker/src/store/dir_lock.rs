@@ -1,4 +1,4 @@
-//! [`DirLock`]: one process per data directory.
+//! [`DirLock`] ensures that only one process uses a data directory.
 //!
 //! The lock is an `flock`, so it ends with its process. The file's text only names the holder in
 //! the error of a second process.

@@ -1,6 +1,6 @@
 //! The LMDB environment: its tables, their formats, and the rows of `meta`.
 //!
-//! Every stored row is documented here. Nothing outside this folder names heed.
+//! Every stored row is documented here. Nothing outside this folder uses heed.
 //!
 //! | table | key | value |
 //! |---|---|---|
@@ -422,7 +422,7 @@ fn lmdb_error(dir: &Path, error: heed::Error) -> StoreError {
     let path = dir.to_owned();
     let full = |detail: &str| StoreError::Full { path: path.clone(), detail: detail.to_owned() };
     match error {
-        heed::Error::Mdb(MdbError::MapFull) => full("the map is full"),
+        heed::Error::Mdb(MdbError::MapFull) => full("the LMDB map is full"),
         heed::Error::Io(error) if is_no_space(dir, &error) => full("the disk is full"),
         heed::Error::Io(error) => denied(dir, "use the store in", error),
         error => StoreError::Lmdb { path, message: error.to_string() },

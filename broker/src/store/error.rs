@@ -1,7 +1,7 @@
-//! [`StoreError`]: what can go wrong with the store, named so that an operator can act.
+//! [`StoreError`]: store errors, with messages that tell an operator what to do.
 //!
-//! All of these are faults: the shard that meets one while it runs logs it and exits. Refusing
-//! publishes before space runs out is [`Capacity`](super::Capacity)'s job.
+//! All of these are fatal: a running shard logs the error and exits. Refusing publishes before
+//! space runs out is [`Capacity`](super::Capacity)'s job.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -33,8 +33,8 @@ pub enum StoreError {
         source: io::Error,
     },
     /// A newer program wrote this store.
-    #[error("the store in {path} has format {found}, this program knows up to {supported}; start \
-        the newer version again", path = path.display())]
+    #[error("the store in {path} has format {found}, this program supports up to {supported}; \
+        start the newer version again", path = path.display())]
     NewerFormat {
         /// The data directory.
         path: PathBuf,
@@ -71,18 +71,18 @@ pub enum StoreError {
     #[error(transparent)]
     NewJournal(Box<crate::journal::JournalError>),
     /// A stored message fails its checksum.
-    #[error("{0} is corrupt in the store; `qwer-q doctor --data-dir DIR` says what else is")]
+    #[error("{0} is corrupt in the store; `qwer-q doctor --data-dir DIR` reports any other damage")]
     CorruptMessage(MessageKey),
     /// The head of a block fails its checksum, so the offsets of its messages are unknown.
     #[error(
         "{0} is corrupt in the store, with the messages around it; `qwer-q doctor --data-dir DIR` \
-         says what else is"
+         reports any other damage"
     )]
     CorruptBlock(MessageKey),
     /// A stored row fails its checksum.
     #[error(
         "the row {} is corrupt in the store's table {table}, in store/data.mdb; `qwer-q doctor \
-         --data-dir DIR` says what is lost",
+         --data-dir DIR` reports what is lost",
         shown_key(key)
     )]
     CorruptRow {
@@ -117,7 +117,7 @@ pub enum StoreError {
         source: io::Error,
     },
     /// A file operation outside LMDB failed.
-    #[error("cannot {action} {path}: {source}; see to that path, or choose another --data-dir", path = path.display())]
+    #[error("cannot {action} {path}: {source}; check that path, or choose another --data-dir", path = path.display())]
     Io {
         /// What was tried.
         action: &'static str,
@@ -170,8 +170,8 @@ impl StoreError {
 fn next_step(file: &Path) -> String {
     let data_dir = file.parent().and_then(Path::parent).unwrap_or(Path::new("DIR"));
     format!(
-        "`qwer-q doctor --data-dir {}` says what is lost, and with `--repair` it repairs the \
-         directory, so that the broker starts; or restore the whole data directory from a copy",
+        "`qwer-q doctor --data-dir {}` reports what is lost, and `--repair` repairs the directory \
+         so that the broker can start; or restore the whole data directory from a copy",
         data_dir.display()
     )
 }

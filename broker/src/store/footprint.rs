@@ -1,4 +1,5 @@
-//! [`Footprint`]: what the store of a [`Builder`](super::Builder) would take on the disk. It counts pieces, and writes nothing.
+//! [`Footprint`] estimates the disk space that a [`Builder`](super::Builder) would use, without
+//! writing anything.
 
 use super::block::{BLOCK_BYTES, ENTRY, GAP_MAX, HEAD, is_wasteful, paged};
 use super::{MessageKey, Piece};

@@ -61,11 +61,11 @@ impl FreePages {
             Ok(false) | Err(StoreError::Full { .. }) => return,
             Ok(true) => tracing::info!(
                 bytes = free.saturating_sub(left),
-                "the store has given free pages back to the disk"
+                "released the store's free pages to the file system"
             ),
             Err(error) => {
-                tracing::warn!(%error, "the store keeps its free pages; `qwer-q compact` gives \
-                    them back to the disk")
+                tracing::warn!(%error, "cannot release the store's free pages; run `qwer-q \
+                    compact` to reclaim the disk space")
             }
         }
         self.left = left;

@@ -74,7 +74,7 @@ impl Location {
         tracing::warn!(
             segment = self.segment,
             offset = self.offset,
-            "one bit of a message in the journal was wrong, and is corrected. Check the disk"
+            "corrected a flipped bit in a message in the journal. Check the disk"
         );
         Some(payload.into())
     }

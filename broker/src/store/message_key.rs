@@ -1,4 +1,4 @@
-//! [`MessageKey`]: the name of one stored message, and its order on disk.
+//! [`MessageKey`]: the key of one stored message, and its order on disk.
 //!
 //! Keys sort by queue, then space, then number, so that a queue's messages lie together and in
 //! order. The core decides what a number means.

@@ -1,4 +1,4 @@
-//! [`MessageReader`] reads one message after the other, in any order.
+//! [`MessageReader`] reads individual messages, in any order.
 //!
 //! It checks only the message that is asked for, and does not copy it. Messages that stay in the
 //! journal cost a system call, so it reads ahead there, but only as many as it has just read in

@@ -1,9 +1,9 @@
-//! The store: what must outlive the journal, in LMDB.
+//! The store: long-term storage in LMDB for data that outlives the journal.
 //!
-//! It holds the core's rows, which it does not understand, and the messages that were still there
-//! at a checkpoint. It knows nothing of queues beyond their ids, of consumers or of time, and it
-//! alone names heed. Durability comes from the journal; a checkpoint only moves what it holds here,
-//! so that its segments can be recycled. Read on in `environment.rs` (what is on disk) and
+//! It holds the core's rows as opaque bytes, and the messages that were still there at a
+//! checkpoint. It knows nothing of queues beyond their ids, of consumers or of time, and is the
+//! only user of heed. Durability comes from the journal; a checkpoint only moves what it holds
+//! here, so that its segments can be recycled. See `environment.rs` (what is on disk) and
 //! `checkpoint.rs` (how it gets there). `snapshot.rs` reads a whole store, and `builder.rs` writes
 //! one.
 
@@ -118,7 +118,7 @@ impl Store {
         let mut txn = environment.write()?;
         if checkpoint::sweep_unfinished(&environment, &mut txn)? {
             environment.commit(txn)?;
-            tracing::info!(dir = %dir.display(), "removed what an unfinished checkpoint had left");
+            tracing::info!(dir = %dir.display(), "removed data left by an unfinished checkpoint");
         } else {
             txn.abort();
         }

@@ -1,5 +1,5 @@
-//! Where payloads come from: [`Payloads`] is the journal as the store sees it, [`SpanReader`]
-//! reads neighbours in one call.
+//! Reads payloads from the journal. [`Payloads`] is the store's interface to the journal, and
+//! [`SpanReader`] reads adjacent payloads in one call.
 //!
 //! The store does not know what a segment is; it asks for bytes by position.
 
@@ -76,7 +76,7 @@ impl<'a> SpanReader<'a> {
             let read = self.payloads.read(span, &mut self.span.bytes).and_then(|()| {
                 match self.span.bytes.len() {
                     bytes if bytes == expected => Ok(()),
-                    bytes => Err(io::Error::other(format!("{bytes} bytes came instead"))),
+                    bytes => Err(io::Error::other(format!("the read returned {bytes} bytes"))),
                 }
             });
             read.map_err(|source| StoreError::Payload { location: span, source })?;

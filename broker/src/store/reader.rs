@@ -27,7 +27,7 @@ pub(crate) struct NoJournal;
 
 impl Payloads for NoJournal {
     fn read(&self, _: Location, _: &mut Vec<u8>) -> std::io::Result<()> {
-        Err(std::io::Error::other("the message stays in the journal, which is not at hand"))
+        Err(std::io::Error::other("the message is stored in the journal, which is not available"))
     }
 }
 

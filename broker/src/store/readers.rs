@@ -1,6 +1,7 @@
-//! [`Readers`] counts the open read transactions. LMDB knows them too, but heed does not tell.
+//! [`Readers`] counts the open read transactions. LMDB tracks them too, but heed does not expose
+//! that.
 //!
-//! It does not know what they read. `free_pages.rs` waits for a moment without any.
+//! `free_pages.rs` waits until the count is zero.
 
 use std::ops::Deref;
 use std::sync::Arc;

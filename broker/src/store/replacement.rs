@@ -1,11 +1,12 @@
-//! [`Replacement`]: new files for a data directory. They are built in a folder of it, and then take the place of the old ones.
+//! [`Replacement`] atomically replaces the files of a data directory with new ones built in a
+//! subdirectory.
 //!
-//! The file `complete` in that folder says that the new files are whole. They count once the old
-//! `store/data.mdb` is out of its place, and whoever opens the directory next finishes the switch.
-//! So a kill at any moment leaves the old data or the new data, also for an older version. Only
-//! that file and the journal's files change: the lock stays held, a node keeps its identity and its
-//! vote, and other files stay where they are. This module does not know what the files hold;
-//! `builder.rs` writes them.
+//! The file `complete` in that folder marks the new files as complete. They take effect once the
+//! old `store/data.mdb` is out of its place, and whoever opens the directory next finishes the
+//! switch. So a kill at any moment leaves the old data or the new data, also for an older version.
+//! Only that file and the journal's files change: the lock stays held, a node keeps its identity
+//! and its vote, and other files stay where they are. This module does not know what the files
+//! hold; `builder.rs` writes them.
 
 use std::fs;
 use std::io;

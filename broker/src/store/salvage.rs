@@ -1,8 +1,7 @@
 //! Reads as much as possible of a store without LMDB, for `qwer-q doctor`. It corrects a flipped
 //! bit wherever a checksum locates it.
 //!
-//! `pages/` finds the entries, and this module knows what their values are. It does not know what a
-//! row means.
+//! `pages/` finds the entries, and this module decodes their values. Rows remain opaque.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -306,7 +305,7 @@ impl StoreSalvage {
             if flaws.len() == flawed && (first.to_bytes()[..] != entry.key || !block.is_whole()) {
                 flaws.push(self.flaw(
                     entry.offset,
-                    "the head of a block of messages is damaged",
+                    "the header of a message block is damaged",
                     About::Store,
                     true,
                 ));

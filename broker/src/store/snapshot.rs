@@ -1,8 +1,9 @@
-//! [`Snapshot`]: the one reader of a whole store. Snapshots for other nodes, backups and compaction read through it.
+//! [`Snapshot`] reads an entire store. Snapshots for other nodes, backups and compaction read
+//! through it.
 //!
-//! It gives what the last finished checkpoint has left, as [`Piece`]s. It does not know where they
-//! go: `builder.rs` makes a store of them, and `chunk.rs` makes bytes. `salvage.rs` gives the same
-//! pieces of a file that LMDB cannot open.
+//! It yields the contents of the last finished checkpoint as [`Piece`]s. `builder.rs` builds a
+//! store from them, and `chunk.rs` serialises them. `salvage.rs` yields the same pieces from a file
+//! that LMDB cannot open.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! The store as the shard sees it: checkpoints go in, the same comes out, whatever happens
-//! between.
+//! Tests that checkpointed data reads back unchanged, through the interface that the shard uses.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -504,7 +503,7 @@ fn a_newer_format_is_refused_untouched() {
     drop(store);
     let error = Store::open(dir.path(), StoreOptions::default()).unwrap_err().to_string();
     let (found, known) = (environment::NEWEST_FORMAT + 1, environment::NEWEST_FORMAT);
-    let expected = format!("has format {found}, this program knows up to {known}");
+    let expected = format!("has format {found}, this program supports up to {known}");
     assert!(error.contains(&expected), "{error}");
 }
 
@@ -525,7 +524,7 @@ fn a_full_map_is_named_and_the_store_stays_usable() {
     let messages = vec![run(&mut segment, live(1, first), &[1000; 1000])];
     let error = store.checkpoint(Checkpoint { messages, ..Checkpoint::default() }, &segment);
     let error = error.unwrap_err().to_string();
-    assert!(error.contains("the map is full"), "{error}");
+    assert!(error.contains("the LMDB map is full"), "{error}");
     drop(store);
     let store = Store::open(dir.path(), options).unwrap();
     let removed = vec![removed(1, 0..first)];

@@ -1,4 +1,4 @@
-//! The page cache.
+//! Page cache hints for the operating system.
 
 use std::fs::File;
 use std::io;

@@ -1,4 +1,4 @@
-//! The limit of open files.
+//! The process's limit on open file descriptors.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 

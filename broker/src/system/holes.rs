@@ -1,4 +1,4 @@
-//! Holes in a file: ranges that read as zeros and take no room on the disk.
+//! Punches holes in files: ranges that read as zeros and use no disk space.
 
 use std::fs::File;
 use std::io;

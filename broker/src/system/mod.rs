@@ -1,6 +1,6 @@
-//! What only Linux offers, one file for each use, with a plain substitute for other systems.
+//! Linux-specific functionality, one file per feature, with portable fallbacks for other systems.
 //!
-//! The feature `portable` takes the substitutes on Linux too, so that the tests can run with them.
+//! The feature `portable` selects the fallbacks on Linux too, so that the tests can run with them.
 //! `past.rs` is the same on all systems: it shifts their clocks for the demo.
 
 mod file_cache;

@@ -1,6 +1,6 @@
 //! Lets the brokers of this process start in the past and catch up with the present. `qwer-q demo`
-//! uses it, so that troubles which take minutes are there within seconds. In every other process
-//! both numbers stay 0.
+//! uses it, so that problems which take minutes appear within seconds. In every other process both
+//! numbers stay 0.
 //!
 //! It moves only the clocks of `runtime.rs`. Timeouts of connections and of the disk keep the real
 //! time.

@@ -1,5 +1,4 @@
-//! Whether files are on another machine. A map of such a file may show old bytes, and its locks may
-//! not hold.
+//! Detects network file systems, where memory maps may be stale and locks unreliable.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! How long a thread runs before another one gets its core. A thread that wakes up interrupts one
-//! with a longer slice. The slice does not change a thread's share of the core.
+//! Sets a thread's scheduler time slice. A thread that wakes up interrupts one with a longer slice.
+//! The slice does not change a thread's share of the core.
 
 use std::time::Duration;
 
@@ -21,7 +21,10 @@ pub(crate) fn set_time_slice(slice: Duration) {
     #[expect(unsafe_code, reason = "no crate has a safe form; the call only reads the attributes")]
     let result = unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) };
     if result != 0 {
-        tracing::debug!(error = %std::io::Error::last_os_error(), "the thread keeps its time slice");
+        tracing::debug!(
+            error = %std::io::Error::last_os_error(),
+            "cannot change the thread's time slice"
+        );
     }
 }
 

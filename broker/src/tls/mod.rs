@@ -142,10 +142,7 @@ impl Tls {
         let acceptor = TlsAcceptor::from(Arc::clone(&self.shown.load().server));
         let shaken = match timeout_at(until, acceptor.accept(socket)).await {
             Ok(shaken) => shaken,
-            Err(_) => Err(io::Error::new(
-                io::ErrorKind::TimedOut,
-                "the TLS handshake was not finished in time",
-            )),
+            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake timed out")),
         };
         shaken.inspect_err(|_| self.metrics.tls_handshakes_failed.add(1))
     }
@@ -251,7 +248,12 @@ impl Tls {
             .and_then(|facts| facts.not_before.duration_since(UNIX_EPOCH).ok());
         self.metrics.tls_valid_from[self.peers as usize]
             .set(valid_from.map_or(0, |from| from.as_secs()));
-        tracing::info!(%file, valid_until = identity.valid_until(), to = self.peers.name(), "TLS uses this certificate");
+        tracing::info!(
+            %file,
+            valid_until = identity.valid_until(),
+            to = self.peers.name(),
+            "loaded TLS certificate"
+        );
         if let Some(lapse) = identity.lapse() {
             tracing::warn!(%file, "clients refuse the certificate: it {lapse}; {}", lapse.remedy());
         }
@@ -273,7 +275,7 @@ pub async fn is_spoken(socket: &TcpStream, until: Instant) -> io::Result<bool> {
         Ok(Ok(0)) => Err(io::ErrorKind::UnexpectedEof.into()),
         Ok(Ok(_)) => Ok(first[0] == HANDSHAKE),
         Ok(Err(error)) => Err(error),
-        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "nothing was said")),
+        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the client sent no data")),
     }
 }
 

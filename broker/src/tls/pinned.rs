@@ -1,5 +1,5 @@
-//! A TLS client that accepts exactly one certificate, which it knows by its hash. Names, dates and
-//! authorities do not matter to it.
+//! A TLS client that accepts exactly one certificate, pinned by its hash. It ignores names,
+//! validity dates and CAs.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A token of the broker's settings file. Requests cannot change it.
+//! A token declared in the broker's settings file. Requests cannot change it.
 
 use qwerq_proto::wire;
 

@@ -1,5 +1,5 @@
-//! What a token may do: rights, each for the queues of a pattern. `consume` can be limited to the
-//! groups of a second pattern.
+//! A token's grants: each is a permission for the queues that match a pattern. `consume` can be
+//! limited to the groups of a second pattern.
 //!
 //! Both patterns are one text, `orders:billing`. No name has a `:`, so a version that knows no
 //! groups matches no queue with it.
@@ -48,12 +48,12 @@ impl Grants {
     pub fn parse(rights: &[wire::TokenRight]) -> Result<Grants, wire::Error> {
         let refused = |text: String| ErrorCode::InvalidArgument.with(text);
         if rights.is_empty() {
-            return Err(refused("the token has no rights; give it at least one".to_owned()));
+            return Err(refused("the token has no permissions; grant at least one".to_owned()));
         }
         if rights.len() > GRANTS_MAX {
             let text = format!(
-                "{} rights, at most {GRANTS_MAX} are possible; patterns such as `orders.*` need \
-                 fewer",
+                "{} permissions, but the maximum is {GRANTS_MAX}; combine them with patterns such \
+                 as `orders.*`",
                 rights.len()
             );
             return Err(refused(text));
@@ -62,7 +62,7 @@ impl Grants {
             let Some(right) = Right::named(&given.right) else {
                 let known = Right::ALL.map(Right::name).join(", ");
                 return Err(refused(format!(
-                    "there is no right `{}`; the rights are {known}",
+                    "unknown permission `{}`; expected one of {known}",
                     given.right
                 )));
             };
@@ -70,7 +70,8 @@ impl Grants {
                 return match given.queues.as_str() {
                     "" | "*" => Ok(Grant::new(right, "*")),
                     queues => Err(refused(format!(
-                        "`admin` is for all queues, not for `{queues}`; `manage` can be for some"
+                        "`admin` applies to all queues and cannot be limited to `{queues}`; use \
+                         `manage` for specific queues"
                     ))),
                 };
             }
@@ -80,8 +81,8 @@ impl Grants {
                 // allow nothing.
                 let needed = if right == Right::Look { right } else { Right::Manage };
                 return Err(refused(format!(
-                    "dead letters belong to their queue: for those in `{}` give the right `{}` \
-                     for `{owner}`",
+                    "dead letters belong to their queue: for those in `{}` grant the permission \
+                     `{}` for `{owner}`",
                     grant.queues,
                     needed.name()
                 )));
@@ -95,7 +96,7 @@ impl Grants {
             }
             match &grant.groups {
                 Some(_) if right != Right::Consume => Err(refused(format!(
-                    "only `consume` can be limited to a group; give `{}` for the queue `{}`",
+                    "only `consume` can be limited to a group; grant `{}` for the queue `{}`",
                     right.name(),
                     grant.queues
                 ))),
@@ -263,17 +264,20 @@ mod tests {
     #[test]
     fn what_is_no_right_is_refused_with_its_reason() {
         for (given, says) in [
-            (vec![], "no rights"),
-            (vec![right("read", "orders")], "`read`; the rights are publish, consume"),
+            (vec![], "no permissions"),
+            (vec![right("read", "orders")], "`read`; expected one of publish, consume"),
             (vec![right("publish", "")], "`` is neither the name of a queue"),
             (vec![right("publish", "my orders")], "`my orders`"),
             (vec![right("publish", "_*")], "`_*`"),
-            (vec![right("admin", "orders")], "`manage` can be for some"),
-            (vec![right("consume", "orders.dlq")], "give the right `manage` for `orders`"),
-            (vec![right("look", "*.dlq")], "give the right `look` for `*`"),
-            (vec![right("consume", "orders.dlq:billing")], "give the right `manage` for `orders`"),
+            (vec![right("admin", "orders")], "use `manage` for specific queues"),
+            (vec![right("consume", "orders.dlq")], "grant the permission `manage` for `orders`"),
+            (vec![right("look", "*.dlq")], "grant the permission `look` for `*`"),
+            (
+                vec![right("consume", "orders.dlq:billing")],
+                "grant the permission `manage` for `orders`",
+            ),
             (vec![right("look", "orders:billing")], "only `consume` can be limited to a group"),
-            (vec![right("admin", "*:billing")], "`manage` can be for some"),
+            (vec![right("admin", "*:billing")], "use `manage` for specific queues"),
             (vec![right("consume", "orders:")], "`` is neither the name of a group"),
             (
                 vec![right("consume", "orders: billing")],

@@ -1,7 +1,6 @@
-//! The valid secrets, by their hash. A change of one token takes constant time.
+//! Indexes the valid secrets by hash. Updating one token takes constant time.
 //!
-//! It does not know where tokens are stored, or whether the broker needs one. Read on in
-//! `table.rs`.
+//! It does not know where tokens are stored, or whether the broker needs one. See `table.rs`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

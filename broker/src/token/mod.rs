@@ -1,9 +1,10 @@
-//! Authentication and authorisation. This is the only place that compares secrets and rights, for
-//! every interface.
+//! Authentication and authorisation. This is the only place that compares secrets and permissions,
+//! for every interface.
 //!
-//! `--auth-token` is the admin's. Others have a name and rights, see `right.rs` and `grant.rs`; the
-//! shard stores them as `record.rs` says and keeps [`Tokens`] current, in which connections look
-//! them up without asking it. Which request needs which right is in `proto/src/opcode/table.rs`.
+//! `--auth-token` is the admin token. Other tokens have a name and permissions (`right.rs`,
+//! `grant.rs`). The shard stores them (`record.rs`) and keeps [`Tokens`] up to date, so that
+//! connections can look them up directly. `proto/src/opcode/table.rs` lists the permission that
+//! each request needs.
 
 mod declared;
 mod grant;

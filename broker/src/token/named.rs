@@ -1,4 +1,4 @@
-//! A token with a name, as connections know it.
+//! The in-memory form of a named token, which connections share.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -30,7 +30,7 @@ impl Named {
     /// `unauthorized`, with the reason.
     pub(super) fn check(&self) -> Result<(), wire::Error> {
         let why = if self.is_revoked.load(Ordering::Relaxed) {
-            "was revoked, or has another secret now"
+            "was revoked, or its secret was rotated"
         } else if self.expires_at_ms.load(Ordering::Relaxed) <= unix_ms() {
             "has expired"
         } else {

@@ -1,4 +1,4 @@
-//! What is stored of a token, and how it changes. The core keeps these bytes by the token's name
+//! The stored form of a token, and updates to it. The core keeps these bytes by the token's name
 //! and reads only their format.
 
 use std::time::Duration;
@@ -88,7 +88,7 @@ impl Record {
             return Err(ErrorCode::InvalidArgument.with(format!(
                 "`{}` was rotated before, and its former secret is still valid for {left:?}; a \
                  token has two secrets at most. Rotate it after that, or without keeping a former \
-                 secret, which ends both",
+                 secret, which invalidates both",
                 rotate.name
             )));
         }
@@ -147,7 +147,8 @@ pub(super) fn check_name(name: &str) -> Result<(), wire::Error> {
     }
     match RESERVED.contains(&name) {
         true => Err(ErrorCode::InvalidName.with(format!(
-            "`{name}` cannot be the name of a token, because logs use it for others"
+            "`{name}` cannot be the name of a token, because it is reserved for other callers in \
+             logs"
         ))),
         false => Ok(()),
     }
@@ -156,7 +157,7 @@ pub(super) fn check_name(name: &str) -> Result<(), wire::Error> {
 /// Lists, logs and the audit trail show names.
 pub(super) fn secret_as_name() -> wire::Error {
     ErrorCode::InvalidName
-        .with("a secret cannot be the name of a token; give a name such as `billing`")
+        .with("a secret cannot be the name of a token; use a name such as `billing`")
 }
 
 /// Refuses what cannot be the hash of a secret.
@@ -168,7 +169,7 @@ pub(super) fn checked(secret_hash: &[u8]) -> Result<Vec<u8>, wire::Error> {
         )),
         32 => Ok(secret_hash.to_vec()),
         length => Err(ErrorCode::InvalidArgument
-            .with(format!("a secret's SHA-256 hash has 32 bytes, this one {length}"))),
+            .with(format!("a secret's SHA-256 hash must have 32 bytes, got {length}"))),
     }
 }
 
@@ -233,7 +234,7 @@ mod tests {
             Record::create(&short, String::new())
                 .expect_err("a refusal")
                 .message
-                .contains("32 bytes, this one 20")
+                .contains("32 bytes, got 20")
         );
     }
 

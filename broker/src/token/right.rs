@@ -1,4 +1,4 @@
-//! The rights that a token can have.
+//! The permissions that a token can have.
 
 /// What somebody may do, mostly to queues.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

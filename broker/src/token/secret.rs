@@ -1,4 +1,4 @@
-//! Secrets, of which the broker keeps hashes only.
+//! Token secrets. The broker stores only their hashes.
 
 use std::fmt;
 

@@ -1,5 +1,5 @@
-//! Requests that give a secret where the name of a token belongs. The audit trail keeps refusals,
-//! so they must not repeat it.
+//! Handles requests that pass a secret instead of a token name. The error must not repeat the
+//! secret, because the audit trail stores refusals.
 
 use qwerq_proto::{ErrorCode, secret, wire};
 
@@ -14,10 +14,10 @@ impl Tokens {
     pub fn not_found(&self, name: &str) -> wire::Error {
         let text = match self.whose(name) {
             Ok(Some(Who::Token(named))) => {
-                format!("this is the secret of the token `{}`; give its name instead", named.name)
+                format!("this is the secret of the token `{}`; use its name instead", named.name)
             }
             _ if self.is_secret(name) => {
-                "this is a secret; give the name of its token, which `qwer-q token list` shows"
+                "this is a secret; use the name of its token, which `qwer-q token list` shows"
                     .to_owned()
             }
             _ => {

@@ -1,4 +1,4 @@
-//! All tokens, as connections look them up. The shard keeps them current.
+//! The token table that connections authenticate against. The shard keeps it up to date.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

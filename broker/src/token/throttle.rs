@@ -43,7 +43,11 @@ impl Throttle {
         (*count, *last) = (count.saturating_add(1), now);
         // Only the 1st, 10th, 100th and so on are logged, so that an attacker cannot fill the log.
         if count.ilog10() != (*count - 1).checked_ilog10().unwrap_or(u32::MAX) {
-            tracing::warn!(%address, attempts = *count, "a client has sent a wrong token, or none");
+            tracing::warn!(
+                %address,
+                attempts = *count,
+                "a client sent an invalid token or no token"
+            );
         }
         (STEP * count.saturating_sub(FREE)).min(SLOWEST)
     }

@@ -1,4 +1,4 @@
-//! The identity of a caller, and the checks of its rights.
+//! The identity of a caller, and the checks of its permissions.
 
 use std::fmt;
 use std::sync::Arc;
@@ -163,11 +163,14 @@ impl Who {
         let queue = excerpt(queue);
         let text = match (right, &*queue) {
             (_, "") => {
-                format!("the token `{self}` may not do this: it does not have the right `{right}`")
+                format!(
+                    "the token `{self}` may not do this: it does not have the permission \
+                    `{right}`"
+                )
             }
-            ("any", _) => format!("the token `{self}` has no right for the queue `{queue}`"),
+            ("any", _) => format!("the token `{self}` has no permission for the queue `{queue}`"),
             _ => format!(
-                "the token `{self}` does not have the right `{right}` for the queue `{queue}`"
+                "the token `{self}` does not have the permission `{right}` for the queue `{queue}`"
             ),
         };
         let error = ErrorCode::Forbidden.with(text).detail("token", self).detail("right", right);

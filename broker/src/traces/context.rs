@@ -1,4 +1,4 @@
-//! W3C trace context, as far as a message carries it: the header `traceparent`.
+//! The W3C trace context in a message's `traceparent` header.
 
 /// Name of the header.
 pub(crate) const TRACEPARENT: &str = "traceparent";

@@ -1,5 +1,5 @@
-//! Where spans go: a collector's OTLP over HTTP. It sends one request and knows nothing of spans;
-//! `export.rs` decides what follows.
+//! The HTTP client for a collector's OTLP endpoint. It sends a single request, and `export.rs`
+//! handles the outcome.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -43,20 +43,20 @@ impl FromStr for Endpoint {
     fn from_str(text: &str) -> Result<Endpoint, String> {
         let wrong = || {
             format!(
-                "'{}' is not an address of a collector, such as http://localhost:{PORT_DEFAULT}",
+                "'{}' is not a collector address, such as http://localhost:{PORT_DEFAULT}",
                 hidden_in_address(text)
             )
         };
         if text.split('?').next().is_some_and(|address| address.contains('@')) {
-            return Err("the broker sends no user or password to a collector; run one beside the \
-                broker that adds them"
+            return Err("the collector URL must not contain a user or password; run a local \
+                collector that adds the credentials"
                 .to_owned());
         }
         let uri: Uri = text.parse().map_err(|_| wrong())?;
         if uri.scheme_str() == Some("https") {
             return Err(
-                "the broker sends traces without TLS; give a collector at http://, on this \
-                machine or in this network"
+                "the broker sends traces without TLS; use an http:// collector on this machine or \
+                 network"
                     .to_owned(),
             );
         }
@@ -115,7 +115,7 @@ impl Endpoint {
         // The connection does the work of the request, and ends with this set.
         let mut connection = JoinSet::new();
         let asked = timeout_at(until, self.ask(body, &mut connection)).await;
-        let answer = asked.map_err(|_| NotTaken::no_answer("it does not answer"))??;
+        let answer = asked.map_err(|_| NotTaken::no_answer("no response"))??;
         let status = answer.status();
         if !status.is_success() {
             let retry_after = answer
@@ -123,7 +123,7 @@ impl Endpoint {
                 .get(header::RETRY_AFTER)
                 .and_then(|value| wait(value.to_str().ok()?, Timestamp::now()));
             return Err(NotTaken {
-                why: format!("it answers {status}"),
+                why: format!("it responded with {status}"),
                 may_retry: matches!(status.as_u16(), 429 | 502..=504),
                 retry_after,
             });

@@ -1,5 +1,5 @@
-//! What becomes of one request to the collector: it is taken, taken in part, sent again, or
-//! dropped. OTLP/HTTP has the rules.
+//! Exports one batch of spans, and handles success, partial success, retries and drops as OTLP/HTTP
+//! specifies.
 //!
 //! It counts spans and does not look into them. While it waits, further spans wait in the tracer's
 //! queue, or are dropped there.
@@ -49,10 +49,7 @@ impl Exporter {
             match self.endpoint.send(request.clone()).await {
                 Ok(answer) => break self.rejected(&answer).min(spans),
                 Err(refusal) if refusal.may_retry && began.elapsed() < RETRY_FOR => {
-                    self.complain(
-                        "the collector does not accept spans; the broker tries again",
-                        &refusal.why,
-                    );
+                    self.complain("the collector did not accept the spans; retrying", &refusal.why);
                     let pause = refusal.retry_after.unwrap_or(backoff).clamp(PAUSE_MIN, PAUSE_MAX);
                     // Jitter keeps brokers from retrying at the same moment.
                     sleep(pause.mul_f64(1.0 + rand::random::<f64>() / 5.0)).await;
@@ -60,7 +57,7 @@ impl Exporter {
                 }
                 Err(refusal) => {
                     self.complain(
-                        "the collector does not accept spans; the broker drops them",
+                        "the collector did not accept the spans; dropping them",
                         &refusal.why,
                     );
                     break spans;
@@ -77,11 +74,11 @@ impl Exporter {
         let rejected = u64::try_from(partly.rejected_spans).unwrap_or(0);
         if rejected > 0 {
             self.complain(
-                "the collector rejects some spans; the broker drops them",
+                "the collector rejected some spans; dropping them",
                 &partly.error_message,
             );
         } else if !partly.error_message.is_empty() {
-            self.complain("the collector takes the spans with a warning", &partly.error_message);
+            self.complain("the collector accepted the spans with a warning", &partly.error_message);
         }
         rejected
     }

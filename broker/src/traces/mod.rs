@@ -1,10 +1,10 @@
-//! Traces: spans of what the broker does for messages whose publisher records a trace, sent to a
-//! collector by OTLP over HTTP.
+//! Tracing: records spans for messages that their publisher traces, and exports them to a collector
+//! over OTLP/HTTP.
 //!
-//! Off unless `--otlp-endpoint` is set; then nobody holds a [`Tracer`], and a message costs one
-//! look at an `Option`. Which messages are traced is the publishers' choice: the flag `sampled` of
-//! `traceparent`. Nothing here waits for the collector: what it does not take in time is dropped
-//! and counted. docs/monitoring.md says what the spans mean. Read on in `span.rs`, `otlp.rs` and
+//! Without `--otlp-endpoint` there is no [`Tracer`], and each message costs only an `Option` check.
+//! Which messages are traced is the publishers' choice: the flag `sampled` of `traceparent`.
+//! Nothing here waits for the collector: spans that it does not accept in time are dropped and
+//! counted. docs/monitoring.md explains what the spans mean. See `span.rs`, `otlp.rs` and
 //! `export.rs`.
 
 mod context;
@@ -54,7 +54,7 @@ pub struct Tracer {
 impl Tracer {
     /// Starts the task that sends spans to `endpoint`.
     pub(crate) fn start(endpoint: Endpoint, metrics: Arc<Metrics>) -> Arc<Tracer> {
-        tracing::info!("the broker sends spans to {endpoint}");
+        tracing::info!("exporting spans to {endpoint}");
         let (spans, received) = mpsc::channel(WAITING_MAX);
         tokio::spawn(export(received, endpoint, Arc::clone(&metrics)));
         Arc::new(Tracer { spans, metrics })

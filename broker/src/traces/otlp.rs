@@ -1,8 +1,7 @@
-//! Spans as OTLP has them: the few messages of opentelemetry-proto 1.x that a trace needs, by their
-//! numbers.
+//! Encodes spans as OTLP, using the subset of opentelemetry-proto 1.x that traces need.
 //!
-//! Written down here, since a span's fields are known and fixed, and the crates for it bring a
-//! second HTTP stack.
+//! The messages are defined here because a span's fields are fixed, and the OpenTelemetry crates
+//! would add a second HTTP stack.
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 

@@ -1,4 +1,4 @@
-//! One span: what was done for a message, from when to when, and in whose trace.
+//! A span: an operation on a message, with its start time, end time and trace.
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -1,5 +1,5 @@
-//! The troubles of the broker itself: its disk, its cluster and its certificates. They need nothing
-//! of the shard but its figures.
+//! Detects problems with the broker's disk, cluster and certificates. It needs only statistics from
+//! the shard.
 
 use qwerq_core::dispatch::GRACE_MS;
 use qwerq_proto::wire;
@@ -57,7 +57,8 @@ fn of_cluster(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
         let mut report = Report::new("no-majority", "bad");
         report.text("The cluster ").figure("serves nobody").end_title(": ");
         report.text(format!(
-            "node {} reaches no majority of the nodes. Start the others, and check their network.",
+            "node {} cannot reach a majority of the nodes. Start the others, and check their \
+             network.",
             cluster.node_id
         ));
         return vec![report.detail("node", cluster.node_id).remedy(show()).finish()];
@@ -87,7 +88,7 @@ fn of_cluster(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
             .text("its disk needs ");
         report
             .figure(bytes(member.missing_bytes))
-            .text(" more room. Enlarge the disk, or purge messages.");
+            .text(" more space. Enlarge the disk, or purge messages.");
         report
             .detail("node", member.id)
             .detail("missing_bytes", member.missing_bytes)
@@ -127,18 +128,18 @@ fn of_disk(stats: &Stats) -> Option<wire::Trouble> {
         report
             .text("At least ")
             .figure(waiting)
-            .text(" for room. ")
+            .text(" for disk space. ")
             .detail("dead_letters_waiting", stats.dead_letters_without_room);
     }
     if stats.has_delayed_without_room {
-        report.text("Delayed messages are due and wait for room. ");
+        report.text("Delayed messages are due and wait for disk space. ");
     }
     let record_bytes: u64 = stats.queues.iter().map(|queue| queue.record_bytes).sum();
     if record_bytes > 0 {
         report.text("Records of finished messages take at least ").figure(bytes(record_bytes));
         report.text("; a purge with --finished erases them. ").detail("record_bytes", record_bytes);
     }
-    report.text("Make room, or consume or purge the largest queues.");
+    report.text("Free disk space, or consume or purge the largest queues.");
     Some(
         report
             .detail("free_bytes", free)
@@ -185,7 +186,7 @@ fn of_certificate(peers: &str, (from, until): (u64, u64), now: u64) -> Option<wi
     };
     report
         .end_title(". ")
-        .text("Replace its files; the broker reads them again by itself.")
+        .text("Replace its files; the broker reloads them automatically.")
         .detail("valid_until_ms", until);
     Some(report.remedy(remedy::help("cert", "How to make a certificate")).finish())
 }

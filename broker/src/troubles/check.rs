@@ -1,5 +1,5 @@
-//! Finds the troubles of queues from their figures. It asks nobody, and knows no cause. The core
-//! has found the symptoms of groups.
+//! Detects queue problems from statistics, including the group symptoms that the core reports. It
+//! sends no requests and does not determine causes.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};

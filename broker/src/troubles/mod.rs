@@ -1,9 +1,9 @@
-//! What is wrong with queues and with the broker. STATUS, EXPLAIN, REST, the live events and the
-//! dashboard all use this module.
+//! Detects and describes problems with queues and with the broker. STATUS, EXPLAIN, REST, the live
+//! events and the dashboard all use this module.
 //!
-//! It has two steps (docs/adr/0047-troubles-are-found-on-request.md). [`check`] finds the troubles
-//! of all queues from their figures, which is cheap. Then the shard looks for the causes of the
-//! worst few, in `shard/admin/diagnosis/causes/`. Read on in `trouble.rs`.
+//! It has two steps (docs/adr/0047-troubles-are-found-on-request.md). [`check`] finds the problems
+//! of all queues from their statistics, which is cheap. Then the shard looks for the causes of the
+//! worst few, in `shard/admin/diagnosis/causes/`. See `trouble.rs`.
 
 mod broker;
 mod check;

@@ -1,7 +1,6 @@
-//! What publishers do wrong, from the last refusals of a queue: which refusals still count, and the
-//! sentences about them.
+//! Detects and describes publisher problems, based on a queue's recent refusals.
 //!
-//! The broker cannot see that a publisher was mended. So a refusal counts for ten minutes, unless
+//! The broker cannot see that a publisher was fixed. So a refusal counts for ten minutes, unless
 //! something shows that its cause has ended.
 
 use qwerq_proto::{ErrorCode, wire};

@@ -1,4 +1,4 @@
-//! [`Report`] writes one trouble for people and programs: a short title and its cause as sentences
+//! [`Report`] writes one problem for people and programs: a short title and its cause as sentences
 //! with marked parts, details, and remedies.
 
 use qwerq_proto::{excerpt, wire};

@@ -1,5 +1,4 @@
-//! Facts about queues that the shard's figures do not have: their responders, and what their
-//! publishers do wrong.
+//! Queue information that the shard's statistics lack: responders and publisher errors.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;

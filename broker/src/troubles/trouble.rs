@@ -1,5 +1,5 @@
-//! The kinds of trouble that a queue can have: their names, their order, and a few words for each.
-//! `check.rs` says when each one holds.
+//! The kinds of queue problems, with their names, ranking and short descriptions. `check.rs`
+//! detects them.
 
 use std::cmp::Ordering;
 

@@ -1,5 +1,4 @@
-//! Reads the body of a request, within the broker's memory budget. It does not know what the body
-//! says.
+//! Reads a request body within the broker's memory budget, without parsing it.
 
 use axum::extract::rejection::BytesRejection;
 use axum::extract::{DefaultBodyLimit, FromRequest, Request};
@@ -24,8 +23,8 @@ pub async fn read(
 ) -> Result<Bytes, wire::Error> {
     if let Some(encoding) = encoding_of(request.headers()) {
         let text = format!(
-            "the body is compressed ({encoding}), and the broker would store it like that; send \
-             it without Content-Encoding"
+            "the body is compressed ({encoding}), and the broker would store it without \
+             decompressing it; send it without Content-Encoding"
         );
         return Err(ErrorCode::Unsupported.with(text));
     }

@@ -268,7 +268,11 @@ impl Progress {
             ready!(timer.as_mut().poll(context));
             self.timer = None;
             if now - since >= STALL_TIMEOUT && connection.blocks_others() {
-                tracing::warn!(target: "qwerq_broker::http::visit", "an HTTP client makes no progress, and others need the memory; the broker closes its connection");
+                tracing::warn!(
+                    target: "qwerq_broker::http::visit",
+                    "an HTTP client has stalled and other connections need the memory; closing \
+                     its connection"
+                );
                 return Poll::Ready(io::ErrorKind::TimedOut.into());
             }
         }

@@ -103,11 +103,11 @@ impl TypeCache {
                 let schema = session.ask(op::SchemaGet, &get).await?;
                 let made = tokio::task::spawn_blocking(move || types(&schema)).await;
                 let types = made
-                    .unwrap_or_else(|_| Err("the descriptor library gave up on it".to_owned()))
+                    .unwrap_or_else(|_| Err("the descriptor library failed to load it".to_owned()))
                     .map_err(|why| {
                         let text = format!(
-                            "the contract of `{queue}` cannot be read for JSON: {why}; \
-                        publish bytes as they are instead"
+                            "the contract of `{queue}` cannot be read for JSON: {why}; publish \
+                             raw bytes instead"
                         );
                         ErrorCode::SchemaInvalid.with(text)
                     })?;

@@ -1,5 +1,5 @@
-//! Ends requests that take too long, and tells whether they may have had an effect. It knows no
-//! route and no status.
+//! Times out slow requests, and reports whether they may have taken effect. The front end chooses
+//! the HTTP status.
 
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Weak};

@@ -1,10 +1,10 @@
-//! Tells a client that has closed only its sending side from one that has left. Both look the same
-//! until the server writes.
+//! Distinguishes a client that has closed only its sending side from one that has disconnected.
+//! Both look the same until the server writes.
 //!
 //! Every response begins with the same bytes. So while a handler waits, [`Probing`] sends them
 //! early, one at a time, and leaves them out of the response later. A client that is still there
 //! reads an ordinary response. The system of one that has left resets the connection, and that ends
-//! the handler. This module knows no route. Read on in `server.rs`.
+//! the handler. See `server.rs`.
 
 use std::io;
 use std::pin::Pin;

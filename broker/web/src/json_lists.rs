@@ -1,5 +1,5 @@
 //! Counts the entries of JSON before it is parsed, because an entry of two bytes in a body takes up
-//! to some hundred in memory.
+//! to several hundred in memory.
 //!
 //! It does not know the routes, and does not check that the text is JSON. A front end counts every
 //! body, so a new route needs nothing.
@@ -72,7 +72,7 @@ fn at_most(entries: usize, max: usize, what: &str, advice: &str) -> Result<(), w
         return Ok(());
     }
     Err(ErrorCode::InvalidArgument
-        .with(format!("{what} has {entries} entries, at most {max} are possible; {advice}"))
+        .with(format!("{what} has {entries} entries, at most {max} are allowed; {advice}"))
         .detail("limit", max))
 }
 

@@ -177,8 +177,8 @@ impl<'a> Limiter<'a> {
             tracing::warn!(target: "qwerq_broker::http::server",
                 connections = self.connections_max,
                 of = self.clients,
-                "all HTTP connections are in use; the broker closes those without a request for \
-                 new ones (--http-connections)"
+                "all HTTP connections are in use; closing idle connections to accept new ones \
+                 (--http-connections)"
             );
             self.is_full = true;
         }

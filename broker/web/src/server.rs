@@ -1,5 +1,5 @@
-//! HTTP connections: their timeouts, and a graceful stop. `limiter.rs` keeps their limit. The
-//! router makes the responses.
+//! Serves HTTP connections, with timeouts and graceful shutdown. `limiter.rs` limits their number,
+//! and the router produces the responses.
 
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, RawFd};
@@ -246,7 +246,7 @@ where
                 router.call(request).await?
             } else {
                 let text = "all connections of the broker are in use; try again, or raise its \
-                    --http-connections and its limit of files";
+                    --http-connections and its open file limit";
                 (peer.refuse)(
                     request.headers(),
                     ErrorCode::Overloaded.with(text).retry_after_ms(1_000),

@@ -1,5 +1,5 @@
-//! Delay keys in admission: which message a publish will replace, or a cancel will remove, once all
-//! that is pending is applied.
+//! Predicts which delayed message a publish will replace, or a cancel will remove, once all pending
+//! entries are applied.
 //!
 //! It changes no state. `state/delays.rs` applies the entries, and must come to the same result.
 

@@ -1,5 +1,5 @@
-//! Admission: what is refused before the journal, counting what is pending. A refusal writes
-//! nothing and changes nothing.
+//! Admission control: checks requests against the state and the pending entries before they reach
+//! the journal. A rejected request has no effect.
 
 mod delay_keys;
 mod parts;

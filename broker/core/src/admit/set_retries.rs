@@ -1,4 +1,5 @@
-//! [`SetRetries`]: what the leader remembers while a publisher sends a set for the second time, possibly in many requests.
+//! [`SetRetries`]: the leader's state for a fan-in set that a publisher is resending, possibly
+//! across many requests.
 //!
 //! Comparing each part with its own index is not enough in two cases. A retry with the rows in
 //! another order must not fill the free indexes with rows that have already run. And a set may

@@ -1,5 +1,5 @@
-//! Ties in admission: the latest time that a replacement inherits, and the set that a publish
-//! opens, repeats or is a part of.
+//! Admission of debounced and fan-in messages: determines the latest due time that a replacement
+//! inherits, and the set that a publish opens, repeats or joins.
 //!
 //! It changes no state. `state/parts.rs` applies the entries, and must come to the same result.
 

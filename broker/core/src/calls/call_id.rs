@@ -1,4 +1,5 @@
-//! What a reply presents: the number of the call and the proof that the broker gave it out.
+//! Call ids. An id holds the call's number and proof that the broker issued it. A reply must
+//! include it.
 
 use std::hash::{DefaultHasher, Hasher};
 

@@ -1,5 +1,4 @@
-//! A queue's line: the calls that wait while its responders are busy, and the responders that are
-//! not.
+//! Tracks a queue's waiting calls and its available responders.
 
 use std::collections::BTreeSet;
 

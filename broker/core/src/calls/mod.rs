@@ -4,7 +4,7 @@
 //! A call goes to one responder of its queue, or waits in a bounded line while all are busy. It
 //! ends exactly once: by its reply, its deadline, a cancellation, or the loss of either side.
 //! Messages for clients leave as [`Event`]s, in order. This module never reads a contract or a
-//! payload, and knows queues only by name. Read on in `line.rs` and `responder.rs`.
+//! payload, and knows queues only by name. See `line.rs` and `responder.rs`.
 
 mod call_id;
 mod line;
@@ -99,10 +99,10 @@ pub enum End {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NotTaken {
     /// Nobody serves the queue.
-    #[error("nobody serves calls on it")]
+    #[error("it has no responders")]
     NoResponders,
     /// All responders are busy and the line is full.
-    #[error("its responders are busy, and {calls} calls with {bytes} bytes wait already")]
+    #[error("its responders are busy, and {calls} calls with {bytes} bytes are already waiting")]
     LineFull {
         /// Calls that wait.
         calls: usize,
@@ -110,7 +110,7 @@ pub enum NotTaken {
         bytes: u64,
     },
     /// The connection waits for the reply to a call of the same request id.
-    #[error("a call with the same request id still waits for its reply")]
+    #[error("a call with the same request id is still waiting for its reply")]
     RequestIdInUse,
 }
 

@@ -1,4 +1,4 @@
-//! A responder: a subscription that takes calls, its bounds, and the calls that it has.
+//! The state of a responder (a subscription that serves calls): its limits and its active calls.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

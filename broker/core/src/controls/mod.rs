@@ -1,8 +1,8 @@
-//! What an operator sets on a queue or group besides the queue's options: a pause, a group's own
-//! options, and exceptions for lanes.
+//! Operator controls on a queue or group: pauses, per-group option overrides and per-lane
+//! overrides.
 //!
-//! These are settings: they know no lease and no delivery. `rules.rs` says which of them is in
-//! force, and `stored.rs` has their bytes.
+//! These settings are independent of leases and deliveries. `rules.rs` resolves which one applies,
+//! and `stored.rs` encodes them.
 
 mod rules;
 mod stored;

@@ -1,4 +1,4 @@
-//! [`Rules`]: which option, limit and pause is in force for a group and its lanes.
+//! [`Rules`] resolves the effective options, limits and pauses of a group and its lanes.
 //!
 //! The narrowest setting wins: the lane in the group, the lane in the queue, the group, the queue.
 //! A pause of any of them stops deliveries.

@@ -1,4 +1,4 @@
-//! The bytes of [`Controls`] in a row, and of a [`Control`] in an entry.
+//! The encoding of [`Controls`] in a row, and of a [`Control`] in an entry.
 
 use super::{Control, Controls, GroupOptions, LaneException, OwnLimits, Pause};
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};

@@ -1,5 +1,5 @@
-//! A queue's delayed messages: what memory keeps of them until they fall due and get their
-//! sequence. Payloads are elsewhere.
+//! The in-memory index of a queue's delayed messages, which get a sequence number when they become
+//! due. It holds no payloads.
 //!
 //! A message takes only the bytes of the properties that it has (`delayed/packed.rs`). The rules of
 //! delay keys are in `state/delays.rs`.

@@ -1,8 +1,7 @@
 //! [`Packed`]: a sorted map from [`DelayedKey`] to a few bytes, which takes little more memory than those bytes.
 //!
-//! Neighbours share one buffer, a block. A record in it has its key as two differences from the
-//! block's base, and then its value. This module does not know what a value means. Read on in
-//! `delayed.rs`.
+//! Adjacent records share one buffer, a block. Each record stores its key as two deltas from the
+//! block's base, followed by an opaque value. `delayed/mod.rs` interprets the values.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -4,7 +4,7 @@
 //! Dispatch checks a lease and returns a [`Proposal`]. The lease stays *settling* until
 //! [`Dispatch::applied`] reports that the entry is committed. A restart or failover ends all leases
 //! that are not stored, without counting an attempt. A delivery names a subscription, and the shard
-//! maps that to a connection. Read on in `select/`, `lease/` and `applied.rs`. `consumers/` has the
+//! maps that to a connection. See `select/`, `lease/` and `applied.rs`. `consumers/` has the
 //! subscriptions, and `inspect/` the read-only queries.
 
 mod applied;

@@ -1,8 +1,8 @@
-//! Which records of a queue go: those older than `keep_finished`, and the oldest ones beyond
-//! `keep_finished_bytes`.
+//! Deletes records of finished messages: those older than `keep_finished`, and the oldest ones
+//! beyond `keep_finished_bytes`.
 //!
-//! Each removal is an entry. So records go once a second, or a 64th of the limit at once, and an
-//! ack seldom brings a second commit. `retention.rs` decides when a stream is checked.
+//! Each removal is an entry. So records are deleted once a second, or a 64th of the limit at once,
+//! and an ack seldom causes a second commit. `retention.rs` decides when a stream is checked.
 
 use crate::ids::{Millis, Seq};
 use crate::queue::Queue;

@@ -1,9 +1,9 @@
 //! Retention: removes messages older than `max_age`, the oldest messages beyond a queue's limits,
 //! and unused groups.
 //!
-//! The newest messages stay, as many as the limits allow, whoever works on them. An older one that
-//! is leased stays until its lease ends, as long as the queue holds no more than twice its limits
-//! and the message is no older than twice `max_age`.
+//! The newest messages stay, as many as the limits allow, whether or not they are leased. An older
+//! one that is leased stays until its lease ends, as long as the queue holds no more than twice its
+//! limits and the message is no older than twice `max_age`.
 
 use std::collections::{BTreeSet, VecDeque};
 

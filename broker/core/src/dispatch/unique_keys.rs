@@ -1,7 +1,7 @@
 //! [`UniqueKeys`]: for each unique key, the last message that was published with it. Only the leader's memory has them.
 //!
-//! A key is only a hint. Each publish asks whether its message still waits, so a stale key swallows
-//! nothing.
+//! A key is only a hint. Each publish asks whether its message still waits, so a stale key never
+//! suppresses a publish.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};

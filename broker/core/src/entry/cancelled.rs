@@ -1,4 +1,4 @@
-//! How an entry names the delayed message that a client has cancelled.
+//! Identifies a cancelled delayed message within an entry.
 
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::delayed::DelayedKey;

@@ -1,4 +1,4 @@
-//! The bytes of an entry. `item.rs` writes the entries that carry messages.
+//! Encodes and decodes entries. `item.rs` writes the entries that carry messages.
 
 use super::item::items;
 use super::moved::{optional_group, put_optional_group};

@@ -1,5 +1,5 @@
-//! The entry for endings whose outcome matters: it settles messages, and stores their dead letters
-//! and their records.
+//! The entry that settles messages and records their outcome, including their dead letters and
+//! finished-message records.
 //!
 //! A queue for which no outcome matters writes the smaller `Settle`, `Moved` and `Removed`.
 //! `state/endings.rs` applies this entry.

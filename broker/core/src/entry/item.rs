@@ -1,5 +1,5 @@
-//! A message inside an entry: what the state keeps of it, and its stored form, written straight
-//! into a journal batch.
+//! A message inside an entry: its metadata for the state, and its stored form, which is written
+//! directly into a journal batch.
 
 use std::ops::Range;
 

@@ -1,4 +1,5 @@
-//! The durable entries: what the journal (or the Raft log) holds and [`crate::State::apply`] takes.
+//! Durable entries, which are stored in the journal (or the Raft log) and applied by
+//! [`crate::State::apply`].
 //!
 //! An entry is one journal record: the kind is the record's kind byte, the payload starts with a
 //! format version. Every entry is bounded; bulk work is a series of entries. Credits, CALLs,

@@ -1,5 +1,5 @@
-//! Messages that go from the group whose filter no longer matches them to groups whose filters may.
-//! It needs format 9.
+//! The entry that reroutes messages from a group whose filter no longer matches them to groups
+//! whose filters may. It requires format 9.
 
 use super::Settle;
 use super::encoding::{group, queue, seqs};

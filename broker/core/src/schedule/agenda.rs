@@ -1,8 +1,8 @@
-//! [`Agenda`]: what each schedule waits for, and which of its times are published next.
+//! [`Agenda`] tracks what each schedule is waiting for, and selects the runs to publish next.
 //!
-//! It is volatile and the leader's, like dispatch. A schedule waits in one of three ordered sets:
-//! for a time, for the settlement of its previous message, or for another try at a queue that has
-//! refused it. So a schedule that waits costs nothing, and no step visits them all.
+//! Like dispatch, it exists only in the leader's memory. A schedule waits in one of three ordered
+//! sets: for a time, for the settlement of its previous message, or for another try at a queue that
+//! has refused it. So a schedule that waits costs nothing, and no step visits them all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;

@@ -1,8 +1,8 @@
-//! Schedules: a message that enters its queue at the times of a calendar.
+//! Schedules, which publish a message to a queue at set times.
 //!
 //! This module has no clock and no calendar: the times come from [`Times`], and all of them are
 //! wall-clock times. `agenda.rs` decides which times are published, `state/schedules.rs` applies
-//! the entries, and `stored.rs` has their bytes.
+//! the entries, and `stored.rs` defines their encoding.
 
 mod agenda;
 mod stored;

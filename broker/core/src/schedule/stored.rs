@@ -1,5 +1,5 @@
-//! The bytes of schedules, in entries and rows. They belong to format 4, and those with a jitter to
-//! format 9.
+//! The encoding of schedules in entries and rows. They belong to format 4, and those with a jitter
+//! to format 9.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Changes of the [controls](crate::controls) of a queue or group.
+//! Applies changes to the [controls](crate::controls) of a queue or group.
 
 use super::State;
 use crate::controls::{Control, Controls};

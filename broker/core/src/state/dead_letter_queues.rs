@@ -1,5 +1,5 @@
-//! Which queue takes the dead letters of which: the one that the option `dead_letter_queue` names,
-//! or else `<queue>.dlq`.
+//! Resolves a queue's dead letter queue: the one that the option `dead_letter_queue` names, or else
+//! `<queue>.dlq`.
 //!
 //! The option holds a name. While no queue has it, `<queue>.dlq` takes the dead letters, so none is
 //! lost. `moves.rs` moves them.

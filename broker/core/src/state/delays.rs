@@ -1,8 +1,7 @@
-//! Delayed messages that come and go: they are stored, replaced under their delay key, cancelled,
-//! or taken when they fall due.
+//! Applies the entries that store, replace, cancel and release delayed messages.
 //!
 //! An entry names a delay key and not its message, because that message may be in a batch that is
-//! not applied yet. `admit/delay_keys.rs` foresees what happens here, so that the shard can answer.
+//! not applied yet. `admit/delay_keys.rs` predicts the result, so that the shard can answer.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Applies [`Finished`]: the one place where the state knows how a group has ended a message.
+//! Applies [`Finished`], the only entry that tells the state the outcome of a message in a group.
 //!
 //! The result is that of the plain entry for the same ending, so nothing else needs to know of this
 //! one. `records.rs` has the stream.

@@ -1,8 +1,8 @@
-//! The filters of groups: how one is set, and how it settles messages.
+//! Applies the entries that set a group's filter or settle the messages that it excludes.
 //!
 //! The state keeps the text of a filter and never reads it. The leader evaluates the messages
-//! (`dispatch/select/filtering.rs`) and writes the result into an entry, so all nodes agree
-//! whatever their version makes of the text.
+//! (`dispatch/select/filtering.rs`) and writes the result into an entry, so all nodes agree however
+//! their version interprets the text.
 
 use std::ops::Bound;
 

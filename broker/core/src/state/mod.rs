@@ -1,4 +1,4 @@
-//! The durable machine: queues, groups, contracts. It changes only by [`State::apply`].
+//! The durable state machine: queues, groups, contracts. It changes only by [`State::apply`].
 //!
 //! It knows no connections or files, and only the leases that have receipts. What changed since the
 //! last checkpoint is taken with [`State::take_changes`]. Messages that change their place (due,

@@ -1,5 +1,5 @@
-//! Sets of parts: a part is bound to its waiting message, keeps that through each move, and ends.
-//! `tie.rs` has the data.
+//! Fan-in: links each part to the message that waits for it, preserves the link when the part
+//! moves, and records its completion. `tie.rs` defines the data.
 //!
 //! A set that is complete does not change its place. It is only listed as due, and the leader moves
 //! it like any other delayed message.

@@ -1,9 +1,10 @@
-//! The hidden stream that has the [records](crate::record) of a queue.
+//! The hidden stream that stores the [records](crate::record) of a queue.
 //!
 //! It is a [`Queue`] under the number [`QueueId::records`], so checkpoints, snapshots and backups
-//! store it like any other. It has no name by which a request could find it, and no list has it. It
-//! begins with the option `keep_finished` and ends with its queue. When the option is switched off,
-//! retention empties it (`dispatch/record_retention.rs`), and its numbers go on.
+//! store it like any other. It has no name by which a request could find it, and is never listed.
+//! It begins with the option `keep_finished` and ends with its queue. When the option is switched
+//! off, retention empties it (`dispatch/record_retention.rs`), and its sequence numbers are not
+//! reset.
 
 use super::State;
 use crate::entry::Item;

@@ -1,7 +1,7 @@
 //! Makes a state consistent after rows were lost, for `qwer-q doctor --repair`.
 //!
-//! It invents as little as it can: a queue without its row gets a name and the usual options, and
-//! counters rise above everything that is there.
+//! It invents as little as it can: a queue without its row gets a name and the default options, and
+//! counters rise above all existing values.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Lets the stored messages of a queue live longer. No message expires sooner by this, and none
-//! comes back that has expired.
+//! Extends the time to live of a queue's stored messages. It never shortens one or revives an
+//! expired message.
 
 use super::State;
 use crate::entry::Applied;

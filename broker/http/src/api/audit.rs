@@ -1,4 +1,4 @@
-//! /api/v1/audit: who has changed what, and who was refused.
+//! /api/v1/audit: lists the audit trail of changes and refused requests.
 
 use axum::Json;
 use qwerq_json::AuditRecord;

@@ -1,7 +1,7 @@
-//! /api/v1/backup: the file of a backup as the body of one response.
+//! /api/v1/backup: streams a backup file as the response body.
 //!
-//! A failure after the first byte closes the connection without the last chunk of HTTP, so that the
-//! client sees a cut response.
+//! A failure after the first byte closes the connection without the final HTTP chunk, so that the
+//! client sees a truncated response.
 
 use std::io;
 use std::pin::Pin;

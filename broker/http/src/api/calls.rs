@@ -1,4 +1,4 @@
-//! /api/v1/queues/{queue}/call: a request and its reply.
+//! /api/v1/queues/{queue}/call: sends a request to a responder and returns its reply.
 
 use std::collections::BTreeMap;
 
@@ -110,7 +110,7 @@ pub(crate) async fn call(
     if timeout_ms == 0 || timeout_ms > TIMEOUT_MS_MAX {
         return Err(Problem::new(
             ErrorCode::InvalidArgument,
-            format!("timeout_ms is {timeout_ms}; it is 1 to {TIMEOUT_MS_MAX}"),
+            format!("timeout_ms must be 1 to {TIMEOUT_MS_MAX}, got {timeout_ms}"),
         ));
     }
     let typed = state.contracts.active(&mut session, Opcode::Call, &queue).await?;

@@ -253,7 +253,7 @@ fn definition(
         return Ok(Definition::Descriptors(set));
     }
     if set.is_some() || files.is_empty() {
-        return Err(invalid("give either files or descriptor_set_base64".to_owned()));
+        return Err(invalid("set either files or descriptor_set_base64".to_owned()));
     }
     let root = match (root, files.len()) {
         (Some(root), _) if files.contains_key(&root) => root,
@@ -287,8 +287,12 @@ async fn compiling<T: Send + 'static>(
         Ok(Ok(compiled)) => Ok(compiled),
         Ok(Err(why)) => Err(Problem::new(ErrorCode::SchemaInvalid, why)),
         Err(panic) => {
-            tracing::error!(target: "qwerq_broker::http::api::candidate", %panic, "a .proto text made the compiler panic");
-            Err(Problem::new(ErrorCode::SchemaInvalid, "the text cannot be compiled"))
+            tracing::error!(
+                target: "qwerq_broker::http::api::candidate",
+                %panic,
+                "the compiler panicked on .proto source"
+            );
+            Err(Problem::new(ErrorCode::SchemaInvalid, "cannot compile the .proto source"))
         }
     }
 }
@@ -296,7 +300,7 @@ async fn compiling<T: Send + 'static>(
 fn only_message(compiled: &CompiledText) -> Result<String, Problem> {
     match &compiled.messages[..] {
         [only] => Ok(only.clone()),
-        [] => Err(Problem::new(ErrorCode::TypeNotFound, "the file has no message")),
+        [] => Err(Problem::new(ErrorCode::TypeNotFound, "the file defines no message type")),
         several => Err(invalid(format!(
             "set `message_type` to one of its messages: {}",
             several.join(", ")

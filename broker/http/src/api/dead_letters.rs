@@ -1,4 +1,4 @@
-//! /api/v1/queues/{queue}/dlq: the dead letters of a queue, one, some or all of them.
+//! /api/v1/queues/{queue}/dlq: lists, redrives and purges dead letters.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -305,11 +305,13 @@ impl RedriveRequest {
         let invalid = |text: &str| Problem::new(ErrorCode::InvalidArgument, text);
         let Some(rate) = &self.rate else {
             return self.after.as_ref().map_or(Ok(None), |_| {
-                Err(invalid("`after` continues a redrive with a rate; give `rate` again"))
+                Err(invalid("`after` continues a rate-limited redrive; pass `rate` again"))
             });
         };
         if self.ids.is_some() {
-            return Err(invalid("a redrive with a `rate` takes no `ids`; leave one of them out"));
+            return Err(invalid(
+                "`rate` and `ids` cannot be combined in a redrive; omit one of them",
+            ));
         }
         let range = |after: &str| {
             after
@@ -318,7 +320,10 @@ impl RedriveRequest {
         };
         let left = self.after.as_deref().map_or(Some(0..u64::MAX), range);
         let left = left.ok_or_else(|| {
-            invalid("`after` is not the `next` of a redrive; leave it out to begin")
+            invalid(
+                "`after` must be the `next` cursor of an earlier redrive; omit it to start a \
+                new one",
+            )
         })?;
         Ok(Some((Pace::parse(rate).map_err(|why| invalid(&why))?, left)))
     }

@@ -1,5 +1,5 @@
-//! /api/v1/find: messages by their id or a value, in all queues and every state. And the status of
-//! one message.
+//! /api/v1/find: finds messages by id or value across all queues and states. Also reports the
+//! status of a single message.
 
 use axum::Json;
 use axum::extract::State;
@@ -71,7 +71,7 @@ pub(crate) async fn find_messages(
     let max = u32::try_from(limit(query.limit, 100, 1_000)?).expect("1,000 at most");
     if !(1..=FIND_VALUE_BYTES_MAX).contains(&query.value.len()) {
         let text =
-            format!("value has {} bytes; it has 1 to {FIND_VALUE_BYTES_MAX}", query.value.len());
+            format!("value must have 1 to {FIND_VALUE_BYTES_MAX} bytes, got {}", query.value.len());
         return Err(Problem::new(ErrorCode::InvalidArgument, text));
     }
     let after = query.after.unwrap_or_default();

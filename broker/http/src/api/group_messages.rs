@@ -120,7 +120,7 @@ pub(crate) async fn show_message(
         .zip(info.states.pop())
         .map(|(message, state)| Json(MessageInGroup { state: state.into(), message }));
     found.ok_or_else(|| {
-        Problem::new(ErrorCode::Internal, "the broker has answered without the message")
+        Problem::new(ErrorCode::Internal, "the broker's reply does not contain the message")
     })
 }
 

@@ -135,7 +135,7 @@ pub(crate) async fn create(
     {
         return Err(Problem::new(
             ErrorCode::InvalidArgument,
-            "`where` is there twice; remove it from `options`",
+            "`where` is set twice; remove it from `options`",
         ));
     }
     let mut notes = Vec::new();
@@ -239,7 +239,7 @@ pub(crate) async fn preview(
         if start_at.is_some() {
             return Err(Problem::new(
                 ErrorCode::InvalidArgument,
-                "`from` and `where` are two changes; preview one at a time",
+                "`from` and `where` are separate changes; preview one at a time",
             ));
         }
         let update = Some(wire::OptionChanges {

@@ -1,4 +1,4 @@
-//! /api/v1/history and /api/v1/queues/{queue}/history: the figures of the last hour or week.
+//! /api/v1/history and /api/v1/queues/{queue}/history: the statistics of the last hour or week.
 
 use axum::Json;
 use qwerq_broker::front_end::LocalSession;
@@ -58,7 +58,7 @@ pub(crate) async fn queue_history(
     if queue.is_empty() {
         return Err(Problem::new(
             ErrorCode::InvalidName,
-            "the name of the queue is empty; /api/v1/history has the sums of all queues",
+            "the queue name is empty; use /api/v1/history for totals across all queues",
         ));
     }
     ask(&mut session, queue, &query).await

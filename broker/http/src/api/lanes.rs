@@ -1,7 +1,6 @@
-//! /api/v1/queues/{queue}/lanes: the largest lanes, and the exceptions and pauses of single ones.
+//! /api/v1/queues/{queue}/lanes: lists the largest lanes, and sets per-lane overrides and pauses.
 //!
-//! A lane's name stands in the body, because a path cannot hold every text: not the empty one, nor
-//! `..`.
+//! The lane name is passed in the body, because a path segment cannot be empty or `..`.
 
 use axum::Json;
 use qwerq_json::{Lane, non_empty};

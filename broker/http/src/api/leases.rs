@@ -99,12 +99,12 @@ pub(crate) async fn fetch(
     if request.wait_ms > WAIT_MS_MAX {
         return Err(Problem::new(
             ErrorCode::InvalidArgument,
-            format!("wait_ms is {}, at most {WAIT_MS_MAX} is possible", request.wait_ms),
+            format!("wait_ms is {}, but the maximum is {WAIT_MS_MAX}", request.wait_ms),
         ));
     }
     let max = request.max.unwrap_or(1);
     if max == 0 || max > MAX || (format == ResponseFormat::Raw && max > 1) {
-        let text = format!("max is {max}; it is 1 to {MAX} for JSON, and 1 for a payload as it is");
+        let text = format!("max is {max}, but must be 1 to {MAX} for JSON, or 1 for a raw payload");
         return Err(Problem::new(ErrorCode::InvalidArgument, text));
     }
     let fetch = wire::Fetch {
@@ -260,7 +260,7 @@ pub(crate) async fn ack(
         if lease_ids.len() != 1 {
             return Err(Problem::new(
                 ErrorCode::InvalidArgument,
-                "a result belongs to one message; give exactly one of lease_ids",
+                "a result applies to one message; lease_ids must contain exactly one id",
             ));
         }
         let typed = state.contracts.active(&mut session, Opcode::Ack, &queue).await?;
@@ -318,7 +318,7 @@ pub(crate) async fn release(leases: Leases<AckRequest>) -> Result<Json<SettleAns
     if result.is_some() {
         return Err(Problem::new(
             ErrorCode::InvalidArgument,
-            "a release takes no result; acknowledge the message to keep one",
+            "a release cannot include a result; acknowledge the message to store a result",
         ));
     }
     Leases { session, queue, request: (lease_ids, wire::Settle::default()) }
@@ -401,7 +401,7 @@ impl<R: Settlement> Leases<R> {
 }
 
 pub(super) fn of_another_queue(queue: &str) -> wire::Error {
-    ErrorCode::StaleLease.with(format!("the lease is of another queue than `{queue}`"))
+    ErrorCode::StaleLease.with(format!("the lease does not belong to queue `{queue}`"))
 }
 
 /// `field` is where the body has it.
@@ -410,7 +410,7 @@ pub(super) fn lease_id(text: &str, field: &str) -> Result<Bytes, Problem> {
         let text = &*excerpt(text);
         Problem::new(
             ErrorCode::InvalidArgument,
-            format!("{text:?} is not a lease id; use the hexadecimal id that fetch gave"),
+            format!("{text:?} is not a lease id; use the hexadecimal id returned by fetch"),
         )
         .detail("field", field)
     })

@@ -129,7 +129,11 @@ pub(crate) fn message_header(value: &impl Serialize) -> Result<HeaderValue, Prob
         }
     }
     HeaderValue::from_str(&escaped).map_err(|_| {
-        Problem::new(ErrorCode::Internal, "the message's facts do not fit a header; ask for JSON")
+        Problem::new(
+            ErrorCode::Internal,
+            "the message metadata does not fit in a header; request \
+            JSON instead",
+        )
     })
 }
 

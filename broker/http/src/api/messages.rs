@@ -1,4 +1,4 @@
-//! /api/v1/queues/{queue}/messages: publish one or many, and look at what is stored.
+//! /api/v1/queues/{queue}/messages: publishes messages and browses stored ones.
 
 use axum::Json;
 use axum::extract::State;
@@ -187,8 +187,8 @@ pub(crate) async fn publish(
                     .find_map(|(at, item)| Some((at, item.err()?)))
                     .expect("there are many");
                 let text = format!(
-                    "more than {UNREADABLE_MAX} messages are wrong, so none was stored; the first \
-                     one"
+                    "more than {UNREADABLE_MAX} messages are invalid, so none was stored; first \
+                     error"
                 );
                 return Err(first.after(&text).detail("index", at));
             }
@@ -211,7 +211,7 @@ async fn publish_one(
             .await?;
     let durability = durability_word(ack.durability());
     let result = ack.results.into_iter().next().ok_or_else(|| {
-        Problem::new(ErrorCode::Internal, "the broker said nothing of the message")
+        Problem::new(ErrorCode::Internal, "the broker returned no result for the message")
     })?;
     published(result, durability).map(Json)
 }
@@ -253,7 +253,7 @@ async fn publish_many(
         durability = durability_word(ack.durability());
         results = ack.results.into_iter();
     }
-    let no_result = || ErrorCode::Internal.with("the broker said nothing of the message");
+    let no_result = || ErrorCode::Internal.with("the broker returned no result for the message");
     let mut all = PublishedMany {
         published: 0,
         refused: 0,

@@ -1,9 +1,9 @@
 //! REST under /api/v1, with one file for each resource. Handlers convert between JSON and the
-//! protocol's messages, and know no rule of the broker. They ask through a session, and each
-//! refusal becomes a problem.
+//! protocol's messages, and contain no broker logic. They send requests through a session, and
+//! return errors as RFC 9457 problems.
 //!
-//! The objects that the command line prints too are in `qwerq-json`. Requests, and the pages around
-//! those objects, are here.
+//! Objects shared with the CLI are in `qwerq-json`. Request bodies and pagination wrappers are
+//! defined here.
 
 mod audit;
 mod backup;

@@ -128,7 +128,7 @@ impl From<wire::PublishItem> for Converted {
 /// Reads a number. The broker checks its range.
 fn priority<'de, D: Deserializer<'de>>(value: D) -> Result<Option<u32>, D::Error> {
     Option::deserialize(value).map_err(|_| {
-        D::Error::custom("the priority is a whole number from 0 to 9, where 9 goes first")
+        D::Error::custom("priority must be a whole number from 0 to 9, where 9 is the highest")
     })
 }
 
@@ -146,7 +146,10 @@ impl NewMessage {
             false => Ok(message),
             true => Err(Problem::new(
                 ErrorCode::InvalidArgument,
-                format!("the body is the payload, so {MESSAGE_HEADER} has none"),
+                format!(
+                    "{MESSAGE_HEADER} must not contain a payload, because the request body is \
+                    the payload"
+                ),
             )),
         }
     }
@@ -238,7 +241,7 @@ pub(crate) fn payload(
         }
         _ => Err(Problem::new(
             ErrorCode::InvalidArgument,
-            "give only one of body, payload_text and payload_base64",
+            "set only one of body, payload_text and payload_base64",
         )),
     };
     payload.map(Some)

@@ -1,5 +1,5 @@
-//! Changes of the options of a group or a lane in JSON. Each field takes what the same field of a
-//! queue's options takes, or `inherit`.
+//! Parses JSON updates to the option overrides of a group or lane. Each field takes what the same
+//! field of a queue's options takes, or `inherit`.
 //!
 //! The table of [`qwerq_proto::queue_option`] says which options these are.
 
@@ -146,8 +146,8 @@ impl<const OF_LANE: bool> PartialSchema for OwnOptions<OF_LANE> {
         let filter = ObjectBuilder::new()
             .schema_type(SchemaType::from_iter([Type::String, Type::Null]))
             .description(Some(
-                "The group gets only messages whose payload matches this CEL expression. `none` or \
-             null removes the filter.",
+                "The group gets only messages whose payload matches this CEL expression. `none` \
+                 or null removes the filter.",
             ));
         if OF_LANE { object } else { object.property(WHERE, filter) }.into()
     }

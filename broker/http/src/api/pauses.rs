@@ -73,7 +73,7 @@ pub(super) fn one_group(name: String) -> Result<String, Problem> {
     match name.is_empty() {
         true => Err(Problem::new(
             qwerq_proto::ErrorCode::InvalidName,
-            "the name of the group is empty; name a group",
+            "the group name must not be empty",
         )),
         false => Ok(name),
     }

@@ -1,4 +1,4 @@
-//! /api/v1/queues/{queue}/progress: how far the handler of a fetched message is.
+//! /api/v1/queues/{queue}/progress: reports a handler's progress on a fetched message.
 
 use axum::http::StatusCode;
 use qwerq_proto::{ErrorCode, Opcode, op, wire};

@@ -1,4 +1,4 @@
-//! /api/v1/queues/{queue}/refusals: who has sent messages that the queue did not take, and why.
+//! /api/v1/queues/{queue}/refusals: lists refused messages with their senders and reasons.
 
 use axum::Json;
 use qwerq_broker::front_end::LocalSession;

@@ -1,4 +1,4 @@
-//! The result in an ack, from JSON to its bytes.
+//! Converts the result attached to an ack from JSON to bytes.
 
 use bytes::Bytes;
 use qwerq_proto::ErrorCode;

@@ -166,7 +166,7 @@ fn refused(queue: &str, checked: &wire::SchemaResponse) -> Problem {
         breaks.map(|finding| format!("{} at {}", finding.rule, finding.path)).collect();
     let text = format!(
         "nothing is registered: the contract of `{queue}` would break the rule {}: {}; POST \
-         /api/v1/schemas/{queue}/check says more",
+         /api/v1/schemas/{queue}/check returns the details",
         checked.compatibility,
         text.join(", "),
     );

@@ -1,4 +1,4 @@
-//! The parameter `where` of a search.
+//! Handles the `where` parameter, which filters a search.
 
 use qwerq_proto::ErrorCode;
 
@@ -10,7 +10,7 @@ pub(super) fn filter(given: Option<String>) -> Result<String, Problem> {
     match given.as_deref() {
         Some("") => Err(Problem::new(
             ErrorCode::InvalidExpression,
-            "`where` is empty; write an expression, or leave it out",
+            "`where` is empty; provide an expression or omit the parameter",
         )),
         _ => Ok(given.unwrap_or_default()),
     }

@@ -1,4 +1,4 @@
-//! The parameter `from`.
+//! Parses the `from` parameter, which selects a start position.
 
 use qwerq_proto::{ErrorCode, wire};
 

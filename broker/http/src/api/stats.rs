@@ -1,4 +1,4 @@
-//! /api/v1/stats: the broker as a whole, and the settings in force.
+//! /api/v1/stats: broker-wide statistics and the effective settings.
 
 use std::sync::Arc;
 

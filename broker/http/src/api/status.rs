@@ -1,4 +1,4 @@
-//! /api/v1/status: what is wrong, since when, why, and what helps.
+//! /api/v1/status: current problems, with their start times, causes and remedies.
 
 use std::sync::Arc;
 

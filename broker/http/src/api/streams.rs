@@ -55,7 +55,7 @@ pub(crate) async fn read(
     let info = session.ask(op::QueueInfo, &wire::QueueName { name: queue.clone() }).await?;
     if info.options.and_then(|options| options.mode).as_deref() != Some("stream") {
         let text = format!(
-            "`{queue}` is a queue, not a stream; look at it with /api/v1/queues/{queue}/messages"
+            "`{queue}` is a queue, not a stream; browse it with /api/v1/queues/{queue}/messages"
         );
         return Err(Problem::new(ErrorCode::WrongMode, text).detail("queue", &queue));
     }

@@ -1,4 +1,4 @@
-//! /api/v1/tokens: the tokens and their rights. Only admins may use these routes.
+//! /api/v1/tokens: the tokens and their permissions. Only admins may use these routes.
 
 use axum::Json;
 use axum::http::StatusCode;
@@ -147,10 +147,11 @@ async fn listed(session: &mut LocalSession) -> Result<wire::TokenListResponse, P
 fn millis(field: &str, text: Option<String>) -> Result<u64, Problem> {
     let Some(text) = text else { return Ok(0) };
     match duration::parse_ms(&text) {
-        Ok(0) => {
-            Err(Problem::new(ErrorCode::InvalidArgument, format!("`{field}` is longer than 0"))
-                .detail("field", field))
-        }
+        Ok(0) => Err(Problem::new(
+            ErrorCode::InvalidArgument,
+            format!("`{field}` must be greater than 0"),
+        )
+        .detail("field", field)),
         Ok(ms) => Ok(ms),
         Err(error) => Err(Problem::new(ErrorCode::InvalidArgument, format!("`{field}`: {error}"))
             .detail("field", field)),

@@ -1,4 +1,5 @@
-//! /api/v1/schemas/{queue}/validate: whether a queue would take a payload, without publishing it.
+//! /api/v1/schemas/{queue}/validate: checks whether a queue would accept a payload, without
+//! publishing it.
 
 use axum::Json;
 use axum::extract::State;

@@ -2,8 +2,8 @@
 //! docs/events.md is the reference.
 //!
 //! One task samples the broker for all clients, and only while there are any. Each client gets only
-//! the newest sample, so a slow reader misses ticks and costs no memory. Read on in `feed.rs`,
-//! `rates.rs` and `view.rs`.
+//! the newest sample, so a slow reader misses ticks and costs no memory. See `feed.rs`, `rates.rs`
+//! and `view.rs`.
 
 mod feed;
 mod rates;
@@ -98,7 +98,7 @@ impl Watcher {
                         }
                     }
                     Some(Ok(Message::Ping(_) | Message::Pong(_))) => {}
-                    Some(Ok(Message::Binary(_))) => self.send_error("events are asked for in text messages").await?,
+                    Some(Ok(Message::Binary(_))) => self.send_error("event subscriptions must be sent as text messages").await?,
                     Some(Ok(Message::Close(_)) | Err(_)) | None => return Err(Disconnected),
                 },
                 changed = samples.changed() => {

@@ -1,5 +1,4 @@
-//! Rates over the last ten seconds, from monotonic counters. It knows neither the broker nor who
-//! watches.
+//! Computes rates over the last ten seconds from monotonic counters.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

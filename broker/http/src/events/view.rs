@@ -1,4 +1,4 @@
-//! The shape of events and of what clients ask for: docs/events.md in code.
+//! The JSON types of events and watch requests, as documented in docs/events.md.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,7 +63,7 @@ impl Watch {
     /// What is wrong with it, in words.
     pub(super) fn parse(text: &str) -> Result<Watch, String> {
         let request: Request = serde_json::from_str(text).map_err(|error| {
-            format!("this is not {{\"watch\": {{\"top\", \"queues\", \"groups\"}}}}: {error}")
+            format!("expected {{\"watch\": {{\"top\", \"queues\", \"groups\"}}}}: {error}")
         })?;
         let mut watch = request.watch;
         for (what, value, max) in [
@@ -72,7 +72,7 @@ impl Watch {
             ("groups", watch.groups.len(), WITH_GROUPS_MAX),
         ] {
             if value > max {
-                return Err(format!("`{what}` asks for {value}, at most {max} are possible"));
+                return Err(format!("`{what}` requests {value}, but at most {max} are allowed"));
             }
         }
         watch.with_groups = watch.groups.iter().cloned().collect();

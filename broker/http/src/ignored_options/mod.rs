@@ -68,7 +68,7 @@ async fn check_query(state: &HttpState, request: &mut Request) -> Result<(), Pro
             let advice = if route.body.contains(&name) {
                 "put it in the JSON body"
             } else {
-                "/api/v1/openapi.json lists what it takes"
+                "/api/v1/openapi.json lists the supported parameters"
             };
             return Err(ignored(&name, "query", advice));
         }

@@ -1,4 +1,4 @@
-//! The families of a node of a cluster; a broker that runs alone has none of them.
+//! Cluster metric families. A standalone broker exports none of them.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -32,12 +32,12 @@ impl Leaders {
 pub(super) fn families(page: &mut Page, status: &ClusterStatus, leaders: &Leaders) {
     page.gauge(
         "qwerq_cluster_is_leader",
-        "1: this node leads.",
+        "1 if this node is the leader.",
         u64::from(status.role == Role::Leader),
     );
     page.gauge(
         "qwerq_cluster_has_leader",
-        "1: this node knows who leads.",
+        "1 if this node knows the current leader.",
         u64::from(status.leader.is_some()),
     );
     page.gauge(
@@ -49,7 +49,7 @@ pub(super) fn families(page: &mut Page, status: &ClusterStatus, leaders: &Leader
     page.family(
         "qwerq_cluster_leader_changes_total",
         "counter",
-        "Terms with a new leader that scrapes of this node have seen.",
+        "Leader changes observed between scrapes of this node.",
     );
     page.sample("qwerq_cluster_leader_changes_total", &[], leaders.changes(status));
     let voters = status.members.iter().filter(|member| member.voter).count();
@@ -84,7 +84,7 @@ pub(super) fn families(page: &mut Page, status: &ClusterStatus, leaders: &Leader
     page.family(
         "qwerq_cluster_replication_lag",
         "gauge",
-        "Entries that a node is behind the leader's log; only the leader says.",
+        "Entries that a node is behind the leader's log; reported only by the leader.",
     );
     for member in &status.members {
         if let Some(lag) = member.lag {
@@ -94,7 +94,7 @@ pub(super) fn families(page: &mut Page, status: &ClusterStatus, leaders: &Leader
     page.family(
         "qwerq_cluster_last_contact_seconds",
         "gauge",
-        "Time since a node last answered the leader; only the leader says.",
+        "Time since a node last answered the leader; reported only by the leader.",
     );
     for member in &status.members {
         if let Some(ms) = member.last_contact_ms {

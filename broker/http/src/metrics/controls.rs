@@ -1,4 +1,4 @@
-//! The families about the pauses, limits and filters of groups. No family has a label for lanes,
+//! Metric families for the pauses, limits and filters of groups. No family has a label for lanes,
 //! because clients choose their names.
 //!
 //! `families.rs` decides whether groups are shown one by one.
@@ -37,13 +37,13 @@ const FAMILIES: [(&str, &str, OfGroup, Sum); 6] = [
     ),
     (
         "qwerq_group_max_in_flight",
-        "Most messages that a group may hold, if it has that limit.",
+        "Maximum messages that a group may hold, if it has that limit.",
         |group| (group.limits.max_in_flight != 0).then(|| group.limits.max_in_flight.to_string()),
         None,
     ),
     (
         "qwerq_group_max_rate",
-        "Most deliveries to a group in a second, if it has that limit.",
+        "Maximum deliveries per second to a group, if it has that limit.",
         |group| {
             group.limits.rate.map(|rate| {
                 (f64::from(rate.count) / Duration::from_millis(rate.span_ms).as_secs_f64())

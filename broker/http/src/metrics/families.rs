@@ -88,7 +88,7 @@ fn messages(page: &mut Page, metrics: &Metrics, stats: &Stats) {
     );
     page.counter(
         "qwerq_messages_redriven_total",
-        "Dead letters that went back.",
+        "Dead letters that were redriven.",
         &metrics.redriven,
     );
     page.counter(
@@ -128,7 +128,7 @@ fn messages(page: &mut Page, metrics: &Metrics, stats: &Stats) {
     );
     page.counter(
         "qwerq_records_missed_total",
-        "Messages that ended without their record.",
+        "Finished messages for which no record was stored.",
         &metrics.records_missed,
     );
     page.counter(
@@ -147,7 +147,7 @@ fn messages(page: &mut Page, metrics: &Metrics, stats: &Stats) {
 }
 
 fn refusals(page: &mut Page, metrics: &Metrics, stats: &Stats, is_labelled: bool) {
-    page.family("qwerq_refusals_total", "counter", "Errors that clients were told, by code.");
+    page.family("qwerq_refusals_total", "counter", "Errors returned to clients, by code.");
     for (code, count) in metrics.refusals() {
         page.sample("qwerq_refusals_total", &[("code", code.name())], count);
     }
@@ -259,13 +259,13 @@ fn schedules(page: &mut Page, stats: &Stats, is_labelled: bool) {
     family(
         "qwerq_schedule_missed_total",
         "counter",
-        "Times of schedules that got no message.",
+        "Scheduled runs that published no message.",
         |queue| queue.activity.schedule_missed,
     );
 }
 
 fn calls(page: &mut Page, metrics: &Metrics) {
-    page.family("qwerq_calls_total", "counter", "Calls that ended, by how.");
+    page.family("qwerq_calls_total", "counter", "Completed calls, by outcome.");
     for outcome in CallOutcome::ALL {
         page.sample("qwerq_calls_total", &[("outcome", outcome.label())], metrics.calls(outcome));
     }
@@ -288,7 +288,7 @@ fn clients(page: &mut Page, metrics: &Metrics, stats: &Stats) {
     page.family(
         "qwerq_connections_opened_total",
         "counter",
-        "Client connections since the start, by transport.",
+        "Client connections since startup, by transport.",
     );
     for transport in Transport::ALL {
         page.sample(
@@ -300,7 +300,7 @@ fn clients(page: &mut Page, metrics: &Metrics, stats: &Stats) {
     page.gauge("qwerq_consumers", "Open subscriptions and waiting fetches.", stats.consumers);
     page.gauge(
         "qwerq_consumer_credit",
-        "Messages that consumers would take beside what they hold.",
+        "Additional messages that consumers can accept.",
         stats.credit,
     );
     page.gauge(
@@ -312,7 +312,7 @@ fn clients(page: &mut Page, metrics: &Metrics, stats: &Stats) {
 
 fn tls(page: &mut Page, metrics: &Metrics) {
     const EXPIRY: &str = "qwerq_tls_certificate_expiry_timestamp_seconds";
-    page.family(EXPIRY, "gauge", "When the certificate expires, by whom it is shown to.");
+    page.family(EXPIRY, "gauge", "Certificate expiry time, by type of peer.");
     for (peers, valid_until) in ["clients", "nodes"].into_iter().zip(&metrics.tls_valid_until) {
         // Without a certificate there is no expiry for an alert to warn of.
         if let valid_until @ 1.. = valid_until.get() {
@@ -326,7 +326,7 @@ fn tls(page: &mut Page, metrics: &Metrics) {
     );
     page.counter(
         "qwerq_tls_handshake_failures_total",
-        "TLS handshakes that came to nothing.",
+        "Failed TLS handshakes.",
         &metrics.tls_handshakes_failed,
     );
 }
@@ -338,7 +338,7 @@ fn latencies(page: &mut Page, metrics: &Metrics) {
         &metrics.publish_us,
         seconds,
     );
-    let deliver = "Time from a message being there to its first delivery.";
+    let deliver = "Time from a message becoming available to its first delivery.";
     page.histogram("qwerq_deliver_seconds", deliver, &metrics.deliver_ms, seconds_of_ms);
     page.histogram(
         "qwerq_journal_sync_seconds",
@@ -365,7 +365,7 @@ fn latencies(page: &mut Page, metrics: &Metrics) {
     );
     page.histogram(
         "qwerq_checkpoint_seconds",
-        "Time of a checkpoint.",
+        "Duration of a checkpoint.",
         &metrics.checkpoint_us,
         seconds,
     );
@@ -379,12 +379,12 @@ fn latencies(page: &mut Page, metrics: &Metrics) {
 fn process(page: &mut Page, metrics: &Metrics) {
     page.counter(
         "qwerq_spans_exported_total",
-        "Spans of traces that the collector took.",
+        "Trace spans accepted by the collector.",
         &metrics.spans_exported,
     );
     page.counter(
         "qwerq_spans_dropped_total",
-        "Spans of traces that it did not take.",
+        "Trace spans that were dropped.",
         &metrics.spans_dropped,
     );
     page.family(
@@ -400,7 +400,7 @@ fn process(page: &mut Page, metrics: &Metrics) {
     if let Some(bytes) = process::resident_bytes() {
         page.gauge("qwerq_memory_resident_bytes", "Memory of the process in RAM.", bytes);
     }
-    page.gauge("qwerq_uptime_seconds", "Time since the start.", metrics.uptime().as_secs());
+    page.gauge("qwerq_uptime_seconds", "Time since startup.", metrics.uptime().as_secs());
     page.family("qwerq_build_info", "gauge", "The running version.");
     page.sample("qwerq_build_info", &[("version", env!("CARGO_PKG_VERSION"))], 1);
 }
@@ -463,7 +463,7 @@ fn queues(page: &mut Page, stats: &Stats, is_labelled: bool) {
     };
     ratio(
         "qwerq_queue_fill_ratio",
-        "How near a queue is to its nearer limit, 1: full; of all queues, the fullest.",
+        "Fraction of a queue's closest limit in use, where 1 is full; the maximum when aggregated.",
         |queue| queue.fill,
     );
     let refusing =
@@ -547,27 +547,23 @@ fn groups(page: &mut Page, stats: &Stats, is_labelled: bool) {
 }
 
 fn storage(page: &mut Page, stats: &Stats) {
-    page.gauge("qwerq_journal_bytes", "What the journal takes on the disk.", stats.journal_bytes);
+    page.gauge("qwerq_journal_bytes", "Disk space used by the journal.", stats.journal_bytes);
     page.gauge(
         "qwerq_journal_tail_bytes",
         "Bytes of the journal's last batches in memory.",
         stats.tail_bytes,
     );
-    page.gauge("qwerq_store_bytes", "What the store takes.", stats.store_bytes);
-    page.gauge("qwerq_store_bytes_max", "What the store can grow to.", stats.store_bytes_max);
-    page.gauge(
-        "qwerq_disk_free_bytes",
-        "What may still be written on the disk of the data.",
-        stats.disk_free_bytes,
-    );
+    page.gauge("qwerq_store_bytes", "Size of the store.", stats.store_bytes);
+    page.gauge("qwerq_store_bytes_max", "Maximum size of the store.", stats.store_bytes_max);
+    page.gauge("qwerq_disk_free_bytes", "Free space on the data disk.", stats.disk_free_bytes);
     page.gauge(
         "qwerq_storage_full",
-        "1: publishes are refused since room is short.",
+        "1 if publishes are refused because storage is full.",
         u64::from(stats.storage_full),
     );
     page.gauge(
         "qwerq_last_backup_timestamp_seconds",
-        "When the last whole backup ended; 0: there was none.",
+        "When the last complete backup finished; 0 if there was none.",
         stats.last_backup_ms / 1_000,
     );
 }

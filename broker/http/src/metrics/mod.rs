@@ -1,8 +1,7 @@
-//! `/metrics`: what the broker counts and holds, as text for Prometheus.
+//! `/metrics`: exports the broker's metrics in the Prometheus text format.
 //!
 //! It reads [`Metrics`](qwerq_broker::metrics::Metrics) and [`Stats`](qwerq_broker::metrics::Stats)
-//! and counts nothing that a message does. docs/monitoring.md explains every name. Read on in
-//! `families.rs`.
+//! and adds no work to the message path. docs/monitoring.md explains every name. See `families.rs`.
 
 mod cluster;
 mod controls;

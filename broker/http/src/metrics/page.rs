@@ -1,4 +1,4 @@
-//! Prometheus's text format, family by family. It does not know which families there are.
+//! Writes metric families in the Prometheus text format.
 
 use std::fmt::{Display, Write};
 

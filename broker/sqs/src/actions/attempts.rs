@@ -1,8 +1,8 @@
-//! The last receives that had a `ReceiveRequestAttemptId`, so that a client which has lost the
-//! answer can get it again.
+//! Caches recent receives by `ReceiveRequestAttemptId`, so that a client can retry after losing the
+//! response.
 //!
-//! They are in memory only. A receive that is forgotten costs time and no message: its messages
-//! come again after their timeout.
+//! The cache is in memory only. Losing an entry loses no messages: they are redelivered after their
+//! visibility timeout.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};

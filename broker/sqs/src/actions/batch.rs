@@ -1,4 +1,4 @@
-//! What the three kinds of batches share: the rules for their entries, and a result for each entry.
+//! Entry validation and per-entry results, shared by the three batch actions.
 
 use qwerq_proto::excerpt;
 use serde::Serialize;
@@ -96,5 +96,8 @@ pub(super) fn only<T>(mut results: Vec<Result<T, Error>>) -> Result<T, Error> {
 
 /// The error for an entry that the broker's reply lacks.
 pub(super) fn unanswered() -> Error {
-    Kind::InternalFailure.with("The broker said nothing of this entry. Its log may say why.")
+    Kind::InternalFailure.with(
+        "The broker returned no result for this entry. Check the broker's \
+        log.",
+    )
 }

@@ -1,5 +1,5 @@
 //! ListQueues and ListDeadLetterSourceQueues. They list only queues for which the caller has a
-//! right, in the order of their names.
+//! permission, in the order of their names.
 
 use qwerq_broker::front_end::QueueNames;
 use qwerq_proto::name::{DLQ_SUFFIX, NAME_BYTES_MAX};
@@ -73,7 +73,7 @@ async fn page(call: &Call<'_>, request: &Request, wanted: QueueNames) -> Result<
             let after =
                 token.strip_prefix(TOKEN_PREFIX).filter(|after| after.len() <= 2 * NAME_BYTES_MAX);
             after.ok_or_else(|| {
-                invalid("NextToken", token, "Use the NextToken of the page before.")
+                invalid("NextToken", token, "Use the NextToken from the previous page.")
             })?
         }
     };

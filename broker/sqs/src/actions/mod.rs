@@ -1,8 +1,8 @@
 //! The actions of SQS. Each one is a function from the parameters of a request to its result, and
 //! `run` has the table of them.
 //!
-//! An action checks the caller's right before it looks for a queue, so that nobody learns of queues
-//! that are not theirs.
+//! An action checks the caller's permission before it looks for a queue, so that callers cannot
+//! discover queues that they may not access.
 
 mod attempts;
 mod batch;

@@ -177,7 +177,7 @@ pub(super) async fn start(call: &mut Call<'_>, request: Request) -> Result<Start
         && call.endpoint.broker.queue_names(call.session.caller(), sources).await.is_empty()
     {
         let text = "Source queue must be configured as a Dead Letter Queue, of a queue for which \
-            the token has a right.";
+            the token has a permission.";
         return Err(Kind::InvalidParameterValue.with(text));
     }
     let [visible, ..] =
@@ -229,7 +229,7 @@ pub(super) async fn cancel(call: &mut Call<'_>, request: Request) -> Result<Canc
     let handle =
         BASE64.decode(&text).ok().and_then(|json| serde_json::from_slice::<Handle>(&json).ok());
     let handle = handle.ok_or_else(|| {
-        invalid("TaskHandle", &text, "Use the handle that StartMessageMoveTask has given.")
+        invalid("TaskHandle", &text, "Use the handle returned by StartMessageMoveTask.")
     })?;
     let source =
         queue(call, "SourceArn", &handle.source_arn, (Opcode::Redrive, Right::Manage)).await?;

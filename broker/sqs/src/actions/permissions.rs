@@ -1,5 +1,5 @@
 //! AddPermission and RemovePermission. They edit the attribute `Policy`, which is stored and has no
-//! effect: tokens decide who may ask.
+//! effect: tokens control access.
 
 use qwerq_broker::front_end::QueueView;
 use serde::Deserialize;

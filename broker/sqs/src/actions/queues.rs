@@ -45,7 +45,7 @@ pub(super) async fn create(call: &mut Call<'_>, request: Request) -> Result<Url,
         return Err(invalid(
             "QueueName",
             &text,
-            "A FIFO queue has both the ending .fifo and the attribute FifoQueue=true.",
+            "A FIFO queue needs both the .fifo suffix and the attribute FifoQueue=true.",
         ));
     }
     let wanted = Wanted::check(attributes, name.is_fifo())?;

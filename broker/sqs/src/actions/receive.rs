@@ -1,4 +1,4 @@
-//! ReceiveMessage: it leases messages, and writes them as SQS does.
+//! ReceiveMessage: leases messages and returns them in the SQS format.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! DeleteMessage, ChangeMessageVisibility and their batches: what a client does with a receipt
+//! DeleteMessage, ChangeMessageVisibility and their batches: the actions that take a receipt
 //! handle.
 
 use bytes::Bytes;

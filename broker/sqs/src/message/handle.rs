@@ -47,8 +47,8 @@ impl Handle {
 /// The error for a text that this queue has not given as a handle.
 pub(crate) fn invalid(text: &str) -> Error {
     let text = format!(
-        "The input receipt handle \"{}\" is not a valid receipt handle. Use one that this queue \
-         URL has given.",
+        "The input receipt handle \"{}\" is not a valid receipt handle. Use one received from \
+         this queue URL.",
         excerpt(text)
     );
     Kind::ReceiptHandleIsInvalid.with(text)

@@ -1,4 +1,4 @@
-//! A message of SQS, and how the broker stores it.
+//! Maps an SQS message to the broker's stored message.
 //!
 //! The body is the payload, and attributes with text are headers. All else is in the
 //! [`Attachment`], which only this port reads.

@@ -63,7 +63,7 @@ impl Protocol {
             // PHP writes an empty object as an empty list.
             b"" | b"[]" => Ok((action.to_owned(), Bytes::from_static(b"{}"))),
             [b'{', ..] => Ok((action.to_owned(), body)),
-            _ => Err(Kind::Serialization.with("The body must be an object in JSON.")),
+            _ => Err(Kind::Serialization.with("The body must be a JSON object.")),
         }
     }
 

@@ -120,7 +120,7 @@ pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), DataDirEr
             (incoming.join("store"), data_dir.join("store"), data_dir.join("journal"));
         if new.exists() {
             remove(&store)?;
-            fs::rename(&new, &store).map_err(on(&new, "moving it to its place"))?;
+            fs::rename(&new, &store).map_err(on(&new, "moving it into place"))?;
             sync(data_dir).map_err(on(data_dir, "syncing it"))?;
         }
         remove(&journal)?;

@@ -57,9 +57,14 @@ impl BootstrapWait {
             BootstrapWait::For(silent) => {
                 let nodes: Vec<String> =
                     silent.iter().map(|(id, address)| format!("node {id} at {address}")).collect();
-                format!("waiting for {} to answer before a cluster begins", nodes.join(" and "))
+                format!(
+                    "waiting for {} to answer before bootstrapping a cluster",
+                    nodes.join(" and ")
+                )
             }
-            BootstrapWait::ForTheFirst(id) => format!("waiting for node {id} to begin the cluster"),
+            BootstrapWait::ForTheFirst(id) => {
+                format!("waiting for node {id} to bootstrap the cluster")
+            }
         }
     }
 }
@@ -203,10 +208,10 @@ async fn ask(
             let ids: Vec<String> = silent.iter().map(|(id, _)| id.to_string()).collect();
             tracing::warn!(
                 nodes = ids.join(","),
-                "this node does not begin a cluster while a node of --cluster-peers does not \
-                 answer, because that node may have the only data. Start that node. To begin \
-                 without it, remove it from --cluster-peers and start this node again; do this \
-                 only if it has no data, or is lost for good"
+                "cannot bootstrap a cluster while a node in --cluster-peers is unreachable, \
+                 because that node may have the only copy of the data. Start that node. To \
+                 bootstrap without it, remove it from --cluster-peers and restart this node; do \
+                 this only if it has no data or is permanently lost"
             );
         }
         waited = Some(waits);
@@ -229,7 +234,7 @@ async fn answer(
                 let (identity, found) = (Arc::clone(identity), found.clone());
                 connections.spawn(async move {
                     if let Err(error) = greet(&identity, accepted.socket, accepted.address, &found).await {
-                        tracing::debug!(peer = %accepted.address, %error, "a connection of another node has ended");
+                        tracing::debug!(peer = %accepted.address, %error, "peer connection closed");
                     }
                 });
             }
@@ -295,7 +300,11 @@ mod tests {
             Err(BootstrapWait::ForTheFirst(3))
         );
         let silent = checked(1, &[says(2, None, false)]).unwrap_err();
-        assert_eq!(silent.text(), "waiting for node 3 at c:1 to answer before a cluster begins");
+        assert_eq!(
+            silent.text(),
+            "waiting for node 3 at c:1 to answer before bootstrapping a \
+            cluster"
+        );
         let joins = BootstrapDecision::Joins { node: 3, cluster: "x".to_owned() };
         assert_eq!(
             checked(1, &[says(3, Some("x"), false)]),

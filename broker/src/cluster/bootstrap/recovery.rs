@@ -23,14 +23,14 @@ use crate::store::{Replacement, Store, StoreError, StoreOptions};
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
     /// There is no node's data.
-    #[error("no node of a cluster has kept its data in {}", .0.display())]
+    #[error("{} is not the data directory of a cluster node", .0.display())]
     NoMember(PathBuf),
     /// The hard state is lost, and with it the node's id.
     #[error(
-        "{} is missing or damaged, so it is not known which node this was. If the node has a \
+        "{} is missing or damaged, so the node's identity is unknown. If the node has a \
          --cluster-data-dir, add that flag. If the file is lost, add --cluster-node-id with the \
-         number of the node, and --cluster with the name of the cluster, which is in the log of \
-         every node", .0.display()
+         node id, and --cluster with the name of the cluster, which is in the log of every node",
+        .0.display()
     )]
     Nameless(PathBuf),
     /// The given id is not a member's.
@@ -50,7 +50,7 @@ pub enum RecoveryError {
     /// The node is already the only member.
     #[error(
         "node {node} is the only member of cluster {cluster}, so there is nothing to recover: \
-         start it, and it leads"
+         start it and it becomes the leader"
     )]
     Alone {
         /// The node's number.

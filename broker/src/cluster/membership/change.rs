@@ -112,7 +112,7 @@ impl MembershipManager {
             && member.raft_address != raft_address
         {
             let text = format!(
-                "node {id} is a member already, at {}; remove it first if this is another one",
+                "node {id} is a member already, at {}; remove it first if this is a different node",
                 member.raft_address
             );
             return Err(refused(text));
@@ -122,7 +122,7 @@ impl MembershipManager {
                 true => Ok(()),
                 false => Err(refused(format!(
                     "node {id} is a member already and does not answer; start it with its data \
-                     directory, or remove it and add another node with a new number"
+                     directory, or remove it and add another node with a new id"
                 ))),
             };
         }
@@ -145,16 +145,16 @@ impl MembershipManager {
             .add_learner(id, address, false)
             .await
             .map_err(|error| self.failed("the node was not added", &error))?;
-        tracing::info!(node = id, address = raft_address, "a node was added, and copies all data");
+        tracing::info!(node = id, address = raft_address, "node added; replicating all data to it");
         self.catch_up(id).await?;
         let others = status.members.iter().filter(|member| member.voter).map(|member| member.id);
         self.save_voters(others.chain([id]).collect())
             .await
-            .map_err(|error| self.failed("the node does not vote yet", &error))?;
+            .map_err(|error| self.failed("the node is not a voter yet", &error))?;
         voters::add(&self.raft, id)
             .await
-            .map_err(|error| self.failed("the node does not vote yet", &error))?;
-        tracing::info!(node = id, "a node has caught up and votes now");
+            .map_err(|error| self.failed("the node is not a voter yet", &error))?;
+        tracing::info!(node = id, "node caught up and was promoted to voter");
         Ok(())
     }
 
@@ -183,7 +183,7 @@ impl MembershipManager {
         };
         if id == status.node_id {
             return Err(refused(format!(
-                "node {id} leads; hand over to another one first: `qwer-q cluster transfer ID`"
+                "node {id} is the leader; transfer leadership first: `qwer-q cluster transfer ID`"
             )));
         }
         if member.voter {
@@ -257,7 +257,7 @@ impl MembershipManager {
                 member.raft_address
             ))
         })?;
-        tracing::info!(node = id, "this node hands over to another leader");
+        tracing::info!(node = id, "this node is transferring leadership");
         self.flags.yielding.store(true, Ordering::Release);
         self.queue.nudge();
         let outcome = self.hand_over(id, &member.raft_address).await;
@@ -287,17 +287,19 @@ impl MembershipManager {
         };
         tracing::warn!(
             node = id,
-            "the disk of this node is almost full, so it refuses publishes; it hands over to a \
-             node with more space"
+            "the disk of this node is almost full, so it refuses publishes; transferring \
+             leadership to a node with more space"
         );
         if let Err(error) = self.transfer(&status, id).await {
-            tracing::warn!(node = id, %error, "this node still leads, although its disk is almost full");
+            tracing::warn!(node = id, %error, "could not transfer leadership, although this \
+                node's disk is almost full");
             *since = Some(Instant::now() + TRANSFER_RETRY);
         }
     }
 
     async fn hand_over(&self, id: u64, address: &str) -> Result<(), ClusterError> {
-        let still = || "the leader did not hand over, and still leads; try again".to_owned();
+        let still =
+            || "the leadership transfer failed and the leader is unchanged; try again".to_owned();
         self.until(STEP_TIMEOUT, still(), |_| self.flags.serving.load(Ordering::Acquire) == 0)
             .await?;
         // The new leader must have the whole log.
@@ -383,7 +385,7 @@ impl MembershipManager {
     async fn add_invited(&self, said: &mut BTreeSet<u64>) {
         let Ok(status) = self.leading() else { return self.delegate_to_leader().await };
         if let Err(error) = voters::settle(&self.raft).await {
-            tracing::warn!(error = %chain(&error), "the change of members is not finished yet");
+            tracing::warn!(error = %chain(&error), "the membership change is not finished yet");
         }
         self.correct_own_address(&status).await;
         self.look_for_moved(&status).await;
@@ -407,7 +409,7 @@ impl MembershipManager {
     /// status.
     async fn settled(&self) -> Result<ClusterStatus, ClusterError> {
         self.leading()?;
-        let state = "an earlier change of members is not finished yet; try again";
+        let state = "an earlier membership change is not finished yet; try again";
         voters::settle(&self.raft).await.map_err(|error| self.failed(state, &error))?;
         self.leading()
     }
@@ -436,7 +438,11 @@ impl MembershipManager {
         if let Err(error) =
             delegate(&self.identity, cluster, leader.id, &leader.raft_address, &left).await
         {
-            return tracing::debug!(leader = leader.id, %error, "the leader does not take over the nodes to add yet");
+            return tracing::debug!(
+                leader = leader.id,
+                %error,
+                "could not pass the list of pending nodes to the leader"
+            );
         }
         for (id, _) in left.invited {
             self.forget_invited(id).await;
@@ -452,7 +458,11 @@ impl MembershipManager {
                 })
                 .await;
             if let Err(error) = forgotten {
-                tracing::warn!(node = id, error = %chain(&error), "the node stays in the list of nodes to add");
+                tracing::warn!(
+                    node = id,
+                    error = %chain(&error),
+                    "could not remove the node from the list of pending nodes"
+                );
             }
         }
     }

@@ -28,7 +28,7 @@ pub(crate) async fn heard<F: Files>(
     {
         tracing::info!(
             through = commit.index,
-            "this node copies everything that was committed from the other nodes"
+            "copying all committed entries from the other nodes"
         );
         log.change_hard_state(move |hard_state| {
             if let Some(healing) = &mut hard_state.healing {

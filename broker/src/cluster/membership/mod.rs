@@ -1,7 +1,7 @@
-//! Who belongs to the cluster: adding and removing nodes, and how a node rejoins after it has lost
-//! its data.
+//! Cluster membership: adding and removing nodes, and how a node rejoins after it has lost its
+//! data.
 //!
-//! Read on in `change.rs`.
+//! See `change.rs`.
 
 pub(super) mod change;
 pub(super) mod formats;

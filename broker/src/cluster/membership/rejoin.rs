@@ -72,10 +72,7 @@ where
     if taken.vote < promise {
         return Err(RpcError::TermUnknown { silent: Vec::new() });
     }
-    tracing::info!(
-        term,
-        "this node is empty; the others have told it from which term on it may follow a leader"
-    );
+    tracing::info!(term, "this node has no data; learned the minimum leader term from its peers");
     log.change_hard_state(move |hard_state| {
         if let Some(healing) = &mut hard_state.healing {
             (healing.has_no_promises, healing.last) = (false, last);

@@ -1,4 +1,4 @@
-//! Stops a node whose cluster was superseded by another one. It then refuses every start, so that
+//! Stops a node whose cluster was superseded by another one. It then refuses to start, so that
 //! clients never find two clusters.
 
 use std::sync::atomic::Ordering;

@@ -1,5 +1,5 @@
-//! Changes of who votes, one node at a time. Only the leader calls these, and it makes one change
-//! after the other.
+//! Changes the set of voters, one node at a time. Only the leader calls these functions, and never
+//! concurrently.
 //!
 //! A change takes two entries. After the first, the old and the new voters both count (Raft's joint
 //! configuration). A leader that fails there leaves the change to the next one, which settles it
@@ -42,7 +42,7 @@ pub(crate) fn shown(membership: &Membership) -> BTreeSet<u64> {
 /// its removal is repeated.
 pub(crate) async fn settle(raft: &openraft::Raft<Raft>) -> Result<(), Error> {
     let Some(voters) = unsettled(raft) else { return Ok(()) };
-    tracing::info!(?voters, "a change of members was interrupted; these nodes vote from now on");
+    tracing::info!(?voters, "a membership change was interrupted; these nodes vote from now on");
     raft.change_membership(voters, true).await.map(drop)
 }
 

@@ -63,12 +63,12 @@ pub(crate) fn decode(mut body: Bytes) -> io::Result<AppendEntriesRequest<Raft>> 
     }
     match from.is_empty() {
         true => Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit }),
-        false => Err(broken("a request goes on behind its entries")),
+        false => Err(broken("trailing bytes after the entries of an append request")),
     }
 }
 
 fn short() -> io::Error {
-    broken("a request ends early")
+    broken("truncated append request")
 }
 
 fn u64(from: &mut Bytes) -> io::Result<u64> {

@@ -209,7 +209,7 @@ impl Wire {
             Some((kind, body)) if kind == wanted => Ok(body),
             Some((kind::REFUSED, body)) => Err(io::Error::other(json::<Refused>(&body)?)),
             Some((kind, _)) => {
-                Err(broken(format!("a frame of kind {kind} came instead of {wanted}")))
+                Err(broken(format!("expected a frame of kind {wanted}, got {kind}")))
             }
             None => Err(io::ErrorKind::UnexpectedEof.into()),
         }

@@ -1,9 +1,9 @@
-//! How a follower reaches a front end of the leader, to pass on requests of clients that follow no
-//! redirect.
+//! Connects a follower to a front end of the leader, to forward requests from clients that do not
+//! follow redirects.
 //!
-//! A node tells its ports in WELCOME, so nothing is stored, and older nodes ignore it. It also
-//! tells the hash of its certificate for clients: the follower may know neither the authority nor
-//! the names of that one. This module knows no protocol of a front end.
+//! A node announces its ports in WELCOME, so nothing is stored, and older nodes ignore it. It also
+//! announces the hash of its certificate for clients: the follower may know neither the CA nor the
+//! names of that certificate. This module is independent of the front end's protocol.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -80,7 +80,7 @@ impl Hello {
             wire.expect(kind::HELLO).await
         };
         let first = tokio::time::timeout(HELLO_TIMEOUT, first).await;
-        json(&first.map_err(|_| broken("no HELLO came"))??)
+        json(&first.map_err(|_| broken("no HELLO received"))??)
     }
 }
 
@@ -102,14 +102,13 @@ impl Identity {
     pub(crate) fn check_node(&self, hello: &Hello) -> Result<(), String> {
         let node_id = self.node_id;
         if !self.admits(&hello.token) {
-            return Err(
-                "the token is not this cluster's; start all nodes with the same --auth-token-file"
-                    .to_owned(),
-            );
+            return Err("the token does not match this cluster's; start all nodes with the same \
+                 --auth-token-file"
+                .to_owned());
         }
         if hello.version != VERSION {
             let versions = format!(
-                "node {} speaks version {} of the protocol between nodes, node {node_id} {VERSION}",
+                "node {} uses peer protocol version {}, but node {node_id} uses {VERSION}",
                 hello.from, hello.version
             );
             return Err(format!("{versions}; update the older one"));
@@ -123,7 +122,7 @@ impl Identity {
         }
         if hello.from == node_id {
             return Err(format!(
-                "there are two nodes {node_id}; start one of them with another --cluster-node-id"
+                "two nodes have the id {node_id}; start one of them with another --cluster-node-id"
             ));
         }
         Ok(())
@@ -160,7 +159,7 @@ impl Identity {
     ) -> io::Result<()> {
         let reason = &refused.reason;
         if self.log_throttle.allows(&format!("refused {} {} {reason}", peer.ip(), hello.from)) {
-            tracing::warn!(%peer, node = hello.from, "another node is refused: {reason}");
+            tracing::warn!(%peer, node = hello.from, "refused a peer: {reason}");
         }
         wire.send_json(kind::REFUSED, refused).await
     }

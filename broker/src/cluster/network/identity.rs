@@ -1,4 +1,4 @@
-//! [`Identity`]: what all connections of a node share.
+//! [`Identity`]: the node state shared by all of its peer connections.
 
 use std::sync::Arc;
 

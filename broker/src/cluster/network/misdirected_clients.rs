@@ -7,8 +7,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::frames::{Wire, broken, kind};
 
-const ELSEWHERE: &str = "this port is for the nodes of a cluster; clients connect to that of \
-    --port, HTTP to that of --metrics-port";
+const ELSEWHERE: &str = "this port is for the nodes of a cluster; use --port for clients and \
+    --metrics-port for HTTP";
 
 /// Bytes that tell a node from a client.
 const FIRST: usize = 6;
@@ -24,7 +24,7 @@ impl Wire {
         let Some(answer) = self.received.first_chunk().and_then(answer) else { return Ok(()) };
         self.send_frame(&answer).await?;
         self.stream.shutdown().await?;
-        Err(broken("a client has connected to the port between nodes"))
+        Err(broken("a client connected to the cluster peer port"))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The protocol between nodes.
 //!
 //! A connection begins with a handshake. Then the node that has dialled sends requests, one at a
-//! time. Read on in `frames.rs`, `handshake.rs`, `peer.rs` (the client side) and `server.rs`.
+//! time. See `frames.rs`, `handshake.rs`, `peer.rs` (the client side) and `server.rs`.
 
 mod addresses;
 pub(crate) mod append;

@@ -162,7 +162,7 @@ pub(super) async fn dial(
         let answer = wire.expect(kind::WELCOME).await;
         if let Some(refused) = answer.as_ref().err().and_then(Refused::of) {
             if identity.log_throttle.allows(&format!("refused by {to}: {refused}")) {
-                tracing::warn!(node = to, address, "another node refuses this one: {refused}");
+                tracing::warn!(node = to, address, "a peer refused this node: {refused}");
             }
             if refused.recovered_as.is_some() {
                 identity.recovered_as.send_replace(refused.recovered_as.clone());
@@ -368,7 +368,7 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
         if !rpc::is_whole(&request) {
             return Err(failure(
                 self.target,
-                &broken("the log was not read whole, and is not sent so"),
+                &broken("not sending log entries that were read incompletely"),
             ));
         }
         request.leader_commit = rpc::committed(&self.log, request.leader_commit);
@@ -385,7 +385,8 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
             tracing::warn!(
                 node = self.target,
                 low = is_low,
-                "the space on a node's disk has changed; a majority must have some for publishes"
+                "a node's low disk space status changed; publishing requires free space on a \
+                 majority of nodes"
             );
         }
         rpc::appended(&self.lease, request.vote.leader_id.term, self.target, sent, &response);
@@ -415,7 +416,7 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
         tracing::info!(
             node = target,
             through = snapshot.meta.last_log_id.map(|last| last.index),
-            "a node is so far behind that it gets a snapshot"
+            "sending a snapshot to a lagging node"
         );
         self.log
             .lagging_nodes()
@@ -425,7 +426,7 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
             sent = self.send_snapshot(vote, snapshot) => match sent {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),
                 Err(error) => {
-                    tracing::warn!(node = target, %error, "the snapshot was not received; it is sent again");
+                    tracing::warn!(node = target, %error, "snapshot transfer failed; retrying");
                     if Refused::of(&error).is_some() && self.lease.missing_bytes(target) > 0 {
                         sleep(ROOM_PAUSE).await;
                     }
@@ -451,12 +452,7 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
 impl<F: Files> Peer<F> {
     /// Sends a snapshot in chunks; returns the other node's vote.
     async fn send_snapshot(&mut self, vote: Vote, snapshot: Snapshot<Raft>) -> io::Result<Vote> {
-        let slow = || {
-            io::Error::new(
-                io::ErrorKind::TimedOut,
-                "the node takes too long to receive the snapshot",
-            )
-        };
+        let slow = || io::Error::new(io::ErrorKind::TimedOut, "snapshot transfer timed out");
         let mut wire = self.replication_wire().await?;
         let bytes = snapshot.snapshot.0.store_bytes().map_err(io::Error::other)?;
         wire.send_json(kind::SNAPSHOT, &SnapshotHead { vote, meta: snapshot.meta, bytes }).await?;

@@ -1,8 +1,7 @@
-//! A node that does not lead passes the refusals that it has counted to the leader, which alone can
-//! write the audit trail.
+//! Forwards a follower's refusal counts to the leader, because only the leader can write the audit
+//! trail.
 //!
-//! It does not know what a refusal means. `metrics/denied.rs` has the sums, and `server.rs`
-//! receives them.
+//! `metrics/denied.rs` aggregates the counts, and `server.rs` receives them.
 
 use std::io;
 use std::time::Duration;

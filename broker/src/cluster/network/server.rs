@@ -86,7 +86,7 @@ async fn converse<F: Files>(stream: TcpStream, peer: SocketAddr, server: Arc<Ser
         io::Result::Ok(())
     };
     if let Err(error) = ended.await {
-        tracing::debug!(%peer, %error, "a connection of another node has ended");
+        tracing::debug!(%peer, %error, "peer connection closed");
     }
 }
 
@@ -112,7 +112,7 @@ impl<F: Files> Server<F> {
         }
         if own.is_none() && !hello.probe && hello.cluster.is_some() {
             let cluster = hello.cluster.clone();
-            tracing::info!(node = hello.from, cluster, "this node is added to a cluster");
+            tracing::info!(node = hello.from, cluster, "this node was added to a cluster");
             self.log
                 .change_hard_state(move |hard_state| hard_state.cluster_id = cluster)
                 .await
@@ -198,7 +198,7 @@ impl<F: Files> Server<F> {
         }
         let ended = self.ended.read().await;
         if *ended {
-            return Err(io::Error::other("this node starts again from a snapshot"));
+            return Err(io::Error::other("this node is restarting from a snapshot"));
         }
         match kind {
             kind::APPEND => {
@@ -247,12 +247,15 @@ impl<F: Files> Server<F> {
                 Err(broken("this node does not vote before it has caught up"))
             }
             kind::ELECT => {
-                tracing::info!(node = hello.from, "the leader hands over to this node");
+                tracing::info!(
+                    node = hello.from,
+                    "the leader is transferring leadership to this node"
+                );
                 rpc::elect(&self.raft, &self.flags).await.map_err(io::Error::other)?;
                 wire.send(kind::ELECTING, &[]).await
             }
             kind::LEAVE | kind::REFUSALS if self.flags.leads().is_none() => {
-                Err(broken("this node does not lead"))
+                Err(broken("this node is not the leader"))
             }
             kind::LEAVE => {
                 let Delegation { mut invited, claimed } = json(&body)?;
@@ -283,7 +286,7 @@ impl<F: Files> Server<F> {
     fn lacks(&self, bytes: u64) -> String {
         self.flags.missing_bytes.store(bytes, Ordering::Release);
         let text = format!(
-            "node {} cannot catch up: its disk needs {} more room",
+            "node {} cannot catch up: its disk needs {} more space",
             self.identity.node_id,
             quantity::bytes(bytes)
         );
@@ -302,11 +305,13 @@ impl<F: Files> Server<F> {
     ) -> io::Result<()> {
         let Ok(mut room) = self.receiving.try_lock() else {
             return wire
-                .send_json(kind::REFUSED, &Refused::because("another snapshot is being taken"))
+                .send_json(kind::REFUSED, &Refused::because("another snapshot is being received"))
                 .await;
         };
         let vote = self.raft.metrics().borrow().vote;
-        let Some(last) = head.meta.last_log_id else { return Err(broken("a snapshot of nothing")) };
+        let Some(last) = head.meta.last_log_id else {
+            return Err(broken("the snapshot has no last log id"));
+        };
         let wanted = self.wants(head.vote, last).await?;
         if wanted && !*self.ended.read().await {
             match room.find(&self.data_dir, head.bytes)? {
@@ -319,7 +324,7 @@ impl<F: Files> Server<F> {
                 }
             }
         } else if wanted {
-            return Err(io::Error::other("this node starts again"));
+            return Err(io::Error::other("this node is restarting"));
         }
         wire.send_json(kind::SNAPSHOT_WANTED, &SnapshotWanted { wanted, vote }).await?;
         if !wanted {
@@ -346,13 +351,13 @@ impl<F: Files> Server<F> {
             data_dir::discard_data(&self.data_dir)?;
             *ended = true;
             tracing::warn!(
-                "the leader's snapshot has no room beside this node's old data, so the node \
-                 deletes that. It votes again when it has caught up"
+                "not enough disk space for both the leader's snapshot and this node's old data; \
+                 deleting the old data. The node votes again once it has caught up"
             );
             // The receiver is gone only during a stop. The next start finds the marker.
             let _ = self.replaced.send(());
         }
-        Err(io::Error::other("this node makes room for the snapshot"))
+        Err(io::Error::other("this node is freeing disk space for the snapshot"))
     }
 
     /// Builds a snapshot beside the old data, and restarts the node from it.
@@ -375,7 +380,7 @@ impl<F: Files> Server<F> {
                 kind::CHUNK => {
                     let (crc, chunk) = body
                         .split_first_chunk::<4>()
-                        .ok_or_else(|| broken("a chunk without its checksum"))?;
+                        .ok_or_else(|| broken("a snapshot chunk has no checksum"))?;
                     if crc32c::crc32c(chunk) != u32::from_le_bytes(*crc) {
                         return Err(broken(format!(
                             "chunk {} of the snapshot does not match its checksum",
@@ -412,7 +417,7 @@ impl<F: Files> Server<F> {
         // leader meanwhile, so it checks again.
         let mut ended = self.ended.write().await;
         if !self.wants(head.vote, last).await? {
-            return Err(io::Error::other("the log has gone on without the snapshot"));
+            return Err(io::Error::other("the snapshot became obsolete during the transfer"));
         }
         let data_dir = self.data_dir.clone();
         blocking(move || data_dir::complete_incoming(&data_dir)).await?;

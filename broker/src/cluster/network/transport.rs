@@ -85,7 +85,7 @@ impl Wire {
                     tracing::info!(%peer, "another node uses TLS, and this one has no --tls-cert; \
                         the other node may continue without TLS");
                 }
-                return Err(io::Error::new(io::ErrorKind::Unsupported, "it speaks TLS"));
+                return Err(io::Error::new(io::ErrorKind::Unsupported, "the peer uses TLS"));
             }
             _ => (Either::Left(stream), None),
         };

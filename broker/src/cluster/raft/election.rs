@@ -1,5 +1,5 @@
 //! Pre-vote and election backoff. A node campaigns only if a majority of the voters would vote for
-//! it. A voter says so if it has no recent leader, and its log is not ahead of the candidate's.
+//! it. A voter agrees if it has no recent leader, and its log is not ahead of the candidate's.
 //!
 //! Without the first condition, a partitioned node would keep raising its term, and depose a
 //! healthy leader when it returns. Without the second, a node with a stale log would keep voting
@@ -69,7 +69,7 @@ pub(crate) async fn watch<F: Files, A>(
     let mut hung = false;
     loop {
         if let Err(error) = healing::look(log).await {
-            tracing::warn!(error = %chain(&error), "the node cannot save that it has caught up");
+            tracing::warn!(error = %chain(&error), "cannot record that this node has caught up");
         }
         // A leader whose disk hangs stops its heartbeats, so that the others elect a new one.
         let hangs = disk.hangs(log);
@@ -95,9 +95,7 @@ pub(crate) async fn watch<F: Files, A>(
             if leaderless_since.is_none() && raft.metrics().borrow().state == ServerState::Follower
             {
                 leaderless_since = Some(now());
-                tracing::info!(
-                    "this node hears no leader; it asks the others whether they would vote for it"
-                );
+                tracing::info!("no contact with a leader; starting a pre-vote");
             }
             // Nothing can be published while a node with a low disk leads.
             let goes_last = flags.low.load(Ordering::Acquire)

@@ -2,7 +2,7 @@
 //! the last purged entry.
 //!
 //! It is one small file that is replaced atomically, so a crash leaves either the old or the new
-//! state. This module does not decide when the state changes. Read on in `log.rs`.
+//! state. This module does not decide when the state changes. See `log.rs`.
 
 use std::io;
 
@@ -81,9 +81,9 @@ pub(crate) enum HardStateError {
     Io { file: String, action: &'static str, source: io::Error },
     /// The file is damaged.
     #[error(
-        "{file} is damaged, and without it this node could vote twice; it cannot come back under \
-         its number. Remove it from the cluster (`qwer-q cluster remove`), empty its data \
-         directory, and start it with a new --cluster-node-id to add it again"
+        "{file} is damaged, and without it this node could vote twice; it cannot rejoin with the \
+         same id. Remove it from the cluster (`qwer-q cluster remove`), empty its data directory, \
+         and start it with a new --cluster-node-id to add it again"
     )]
     Damaged { file: String },
     /// A newer version wrote it.
@@ -166,12 +166,12 @@ impl HardState {
         let json = serde_json::to_vec(self).expect("numbers and text");
         let new = format!("{NAME}.new");
         if files.list().map_err(io("listing the directory"))?.contains(&new) {
-            files.remove(&new).map_err(io("removing an unfinished one"))?;
+            files.remove(&new).map_err(io("removing a leftover temporary file"))?;
         }
-        let file = files.create(&new).map_err(io("creating its successor"))?;
+        let file = files.create(&new).map_err(io("creating the replacement file"))?;
         file.write_at(0, &[&checksum(&json)[..], &json].concat())
-            .map_err(io("writing its successor"))?;
-        file.sync_data().map_err(io("syncing its successor"))?;
+            .map_err(io("writing the replacement file"))?;
+        file.sync_data().map_err(io("syncing the replacement file"))?;
         files.rename(&new, NAME).map_err(io("replacing it"))?;
         files.sync_dir().map_err(io("syncing the directory"))
     }

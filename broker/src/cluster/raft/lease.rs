@@ -1,7 +1,7 @@
 //! The leader lease: the time in which no other node can have been elected.
 //!
 //! A follower refuses its vote for [`ELECTION_MAX`](crate::limits::ELECTION_MAX) after each request
-//! of its leader, and after a start. So the lease runs from the moment at which the leader sent a
+//! of its leader, and after startup. So the lease runs from the moment at which the leader sent a
 //! request that a quorum has answered. The leader always counts toward that quorum. Its clock
 //! includes the time in which its machine was suspended (`moment.rs`).
 //!

@@ -55,7 +55,7 @@ pub(crate) enum LogError {
     #[error(transparent)]
     InvalidEntry(#[from] InvalidEntry),
     /// The thread is gone.
-    #[error("the log's thread has stopped")]
+    #[error("the Raft log thread has stopped")]
     Stopped,
 }
 
@@ -558,7 +558,7 @@ impl<F: Files> Writer<F> {
                 if !self.failed
                     && let Err(error) = self.journal.close()
                 {
-                    tracing::error!(error = %chain(&error), "the log cannot be closed");
+                    tracing::error!(error = %chain(&error), "cannot close the Raft log");
                 }
                 // The thread holds the directory's lock, too. A panic in it has been logged.
                 let _ = self.spare.map(JoinHandle::join);
@@ -589,8 +589,8 @@ impl<F: Files> Writer<F> {
             }
             Job::Spare(outcome) => {
                 if let Err(error) = self.journal.add_spare(outcome) {
-                    tracing::warn!(%error, "no spare journal segment; the next one is written \
-                        when it is needed");
+                    tracing::warn!(%error, "cannot prepare a spare journal segment; the next \
+                        segment will be created on demand");
                 }
             }
             Job::Reuse => self.reuse(),
@@ -643,7 +643,7 @@ impl<F: Files> Writer<F> {
         }
         let outcome = outcome.and_then(|()| self.write(batch, &mut places));
         if let Err(error) = &outcome {
-            tracing::error!(error = %chain(error), "the log cannot be written");
+            tracing::error!(error = %chain(error), "cannot write the Raft log");
             self.fail();
         }
         for callback in callbacks {
@@ -718,8 +718,8 @@ impl<F: Files> Writer<F> {
         match spawned {
             Ok(thread) => self.spare = Some(thread),
             Err(error) => {
-                tracing::warn!(%error, "no thread for a spare journal segment; the next one is \
-                    written when it is needed")
+                tracing::warn!(%error, "cannot start a thread to prepare a spare journal segment; \
+                    the next segment will be created on demand")
             }
         }
     }

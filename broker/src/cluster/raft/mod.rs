@@ -1,8 +1,8 @@
 //! Raft: the log, state machine and snapshots that openraft needs, and what this broker adds to it:
 //! pre-vote and the leader lease.
 //!
-//! It does not know how requests travel; `network/` and the simulation carry them. Read on in
-//! `types.rs`, `log.rs` and `rpc.rs`.
+//! It is independent of the transport, which `network/` or the simulation provides. See `types.rs`,
+//! `log.rs` and `rpc.rs`.
 
 pub(super) mod applied_state;
 pub(super) mod apply_queue;

@@ -1,7 +1,7 @@
 //! A point in time on a clock that includes suspend. `Instant` stops while the machine is
 //! suspended, so it would make a lease too long.
 //!
-//! It does not know which clock that is: `runtime.rs` reads it. Read on in `lease.rs`.
+//! `runtime.rs` reads the clock, and `lease.rs` uses it.
 
 use std::ops::Add;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Raft's entries as records of the journal and as parts of a frame. Raft's index `i` is the
-//! journal's `i + 1`, whose first is 1.
+//! Encodes Raft entries as journal records and as parts of a frame. Raft's index `i` is the
+//! journal's `i + 1`, because the journal starts at 1.
 //!
 //! | kind | entry | payload |
 //! |---|---|---|
@@ -22,7 +22,7 @@ const TURN: u8 = 66;
 
 /// A record that is no entry of a cluster's log.
 #[derive(Debug, thiserror::Error)]
-#[error("record {index} of kind {kind} is no entry of a cluster's log: {reason}")]
+#[error("record {index} of kind {kind} is not a valid Raft log entry: {reason}")]
 pub(crate) struct InvalidEntry {
     index: u64,
     kind: u8,
@@ -75,8 +75,7 @@ pub(crate) fn log_id_of(record: &Record<'_>) -> Result<LogId, InvalidEntry> {
         _ => Err(InvalidEntry {
             index,
             kind,
-            reason: "this kind is written by a broker that runs alone, or by a newer version"
-                .to_owned(),
+            reason: "this kind is written by a standalone broker or by a newer version".to_owned(),
         }),
     }
 }

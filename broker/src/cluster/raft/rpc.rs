@@ -1,4 +1,4 @@
-//! What a node adds to Raft's RPCs on any transport: a commit index that is limited to what is
+//! Transport-independent additions to Raft's RPCs: a commit index that is limited to what is
 //! synced, the leader lease, and the rule that a node which has lost its log does not vote.
 
 use openraft::AsyncRuntime;
@@ -28,14 +28,14 @@ pub(crate) enum RpcError {
     Raft(#[from] Fatal<u64>),
     #[error(transparent)]
     Log(#[from] LogError),
-    #[error("the entries do not follow the one before them")]
+    #[error("the entries are not contiguous with the previous log entry")]
     Gap,
-    #[error("this node hears a leader or has just started, so it does not ask for votes")]
+    #[error("not requesting votes, because this node has an active leader or has just started")]
     Following,
     /// The node is empty, and too few voters have told it their term.
     #[error(
-        "this node has an empty disk, and follows no leader before a majority of the others has \
-         answered; these do not: {silent:?}"
+        "this node has no data and cannot follow a leader until a majority of its peers respond; \
+         no response from {silent:?}"
     )]
     TermUnknown { silent: Vec<u64> },
 }

@@ -1,4 +1,4 @@
-//! Which segments of its journal a node may reuse: those that Raft has purged and a checkpoint
+//! Decides which journal segments a node may reuse: those that Raft has purged and a checkpoint
 //! covers, unless large messages stay in them.
 //!
 //! A snapshot may read such messages after a later checkpoint has removed them. So it pins the

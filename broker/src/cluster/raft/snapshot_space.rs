@@ -1,5 +1,5 @@
-//! Whether a snapshot fits on a node's disk: beside its old data, only in place of it, or not at
-//! all.
+//! Decides whether a snapshot fits on a node's disk: beside its old data, only in place of it, or
+//! not at all.
 //!
 //! The old data is not needed: a majority has committed the end of the snapshot without this node.
 //! `bootstrap/data_dir.rs` deletes it.

@@ -1,5 +1,5 @@
-//! The shard as Raft's state machine: what is committed goes into its queue, and its checkpoints
-//! are the snapshots.
+//! Adapts the shard as Raft's state machine. Committed entries go into its apply queue, and its
+//! checkpoints serve as snapshots.
 
 use std::sync::Arc;
 
@@ -124,7 +124,7 @@ impl<F: Files> RaftStateMachine<Raft> for StateMachine<F> {
 
 /// The node installs snapshots itself, and never passes one to openraft.
 #[derive(Debug, thiserror::Error)]
-#[error("snapshots are taken in by `network/` and the start that follows")]
+#[error("snapshots are installed by the network layer and a restart, not by the state machine")]
 struct Elsewhere;
 
 /// Presents the last checkpoint as a snapshot.

@@ -48,7 +48,7 @@ impl<F: Files> Watch<F> {
                     leader = Some((now.current_leader, now.current_term));
                     match now.current_leader {
                         Some(node) => {
-                            tracing::info!(leader = node, term = now.current_term, "a node leads")
+                            tracing::info!(leader = node, term = now.current_term, "leader elected")
                         }
                         None => tracing::info!(term = now.current_term, "no node leads"),
                     }

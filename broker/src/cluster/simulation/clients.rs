@@ -1,6 +1,6 @@
-//! Publishers, which send a message again under its idempotency key until somebody acknowledges it,
-//! and consumers, which work, fail, forget and come back; others ask how much there is. All look
-//! for the node that serves by asking.
+//! Simulated clients. Publishers retry with an idempotency key until they are acknowledged.
+//! Consumers handle, fail or abandon messages, and reconnect. Other clients query message counts.
+//! All of them probe the nodes to find the leader.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

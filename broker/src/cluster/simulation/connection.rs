@@ -1,6 +1,6 @@
-//! Clients' connections: what a client sends comes to the shard as the commands that `net/` makes
-//! of it, and what the shard writes for it goes back as frames. Both keep their order. Whatever is
-//! lost on the way breaks the connection, as with TCP.
+//! Simulated client connections. Requests reach the shard as the commands that `net/` would
+//! produce, and replies return as frames. As with TCP, both directions are ordered, and any loss
+//! breaks the connection.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;

@@ -1,4 +1,5 @@
-//! The history of a run, and the safety rules across all nodes. A broken rule is a panic.
+//! Records the history of a run and checks the safety invariants across all nodes. A violation
+//! panics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -1,5 +1,4 @@
-//! Lanes, priorities and the limits of the queue, which every fourth seed has, and the rules for
-//! them.
+//! Checks the invariants of lanes, priorities and queue limits, which every fourth seed enables.
 //!
 //! It sees only what clients could see, and when a shard has opened leases. It knows nothing of
 //! dispatch. A broken rule is a panic.

@@ -2,8 +2,8 @@
 //! disk, the state machine, the lease, healing and the leadership's rules are the real ones; the
 //! network, the disks, the clocks and the order of all steps follow from the seed.
 //!
-//! Read on in `world/` (a run), `ledger.rs` and `limits.rs` (what must hold), `shard.rs` (what
-//! stands in for the shard) and `runtime.rs` (the executor). docs/testing.md says what is tried;
+//! See `world/` (a run), `ledger.rs` and `limits.rs` (what must hold), `shard.rs` (what stands in
+//! for the shard) and `runtime.rs` (the executor). docs/testing.md explains what is tried;
 //! `cargo xtask simulate --cluster --seed N` (`QWERQ_SIM_SEED`) replays a seed.
 
 mod clients;

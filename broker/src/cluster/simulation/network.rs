@@ -1,6 +1,6 @@
-//! The network between nodes, and between clients and nodes: it delays, loses, repeats and
-//! reorders, and its links fail in one direction or both. What travels between nodes is encoded as
-//! `network/` encodes it; what a node does with it is `rpc.rs`.
+//! The simulated network between nodes and clients. It delays, drops, duplicates and reorders
+//! messages, and its links fail in one or both directions. Peer messages use the encoding of
+//! `network/` and are handled by `rpc.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;

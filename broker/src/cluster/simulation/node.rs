@@ -1,6 +1,6 @@
-//! A node: its disk, which outlives it, and what runs while it is up. Starting one is what
-//! `node.rs` and `shard/start/` do with real directories: settle a snapshot, open, heal, begin
-//! where the log begins.
+//! A simulated node: a disk that survives restarts, and the tasks that run while the node is up.
+//! Startup mirrors `node.rs` and `shard/start/`: finish installing a snapshot, open the files,
+//! heal, and resume from the start of the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

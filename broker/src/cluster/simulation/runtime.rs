@@ -1,9 +1,9 @@
 //! The simulation's executor: one thread, a clock that jumps from timer to timer, and nodes whose
 //! clocks run at their own pace.
 //!
-//! A seed says which of the tasks that can go on goes on first, so the same seed takes the same
-//! steps. Tasks belong to nodes: a node that is paused takes no steps, and one that is killed loses
-//! its tasks where they stand. It knows nothing of Raft but openraft's trait.
+//! The seed determines the order of runnable tasks, so runs are reproducible. Each task belongs to
+//! a node. Pausing a node suspends its tasks, and killing it drops them. The executor's only tie to
+//! Raft is openraft's runtime trait.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

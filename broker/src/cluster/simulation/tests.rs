@@ -1,4 +1,4 @@
-//! The seeds that each run of the tests tries, and what shows that a seed means the same each time.
+//! Runs the simulation with the regular test seeds, and checks that it is deterministic.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;

@@ -1,6 +1,6 @@
-//! Code that waits on its thread, as a task of the simulation. It has a thread of its own, which
-//! runs only while the task is polled: the executor goes to that thread and comes back when the
-//! code waits, so that still one thing happens at a time, in the order of the seed.
+//! Runs blocking code as a simulation task. The code has its own thread, which runs only while the
+//! task is polled and yields to the executor when it blocks. Execution therefore stays sequential
+//! and deterministic.
 
 use std::any::Any;
 use std::cell::RefCell;

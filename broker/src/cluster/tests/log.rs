@@ -1,4 +1,4 @@
-//! What the log must keep through restarts.
+//! Tests that the Raft log survives restarts.
 
 use std::collections::BTreeSet;
 use std::path::Path;

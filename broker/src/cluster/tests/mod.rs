@@ -1,5 +1,5 @@
-//! The adapters on real disks: what openraft demands of storage, what the log must keep, how a
-//! snapshot takes the place of files, and how a node goes on alone.
+//! Tests the Raft adapters on real disks: openraft's storage requirements, log durability, snapshot
+//! installation and single-node recovery.
 
 mod log;
 mod recovery;

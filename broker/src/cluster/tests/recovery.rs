@@ -1,5 +1,4 @@
-//! A node that is left of a cluster goes on alone, also when the command that makes it do so was
-//! cut short.
+//! Tests the recovery of a cluster from one surviving node, including an interrupted recovery.
 
 use std::collections::BTreeMap;
 use std::path::Path;

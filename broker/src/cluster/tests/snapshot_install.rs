@@ -1,5 +1,4 @@
-//! A snapshot takes the place of a node's files: whole or not at all, wherever a crash comes in
-//! between.
+//! Tests that a snapshot replaces a node's files atomically, wherever a crash occurs.
 
 use std::fs;
 use std::path::Path;

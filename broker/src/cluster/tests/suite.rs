@@ -1,6 +1,6 @@
-//! Openraft's own storage suite over the real log and the real state machine. The shard's part is
-//! played here: it takes what is committed and writes a checkpoint of each entry. Taking a snapshot
-//! in is played as `network/` and `bootstrap/data_dir.rs` do it, without the sockets.
+//! Runs openraft's storage test suite against the real log and state machine. A fake shard
+//! checkpoints each committed entry. Snapshots are installed as in `network/` and
+//! `bootstrap/data_dir.rs`, but without sockets.
 
 use std::sync::Arc;
 

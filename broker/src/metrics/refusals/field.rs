@@ -1,4 +1,4 @@
-//! The field that the path of an error leads to. Indexes and map keys are left out, because they
+//! Reduces the path in an error to a field name. Indexes and map keys are left out, because they
 //! differ from message to message.
 
 use std::borrow::Cow;

@@ -1,8 +1,7 @@
-//! The last refusals of each queue: who sent the messages, what was wrong with them, and the
-//! beginning of one payload.
+//! Keeps the recent refusals of each queue: the sender, the error, and a prefix of one payload.
 //!
-//! The caller has checked the sender's right for the queue. The memory is bounded, whatever clients
-//! send. Read on in `queue.rs`, which folds the refusals of one queue.
+//! The caller has checked the sender's permission for the queue. The memory is bounded, whatever
+//! clients send. See `queue.rs`, which folds the refusals of one queue.
 
 mod field;
 mod payload;

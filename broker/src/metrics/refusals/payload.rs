@@ -1,5 +1,4 @@
-//! The kept beginning of a payload, in forms that people can read. The command line, REST and the
-//! dashboard use the same ones.
+//! Formats the retained prefix of a refused payload for the CLI, REST and the dashboard.
 
 use qwerq_proto::wire;
 

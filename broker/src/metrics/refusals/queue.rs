@@ -1,6 +1,6 @@
-//! The refusals of one queue, folded into rows by client, outcome, code, field and rule.
+//! Aggregates the refusals of one queue into rows by client, outcome, code, field and rule.
 //!
-//! It knows no other queue, and reads no clock.
+//! The caller supplies the time.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;

@@ -1,4 +1,5 @@
-//! Time and the limits. `tests/http/rest/refusals.rs` tries the ways in.
+//! Tests the timing and limits of refusal tracking. `tests/http/rest/refusals.rs` covers the
+//! interfaces.
 
 use qwerq_proto::ErrorCode;
 

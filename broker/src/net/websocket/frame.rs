@@ -1,7 +1,6 @@
-//! The framing of RFC 6455, as far as a server needs it: headers of a client's frames in, headers
-//! of its own out.
+//! Server-side RFC 6455 framing: parses the client's frame headers and writes the server's.
 //!
-//! It knows neither sockets nor what the frames carry.
+//! It performs no I/O and does not interpret payloads.
 
 use bytes::{Buf, BytesMut};
 
@@ -42,10 +41,10 @@ impl Header {
 pub(super) fn take_header(raw: &mut BytesMut) -> Result<Option<Header>, &'static str> {
     let &[first, second, ..] = raw.as_ref() else { return Ok(None) };
     if first & RESERVED != 0 {
-        return Err("a WebSocket frame has reserved bits set, and no extension was agreed on");
+        return Err("a WebSocket frame has reserved bits set, and no extension was negotiated");
     }
     if second & MASKED == 0 {
-        return Err("a WebSocket frame of a client is not masked");
+        return Err("a WebSocket frame from the client is not masked");
     }
     let short = second & !MASKED;
     let extended = match short {

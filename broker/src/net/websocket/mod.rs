@@ -2,7 +2,7 @@
 //!
 //! Written by hand, because libraries buffer whole messages: an unauthenticated client could make
 //! the broker hold 16 MiB. Here bytes pass through as they arrive, so the limits of frames hold as
-//! on TCP. `broker/http/src/ws.rs` has the handshake. Read on in `frame.rs`.
+//! on TCP. `broker/http/src/ws.rs` has the handshake. See `frame.rs`.
 
 mod frame;
 
@@ -192,14 +192,17 @@ impl<R> WebSocketSource<R> {
             TEXT => {
                 self.control_frames.close_code.store(UNSUPPORTED_DATA, Ordering::Relaxed);
                 return Err(malformed(
-                    "a text message carries no frames; send them in binary messages",
+                    "WebSocket text messages are not supported; send frames in binary messages",
                 ));
             }
             BINARY if self.in_message => {
                 return Err(malformed("a WebSocket message begins before the last one has ended"));
             }
             CONTINUATION if !self.in_message => {
-                return Err(malformed("a WebSocket message continues that has not begun"));
+                return Err(malformed(
+                    "a WebSocket continuation frame arrived for a message that \
+                    has not begun",
+                ));
             }
             BINARY => self.in_message = true,
             _ => {}

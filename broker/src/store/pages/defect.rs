@@ -1,4 +1,4 @@
-//! [`Defect`]: what a check of the pages reports.
+//! [`Defect`]: an inconsistency found by the page check.
 
 /// An inconsistency in LMDB's file.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -88,7 +88,7 @@ pub(super) fn meta_pages(file: &PageFile) -> io::Result<(Vec<Commit>, Vec<Defect
             // Both begin with commit 0.
             && (number == 0 || number % METAS == head);
         if !is_whole {
-            defects.push(defect(head, "a head of the file is damaged"));
+            defects.push(defect(head, "a meta page is damaged"));
         }
         if main.root >= METAS {
             commits.push(Commit { number, main: main.root, free: Some(free.root), last });
@@ -98,10 +98,7 @@ pub(super) fn meta_pages(file: &PageFile) -> io::Result<(Vec<Commit>, Vec<Defect
     if defects.is_empty()
         && !matches!(commits[..], [later, former] if later.number - former.number <= 1)
     {
-        defects.push(defect(
-            0,
-            "the heads of the file do not name two commits that follow each other",
-        ));
+        defects.push(defect(0, "the meta pages do not refer to consecutive commits"));
     }
     Ok((commits, defects))
 }

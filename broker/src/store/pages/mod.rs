@@ -1,9 +1,8 @@
-//! LMDB's file as plain bytes: whether its pages are consistent, which of them are free, and what
-//! can be salvaged.
+//! Inspects LMDB's file directly, to check page consistency, find free pages and salvage data.
 //!
-//! LMDB trusts its file. A page number that a flipped bit has changed, or a page behind the end of
-//! a file that was cut short, ends the process. So `survey.rs` looks at every page that the trees
-//! use before LMDB maps the file. `remains.rs` finds the entries of a damaged file. The layout is
+//! LMDB trusts its file. A page number that a flipped bit has changed, or a page beyond the end of
+//! a truncated file, crashes the process. So `survey.rs` looks at every page that the trees use
+//! before LMDB maps the file. `remains.rs` finds the entries of a damaged file. The layout is
 //! LMDB's (`mdb.c`: `MDB_meta`, `MDB_page`, `MDB_node`). What values mean is decided elsewhere.
 
 mod defect;

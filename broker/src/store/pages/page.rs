@@ -132,10 +132,10 @@ fn places(page: &[u8]) -> Vec<usize> {
 /// Whether the page is a branch, and its nodes. They fill it without gaps, and none is listed
 /// twice.
 fn look(page: &[u8], number: u64) -> Result<(bool, Vec<Node>), &'static str> {
-    let is_branch = kind(page, number).ok_or("a page of a tree cannot be read")? == IS_BRANCH;
+    let is_branch = kind(page, number).ok_or("a B-tree page cannot be read")? == IS_BRANCH;
     let (lower, upper) = (usize::from(u16_at(page, 12)), usize::from(u16_at(page, 14)));
     if lower < HEAD || lower > upper || upper > page.len() || !lower.is_multiple_of(2) {
-        return Err("a page does not say how full it is");
+        return Err("a page has invalid free space bounds");
     }
     let mut nodes = Vec::with_capacity((lower - HEAD) / 2);
     // If each node begins where another one ends, all these numbers cancel out.

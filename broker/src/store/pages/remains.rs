@@ -1,4 +1,4 @@
-//! [`Remains`]: the entries of a commit, as far as a damaged file still has them.
+//! [`Remains`]: the entries of a commit that can be recovered from a damaged file.
 //!
 //! The children of a lost page are neither in a tree nor free, so they can be found. A
 //! [`Classifier`] tells from their entries which table they belong to.
@@ -149,7 +149,7 @@ impl Remains {
             if adopt(&mut survey, classifier, |_| true)? && harmed.is_empty() {
                 survey.defects.push(Defect {
                     offset: file.offset(commit.main),
-                    what: "a tree has lost pages".to_owned(),
+                    what: "a B-tree has missing pages".to_owned(),
                     table: None,
                 });
             }
@@ -182,7 +182,7 @@ impl Remains {
                 if let Some(mended) = mended(&survey, entry, &is_sound)? {
                     survey.defects.push(Defect {
                         offset: mended.offset,
-                        what: "one bit of a value's place is wrong".to_owned(),
+                        what: "one bit of a value's location is wrong".to_owned(),
                         table: None,
                     });
                     *entry = mended;
@@ -196,7 +196,7 @@ impl Remains {
         }
         for table in &incomplete {
             if defects.iter().all(|defect| defect.table != Some(table)) {
-                let what = format!("not all pages of the table `{table}` are found");
+                let what = format!("some pages of the table `{table}` are missing");
                 defects.push(Defect {
                     offset: file.offset(commit.main.min(file.pages())),
                     what,

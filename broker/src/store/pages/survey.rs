@@ -1,7 +1,7 @@
 //! [`Survey`]: a walk over all pages of a commit. It does not read overflow pages.
 //!
-//! A start only asks whether there is a defect. With a [`Classifier`] the survey also collects the
-//! entries, and salvages damaged pages.
+//! Startup only checks whether there is a defect. With a [`Classifier`] the survey also collects
+//! the entries, and salvages damaged pages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -96,7 +96,7 @@ impl<'a> Survey<'a> {
             survey.defect(
                 commit.number % METAS,
                 None,
-                "a head of the file names a last page far behind its end",
+                "a meta page refers to a last page far beyond the end of the file",
             );
         }
         Ok(survey)
@@ -114,7 +114,7 @@ impl<'a> Survey<'a> {
             return Ok(());
         }
         if depth == DEPTH_MAX {
-            self.defect(number, Some(tree), "a tree has no end");
+            self.defect(number, Some(tree), "a B-tree exceeds the maximum depth");
             return Ok(());
         }
         let Some(page) = self.page(tree, number)? else { return Ok(()) };
@@ -124,7 +124,7 @@ impl<'a> Survey<'a> {
         };
         // The keys of the list of free pages are numbers, and have another order.
         if !page.is_branch && tree != FREE && !page.nodes.iter().all(is_found) {
-            self.defect(number, None, "a page is not where its tree looks for its keys");
+            self.defect(number, None, "a page has keys outside the range that its parent expects");
         }
         for (at, node) in page.nodes.iter().enumerate() {
             // The first key of a branch counts as the least, whatever it is.
@@ -164,7 +164,7 @@ impl<'a> Survey<'a> {
                 .table_of(&page)
                 .map_or(tree == LIST && !page.is_branch, |table| table != tree && tree != UNKNOWN)
             {
-                self.defect(number, Some(tree), "a tree names a page of another one");
+                self.defect(number, Some(tree), "a B-tree refers to a page of another tree");
                 return Ok(None);
             }
             self.owners.insert(number, tree);
@@ -176,7 +176,7 @@ impl<'a> Survey<'a> {
     /// An entry of the list of tables.
     fn table(&mut self, number: u64, page: &Page, node: &Node) {
         if node.flags != IS_TREE || node.size != TREE_BYTES {
-            return self.defect(number, Some(LIST), "an entry of the list of tables is none");
+            return self.defect(number, Some(LIST), "the table list has an invalid entry");
         }
         let name = node.key(&page.bytes);
         let wrong_bits = |table: &str| {
@@ -197,7 +197,7 @@ impl<'a> Survey<'a> {
         match node.flags {
             0 => {}
             IS_BIG => drop(self.take_value(None, page, node)),
-            _ => self.defect(number, None, "an entry is of no kind that a table has"),
+            _ => self.defect(number, None, "a table entry has an unknown type"),
         }
         if self.classifier.is_some() {
             self.entries.entry(table).or_default().push(Entry::of(self.file, number, page, node));
@@ -222,7 +222,7 @@ impl<'a> Survey<'a> {
             .and_then(|count| usize::try_from(count).ok())
             .filter(|count| *count <= numbers.len());
         let Some(count) = count else {
-            self.defect(holder, Some(FREE), "an entry of the list of free pages is none");
+            self.defect(holder, Some(FREE), "the free page list has an invalid entry");
             return Ok(());
         };
         let is_reusable = u64_at(key, 0) < self.commit.number;
@@ -233,7 +233,7 @@ impl<'a> Survey<'a> {
                 self.defect(
                     holder,
                     Some(FREE),
-                    "the list of free pages names one that is in use, or none",
+                    "the free page list refers to a page that is in use or invalid",
                 );
                 return Ok(());
             }
@@ -258,11 +258,7 @@ impl<'a> Survey<'a> {
         let is_there = self.classifier.is_none()
             || self.file.value_pages(first).is_ok_and(|pages| pages == Some(count));
         if !is_there {
-            self.defect(
-                first,
-                tree,
-                "a value does not begin where it should, or has another length",
-            );
+            self.defect(first, tree, "a value has an unexpected location or length");
             return None;
         }
         if let Some(twice) = (first..first + count).find(|number| self.mark(*number)) {
@@ -284,7 +280,7 @@ impl<'a> Survey<'a> {
                 first,
                 tree,
                 &format!(
-                    "the file ends at byte {}, and a page that is in use lies behind that",
+                    "the file ends at byte {}, and a page that is in use lies beyond that",
                     self.file.bytes
                 ),
             );

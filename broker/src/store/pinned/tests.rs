@@ -1,4 +1,5 @@
-//! Large messages that stay in a journal, which reuses its segments as soon as it may.
+//! Tests large messages that stay in the journal, with a journal that reuses segments as early as
+//! possible.
 
 use std::io;
 use std::sync::{Arc, Mutex};

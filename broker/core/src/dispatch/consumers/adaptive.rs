@@ -1,5 +1,6 @@
-//! The adaptive prefetch. Prefetched messages escape priorities and fair scheduling. So under those
-//! a consumer holds only as many as it handles at once, or as it settled in the last 100 ms.
+//! Adaptive prefetch. Prefetched messages bypass priorities and fair scheduling. When those are in
+//! use, a consumer holds only as many messages as it handles concurrently, or as it settled in the
+//! last 100 ms.
 //!
 //! A window only shrinks as time passes. So it opens when a lease ends, and it is narrowed when its
 //! consumer is about to get a message.

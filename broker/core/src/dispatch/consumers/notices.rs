@@ -1,4 +1,4 @@
-//! Notices for subscriptions that follow controls: a lease has ended, or its message is recalled.
+//! Notifies subscriptions that follow controls when a lease ends or its message is recalled.
 //!
 //! Dispatch recalls prefetched messages at a pause, under a new limit or filter, and when a more
 //! urgent message finds no credit. Only the client knows what has begun, so the client releases

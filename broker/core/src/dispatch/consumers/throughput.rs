@@ -1,4 +1,5 @@
-//! How fast a consumer or a group settles its messages. A settlement costs a few additions.
+//! Measures how fast a consumer or group settles messages, at the cost of a few additions per
+//! settlement.
 //!
 //! It does not affect deliveries. `inspect/` reads it.
 

@@ -1,6 +1,6 @@
-//! Explains why a message, an ordering key or a group does not move. The shard writes the
-//! sentences, and adds what only payloads tell: ids and dead letters. `explain_flow.rs` covers
-//! limits and the order of lanes.
+//! Explains why a message, an ordering key or a group is not making progress. The shard writes the
+//! sentences, and adds details that require payloads: ids and dead letters. `explain_flow.rs`
+//! covers limits and the order of lanes.
 
 use crate::dispatch::context::Context;
 use crate::dispatch::inspect::obstacle::{Consumers, Obstacle};

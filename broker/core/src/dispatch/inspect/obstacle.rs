@@ -1,4 +1,4 @@
-//! [`Obstacle`]: the reasons why a message does not move.
+//! [`Obstacle`]: the reasons why a message is not being delivered.
 
 use crate::ids::{Seq, SessionId};
 use crate::properties::Priority;

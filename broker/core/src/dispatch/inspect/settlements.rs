@@ -1,5 +1,5 @@
-//! Whether a proposed settlement holds anything up until it is durable. The shard may commit the
-//! others later.
+//! Decides whether other work is blocked until a proposed settlement is durable. If not, the shard
+//! may defer its commit.
 
 use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::Seq;

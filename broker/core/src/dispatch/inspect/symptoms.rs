@@ -1,10 +1,10 @@
-//! What is wrong with a group: nobody consumes, a handler hangs, a key is blocked, a message keeps
-//! failing, or messages are late.
+//! Detects problems in a group: no consumers, a hung handler, a blocked key, a repeatedly failing
+//! message, or late messages.
 //!
-//! Each of these states is normal for a moment, so each has a time from which it counts. A symptom
-//! ends with its cause. Only the time at which a group fell behind is remembered from one check to
-//! the next. The work for a healthy group is a few comparisons. The broker's module `troubles`
-//! ranks the symptoms.
+//! Each of these states is normal for a moment, so each has a minimum duration. A symptom ends with
+//! its cause. Only the time at which a group fell behind is remembered from one check to the next.
+//! The work for a healthy group is a few comparisons. The broker's module `troubles` ranks the
+//! symptoms.
 
 use rustc_hash::FxHashMap;
 

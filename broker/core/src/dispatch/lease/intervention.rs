@@ -1,5 +1,4 @@
-//! What an operator does with one message of one group: retry it now, make it a dead letter, or
-//! drop it.
+//! Operator actions on one message of one group: retry it now, dead-letter it, or drop it.
 //!
 //! Each intervention is one of the proposals that consumers cause too, so no entry knows of
 //! operators. The queue's `on_failure` and `max_deliveries` do not apply: the operator has chosen.

@@ -7,9 +7,9 @@
 //! suspect beside what it still has. While a suspect is leased nothing else goes to its consumer. A
 //! group isolates one suspect at a time. Which messages are suspects is in `select/suspects.rs`.
 //!
-//! A suspect skips the turns of lanes and priorities, but obeys limits and pauses. Nobody is
-//! reserved for one that cannot go. A pull with receipts takes suspects first, but not alone
-//! (`receipts.rs`).
+//! A suspect skips the turns of lanes and priorities, but obeys limits and pauses. No consumer is
+//! reserved for a suspect that cannot be delivered. A pull with receipts takes suspects first, but
+//! not alone (`receipts.rs`).
 
 use crate::dispatch::context::Context;
 use crate::dispatch::select::choice::Picked;

@@ -1,4 +1,4 @@
-//! How a lease is granted, acknowledged, extended and ended.
+//! Grants, acknowledges, extends and ends leases.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Dead letters that the shard writes later, because the disk has no room or the batch is full.
-//! Their messages wait for no consumer.
+//! Tracks messages whose dead-lettering is postponed because the disk or the batch is full. They
+//! are not delivered in the meantime.
 //!
 //! The shard keeps the dead letters. After a restart it has none, and their messages are delivered
 //! or expire again.

@@ -1,4 +1,5 @@
-//! Which leased messages have begun, and which wait in their client.
+//! Tracks which leased messages are being handled, and which are still in the client's prefetch
+//! buffer.
 //!
 //! A renewal may report that. Until one does, the oldest `concurrency` leases of a subscription
 //! count as begun. Under a rate, a subscription that follows controls reports each start, and may

@@ -1,8 +1,8 @@
 //! Receipts: a message is settled or hidden by its position and attempt, without its lease id. That
 //! also works after the lease has ended, and after a restart, unless a later delivery exists.
 //!
-//! A receipt is no proof: the shell signs it. `consumers/pull.rs` opens the pulls that have
-//! receipts, and `select/key_batches.rs` has their runs.
+//! The core does not authenticate receipts; the broker signs them. `consumers/pull.rs` opens the
+//! pulls that have receipts, and `select/key_batches.rs` batches their messages by key.
 
 use std::ops::Bound;
 

@@ -1,8 +1,8 @@
-//! Leases with receipts go into the state and come back from it, so that their messages stay hidden
-//! after a restart or a failover.
+//! Persists and restores leases with receipts, so that their messages stay hidden after a restart
+//! or failover.
 //!
-//! A restored lease has no subscription and a new number. The state has the number that its receipt
-//! knows.
+//! A restored lease has no subscription and a new number. The state keeps the original number,
+//! which the receipt refers to.
 
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;

@@ -1,10 +1,10 @@
 //! The progress of a group's filter, and the settlement of messages that do not match.
 //!
 //! A filter runs ahead of the group's cursor, and needs no consumer. The cursor takes only what has
-//! passed it, so any other message never meets a lane, an ordering key or a limit. This file knows
-//! no payload and no expression: the shard gives each [`Verdict`], and decides how many it gives in
-//! one turn. Only settlements are durable, so each start evaluates the messages again that wait.
-//! `unmatched.rs` decides about a message that no group takes.
+//! passed it, so any other message never meets a lane, an ordering key or a limit. The shard
+//! evaluates the expression, supplies each [`Verdict`], and limits their number per turn. Only
+//! settlements are durable, so waiting messages are evaluated again after a restart. `unmatched.rs`
+//! decides about a message that no group takes.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! [`HeldKeys`]: the ordering key that each holder has, in the order of the positions.
+//! [`HeldKeys`]: an ordered map from a message's position to the ordering key that it holds.
 //!
 //! Holders are mostly neighbours. So the tree has one node for a block of positions, and most
 //! changes only write into a block.

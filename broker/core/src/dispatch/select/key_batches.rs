@@ -3,8 +3,8 @@
 //!
 //! The first message holds the key. The others keep their places among those that wait for it
 //! (`keys.rs`), also while they are leased. One that comes back is *parked* until it holds the key,
-//! or until the pull that has got the one before it takes it. So the same messages come again in
-//! order. The holder of the key goes at once, also while later ones are leased.
+//! or until the pull that has got the one before it takes it. So the same messages are redelivered
+//! in order. The holder of the key is delivered immediately, also while later ones are leased.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! The lanes of a group: what waits in each, how much it has in flight, and whether it can go.
+//! Tracks each lane of a group: its waiting messages, its in-flight count, and whether it may
+//! deliver.
 //!
 //! Each change of a lane ends in [`Lanes::arrange`], which updates its rank or frees it. The
 //! unnamed lane is never freed. Messages that are settled or expire while they wait are removed

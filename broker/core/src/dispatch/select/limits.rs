@@ -1,4 +1,4 @@
-//! The limits of groups and lanes, and which of them holds a group back.
+//! Enforces group and lane limits, and reports which limit is blocking a group.
 //!
 //! The settings are in [`controls`](crate::controls). `meter.rs` counts deliveries against a rate.
 

@@ -1,7 +1,6 @@
-//! [`Line`]: messages that wait, the most urgent first, and among those the oldest.
+//! [`Line`]: a priority queue of waiting messages, ordered by priority and then by age.
 //!
-//! It knows positions and priorities, and nothing else of a message. `lanes.rs` has one for each
-//! lane.
+//! It stores only positions and priorities. `lanes.rs` keeps one per lane.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;

@@ -1,5 +1,5 @@
-//! Selects the message that a group delivers next. Read `eligibility.rs` (which messages can go),
-//! `limits.rs` (when), then `choice.rs` (which goes first).
+//! Selects the message that a group delivers next. Read `eligibility.rs` (which messages are
+//! deliverable), `limits.rs` (when), then `choice.rs` (which goes first).
 
 pub(super) mod budget;
 pub(super) mod choice;

@@ -1,7 +1,7 @@
-//! Messages that a group had settled by a former filter, and must evaluate again. They join its
-//! lanes behind the cursor.
+//! Reopens messages that a group's previous filter settled, so that they are evaluated again. They
+//! join the group's lanes behind the cursor.
 //!
-//! Leases stay. `unmatched.rs` decides which messages these are.
+//! Existing leases are unaffected. `unmatched.rs` decides which messages these are.
 
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;

@@ -1,5 +1,5 @@
-//! What becomes of a message when the filter of the last group that waits for it rejects it, and no
-//! group has handled it.
+//! Decides what happens to a message that no group has handled when the last remaining group's
+//! filter rejects it.
 //!
 //! | the message | what happens |
 //! |---|---|

@@ -1,8 +1,8 @@
-//! [`Chunk`]: the columns of 1,024 sequences.
+//! [`Chunk`]: columnar metadata for 1,024 consecutive sequence numbers.
 //!
 //! A full chunk's columns are as narrow as their numbers allow (`column.rs`). When most of its
 //! messages are gone, the columns keep only the others. A chunk does not know its neighbours.
-//! `stored.rs` has its bytes.
+//! `stored.rs` defines its encoding.
 
 mod stored;
 

@@ -1,4 +1,4 @@
-//! The row of a [`Chunk`].
+//! Encodes a [`Chunk`] as a store row.
 //!
 //! | part | bytes |
 //! |---|---|

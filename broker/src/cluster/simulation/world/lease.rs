@@ -1,5 +1,5 @@
-//! Runs in which a follower could break the promise that its leader's lease rests on, or a leader
-//! could outlast its lease. Chance seldom finds these moments.
+//! Scenarios in which a follower could break the promise behind its leader's lease, or a leader
+//! could outlast its lease. Random faults rarely produce them.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Runs in which a leader fails between the two entries of a removal. Chance seldom finds this
-//! moment.
+//! Scenarios in which a leader fails between the two entries of a node removal. Random faults
+//! rarely produce them.
 
 use std::time::Duration;
 
