@@ -1,4 +1,4 @@
-"""Registers what protobuf has to know of generated messages.
+"""Registers the descriptors of generated messages with protobuf.
 
 Protobuf keeps descriptors in a pool, which has each name once. The messages of this folder go into
 the pool that all of the program shares. Where something else has one of their names there, such as
@@ -16,11 +16,11 @@ from google.protobuf.descriptor import FileDescriptor
 from google.protobuf.descriptor_pool import Default, DescriptorPool
 from google.protobuf.message import Message
 
-# What files begin with that packages of PyPI bring for all programs. Where such a package is
+# Path prefixes of .proto files that PyPI packages also provide. Where such a package is
 # installed, its messages are used.
 _PUBLISHED = ("buf/", "google/", "validate/")
 
-# What says nothing about the bytes of a message, or may grow.
+# Descriptor fields that do not affect the encoding, or that may grow.
 _IGNORED = {
     "dependency",
     "json_name",
@@ -33,8 +33,9 @@ _IGNORED = {
 
 
 def register(files: Iterable[bytes], needed: Iterable[FileDescriptor]) -> DescriptorPool:
-    """The pool that has the files. Each comes after what it imports; `needed` are those that
-    protobuf has itself.
+    """Registers the files and returns their pool.
+
+    `files` must be in dependency order. `needed` lists the imports that ship with protobuf.
     """
     protos = [descriptor_pb2.FileDescriptorProto.FromString(file) for file in files]
     for proto in protos:

@@ -133,7 +133,8 @@ def main() -> None:
     for peer, measured in rates.items():
         published, consumed = (sorted(values)[1] for values in zip(*measured, strict=True))
         print(
-            f"{peer}: published {published:,.0f} msg/s, consumed and acknowledged {consumed:,.0f} msg/s"
+            f"{peer}: published {published:,.0f} msg/s, "
+            f"consumed and acknowledged {consumed:,.0f} msg/s"
         )
 
 

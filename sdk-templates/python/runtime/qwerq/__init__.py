@@ -1,9 +1,10 @@
-"""The Python client of QWER-Q: publishers, consumers and workers over one connection that comes
-back by itself.
+"""The Python client for QWER-Q, a typed, durable message queue.
 
-`connect` opens one, `Worker` runs handlers, `SyncClient` is for programs without an event loop.
-Generated code has types for them. Beside these are `qwerq.testing` (handlers without a broker),
-`qwerq.otel`, `qwerq.logging` and `qwerq.metrics` (hooks).
+Use `connect` with asyncio, `SyncClient` in blocking code, and `Worker` to run handlers. Each uses
+one connection and reconnects automatically. `qwer-q gen` generates typed wrappers for them.
+
+`qwerq.testing` runs handlers without a broker. `qwerq.otel`, `qwerq.logging` and `qwerq.metrics`
+provide hooks (middleware).
 """
 
 from __future__ import annotations

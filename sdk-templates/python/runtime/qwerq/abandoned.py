@@ -1,6 +1,4 @@
-"""Handlers that were cancelled and still run. Nobody waits for them, but they are counted, and
-logged if they do not end.
-"""
+"""Tracks handlers that keep running after cancellation, and logs those that are stuck."""
 
 from __future__ import annotations
 
@@ -13,7 +11,7 @@ from .report import log, printable
 __all__ = ["STUCK_AFTER", "Abandoned"]
 
 STUCK_AFTER = 5.0
-"""A handler that runs for so many seconds after its cancellation is stuck."""
+"""Seconds after cancellation at which a running handler is reported as stuck."""
 
 
 class Abandoned:
@@ -21,7 +19,7 @@ class Abandoned:
 
     def __init__(self, queue: str) -> None:
         self._queue = queue
-        # Each has the timer that logs it.
+        # Maps each handler to the timer that reports it as stuck.
         self.running: dict[Future[Any], asyncio.TimerHandle] = {}
 
     def add(self, handler: Future[Any], what: str) -> None:

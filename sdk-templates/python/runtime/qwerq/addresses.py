@@ -1,6 +1,4 @@
-"""Which address to dial next: the leader that was named, then the seeds in random order, each once.
-Knows no connection and no time.
-"""
+"""Parses broker addresses and orders them for dialing: the known leader, then random seeds."""
 
 from __future__ import annotations
 
@@ -13,33 +11,32 @@ from .errors import invalid
 __all__ = ["Route", "Seeds", "host_and_port", "seeds_of"]
 
 HOPS_MAX = 3
-"""Redirects that are followed in one round at most: nodes that name each other must not keep a
-client busy.
-"""
+"""The maximum redirects per round, so that a redirect loop cannot keep a client busy."""
 
 TLS = "qwerqs://"
-"""What begins the address of a broker that speaks TLS."""
+"""The address prefix that selects TLS."""
 
 PORT_DEFAULT = 9876
 
 
 class Seeds(NamedTuple):
-    """Where a client begins."""
+    """The configured broker addresses."""
 
     addresses: list[str]
     tls: bool
-    """One of them is for TLS: then all are, also those that nodes name."""
+    """Whether any address uses TLS. If so, all do, including redirect targets."""
 
 
 def seeds_of(address: str | Iterable[str]) -> Seeds:
-    """What a list such as `a:9876,b:9876` has, or several of them."""
+    """Parses one or more comma-separated address lists, such as `a:9876,b:9876`."""
     texts = [address] if isinstance(address, str) else list(address)
     given = [part.strip() for text in texts for part in text.split(",") if part.strip()]
     if not given:
-        raise invalid("no address is given; a broker's is host:port, such as localhost:9876")
+        raise invalid("no broker address was given; use host:port, such as localhost:9876")
     if any("@" in part or "?" in part for part in given):
         raise invalid(
-            "an address has no user, password or query; write HOST:PORT, and give the token by QWERQ_AUTH_TOKEN"
+            "an address may contain no user, password or query; use HOST:PORT, and set the token "
+            "in QWERQ_AUTH_TOKEN"
         )
     addresses = [part[len(TLS) :].rstrip("/") if part.startswith(TLS) else part for part in given]
     for part in addresses:
@@ -56,10 +53,11 @@ def host_and_port(address: str) -> tuple[str, int]:
         host = host[1:-1]
     elif ":" in host or "/" in host:
         raise invalid(
-            f"`{address}` is no address; a broker's is host:port, such as localhost:9876 or [::1]:9876"
+            f"`{address}` is not a valid address; use host:port, such as localhost:9876 or "
+            "[::1]:9876"
         )
     if not host or not (port.isascii() and port.isdecimal()) or not 0 < int(port) < 65536:
-        raise invalid(f"`{address}` is no address; a broker's is host:port, such as localhost:9876")
+        raise invalid(f"`{address}` is not a valid address; use host:port, such as localhost:9876")
     return host, int(port)
 
 
@@ -81,9 +79,7 @@ class Route:
         return address
 
     def redirect(self, leader: str) -> None:
-        """A node named the leader: it is next, unless it was dialled before or there were too many
-        such hops.
-        """
+        """Dials `leader` next, unless it was already tried or `HOPS_MAX` is reached."""
         if self._hops < HOPS_MAX and leader not in self._dialled:
             self._hops += 1
             self._waiting = [leader, *(address for address in self._waiting if address != leader)]

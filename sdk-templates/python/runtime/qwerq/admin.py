@@ -1,4 +1,4 @@
-"""Queues, groups and positions, as far as services need them; operators have the command line."""
+"""Administration of queues and consumer groups. The command line offers further operations."""
 
 from __future__ import annotations
 
@@ -36,19 +36,19 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class QueueInfo:
-    """What the broker says of a queue."""
+    """A snapshot of a queue's message counts and sequence numbers."""
 
     name: str
     depth: int
-    """Messages stored and not settled by all groups, delayed ones included."""
+    """The number of stored messages that some group has yet to settle, including delayed ones."""
     ready: int
     delayed: int
     backing_off: int
     in_flight: int
     first_seq: int
-    """The oldest stored position."""
+    """The sequence number of the oldest stored message."""
     next_seq: int
-    """The position that the next message gets."""
+    """The sequence number that the next message will get."""
 
 
 def _info(info: WireQueueInfo) -> QueueInfo:
@@ -65,7 +65,11 @@ def _info(info: WireQueueInfo) -> QueueInfo:
 
 
 class Admin:
-    """What services ask of a broker beside publishing and consuming."""
+    """Manages queues and consumer groups. Available as `Client.admin`.
+
+    Methods raise `RefusedError` if the broker refuses the request, for example because the queue
+    does not exist or the token lacks the permission.
+    """
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
@@ -81,9 +85,7 @@ class Admin:
         flow_control: str = "",
         needs_0_1_1: str = "",
     ) -> T:
-        """One request and its decoded reply. What repeats may be sent again after a lost
-        connection.
-        """
+        """Sends a request and decodes its reply. With `repeats`, it is resent after a reconnect."""
         request = Request(
             code,
             encode(message),
@@ -95,7 +97,7 @@ class Admin:
         return decode(reply, await self.send(request))
 
     async def send(self, request: Request) -> bytes:
-        """One request and the payload that answers it."""
+        """Sends a request and returns the payload of its reply."""
         payload, _ = await self._connection.request(request)
         return payload
 
@@ -123,8 +125,10 @@ class Admin:
         keep_finished_bytes: int | None = None,
         find_by: str | None = None,
     ) -> QueueInfo:
-        """Creates a queue; one that exists with the same options is no error. What is None is the
-        broker's default.
+        """Creates a queue, or succeeds if it already exists with the same options.
+
+        Options left as None use the broker's defaults. Raises `RefusedError` if the queue exists
+        with other options, or if the broker is too old for an option.
         """
         options = QueueOptions(
             mode=mode,
@@ -180,18 +184,18 @@ class Admin:
 
     @watched
     async def delete_queue(self, name: str) -> None:
-        """Deletes a queue with all that it holds."""
+        """Deletes a queue and all of its messages."""
         await self.ask(opcode.QUEUE_DELETE, QueueName(name), opcode.DONE, Done)
 
     @watched
     async def purge_queue(self, name: str) -> int:
-        """Deletes all messages of a queue, and says how many there were."""
+        """Deletes all messages in a queue and returns how many were deleted."""
         purged = await self.ask(opcode.QUEUE_PURGE, QueueName(name), opcode.QUEUE_PURGED, Purged)
         return purged.messages
 
     @watched
     async def queue_info(self, name: str) -> QueueInfo:
-        """Tells about a queue."""
+        """Returns a queue's current message counts and sequence numbers."""
         return _info(
             await self.ask(
                 opcode.QUEUE_INFO,
@@ -206,7 +210,7 @@ class Admin:
     async def create_group(
         self, queue: str, group: str, *, start_at: StartAt = "beginning"
     ) -> None:
-        """Creates a consumer group that begins there."""
+        """Creates a consumer group that starts at `start_at`, by default at the oldest message."""
         await self.ask(
             opcode.GROUP_CREATE,
             GroupRequest(queue, group, wire_start_at(start_at)),
@@ -216,7 +220,7 @@ class Admin:
 
     @watched
     async def seek(self, stream: str, group: str, to: StartAt) -> None:
-        """Makes a group of a stream go on there; its leases and attempts end."""
+        """Moves a stream's consumer group to `to`, ending its leases and resetting its attempts."""
         await self.ask(
             opcode.SEEK,
             GroupRequest(stream, group, wire_start_at(to)),
@@ -227,7 +231,7 @@ class Admin:
 
     @watched
     async def ack_through(self, stream: str, group: str, offset: int) -> None:
-        """Settles all messages of a stream for a group, up to and including that offset."""
+        """Acknowledges a stream's messages for a group, up to and including `offset`."""
         await self.ask(
             opcode.COMMIT_OFFSET,
             CommitOffset(stream, group, offset),
@@ -240,7 +244,7 @@ class Admin:
     async def peek(
         self, queue: str, *, from_seq: int = 0, limit: int = 1
     ) -> list[StoredMessage[bytes]]:
-        """Reads stored messages from a position on, without leases and without a group."""
+        """Returns up to `limit` stored messages, starting at `from_seq`, without consuming them."""
         request = Request(
             opcode.PEEK,
             encode(Peek(queue, from_seq, checked_count(limit, "the limit of a peek"))),

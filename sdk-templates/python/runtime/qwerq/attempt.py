@@ -1,6 +1,4 @@
-"""One call of a handler: decode, hooks, the function, and what its end says about the messages. The
-same with a broker and without one.
-"""
+"""Runs one handler attempt: decoding, hooks, the call and settlement. Also used by `testing`."""
 
 from __future__ import annotations
 
@@ -38,15 +36,14 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 def checked_handler(function: F) -> F:
-    """Refuses what cannot handle anything: what is no function, and a function with a `yield`,
-    since a call of it runs nothing.
-    """
+    """Rejects non-callables, and generator functions, whose body a call would not run."""
     if not callable(function):
-        raise TypeError(f"a handler is a function, not {type(function).__name__}")
+        raise TypeError(f"a handler must be a function, not {type(function).__name__}")
     for called in (function, type(function).__call__):
         if inspect.isgeneratorfunction(called) or inspect.isasyncgenfunction(called):
             raise TypeError(
-                f"{getattr(function, '__qualname__', function)} has a `yield`, so a call of it runs nothing; a handler returns"
+                f"{getattr(function, '__qualname__', function)} has a `yield`, so calling it runs "
+                "nothing; a handler must not be a generator"
             )
     return function
 
@@ -87,11 +84,13 @@ def awaited(
 
 
 async def _unwrapped(result: Any) -> Any:
-    """What is wrapped, such as by functools.partial or a decorator, may turn out to be a coroutine."""
+    """Awaits the result of a coroutine function hidden by a decorator or `functools.partial`."""
     if inspect.isawaitable(result):
         result = await result
     if inspect.isgenerator(result) or inspect.isasyncgen(result):
-        raise TypeError("the handler has a `yield`, so the call has run nothing; a handler returns")
+        raise TypeError(
+            "the handler has a `yield`, so its body never ran; a handler must not be a generator"
+        )
     return result
 
 
@@ -102,9 +101,7 @@ async def attempt(
     call: Callable[[Any], Awaitable[Any]],
     argument: object,
 ) -> None:
-    """Calls a handler, and settles its messages by how that ends. Those that the handler has
-    settled by itself are left alone.
-    """
+    """Calls a handler, then settles any unsettled messages according to its outcome."""
     try:
         if hooks:
             await _with_hooks(hooks, group, messages, partial(call, argument))
@@ -116,13 +113,13 @@ async def attempt(
         if isinstance(error, SystemExit) and running_loop() is None:
             exit_at_once(exit_code(error))  # a child that the handler has forked
         say = say_of(error)
-        # Whoever has settled the messages and cancelled the handler has said why.
+        # If the client cancelled the handler and settled its messages, it already logged why.
         if not say.snooze and (
             not isinstance(error, asyncio.CancelledError)
             or any(message.is_held for message in messages)
         ):
             say = say._replace(stack=stack_of_error(error))
-            # What a handler says on purpose needs no stack in the log.
+            # Deliberate verdicts such as `Reject` are logged without a stack trace.
             log_failure(
                 group,
                 messages,
@@ -146,9 +143,7 @@ async def attempt_batch(
     messages: Sequence[Message[Any]],
     call: Callable[[list[Message[Any]]], Awaitable[Any]],
 ) -> None:
-    """Calls a handler with all messages that it can have, if there are any. One that does not
-    decode is an attempt of its own, and rejected.
-    """
+    """Calls a batch handler with the decodable messages, and rejects the others one by one."""
     good: list[Message[Any]] = []
     for message in messages:
         try:
@@ -161,7 +156,7 @@ async def attempt_batch(
 
 
 async def _never(_: object) -> None:
-    """For messages that do not decode."""
+    """A placeholder handler for undecodable messages, which is never reached."""
 
 
 async def _with_hooks(
@@ -183,8 +178,9 @@ async def _with_hooks(
 
 
 def ends_task(error: BaseException) -> bool:
-    """Whether it was this task that was cancelled, and not something that the handler waited for.
-    Python 3.10 does not tell.
+    """Whether this task itself was cancelled, rather than something it awaited.
+
+    Python 3.10 cannot distinguish the two, so there every cancellation counts.
     """
     if not isinstance(error, asyncio.CancelledError):
         return False
@@ -203,7 +199,7 @@ def raise_if_fatal(error: BaseException) -> None:
 
 
 def describe(messages: Sequence[Message[Any]]) -> str:
-    """What the log calls the messages of an attempt."""
+    """Describes an attempt's messages for the log."""
     first = messages[0]
     return (
         f"message {first.id}, attempt {first.attempt}"
@@ -225,7 +221,7 @@ def log_failure(
 
 
 def fields(group: str, messages: Sequence[Message[Any]], **others: object) -> dict[str, object]:
-    """What a line of the log has beside its text, for loggers that write JSON."""
+    """Returns the structured logging fields of an attempt."""
     of_one = (
         {"id": str(messages[0].id), "seq": messages[0].seq, "attempt": messages[0].attempt}
         if len(messages) == 1

@@ -1,6 +1,4 @@
-"""What a blocking client has in one process: a thread, its event loop, and the client in it. Owns
-when they begin and end.
-"""
+"""Manages a blocking client's background thread, event loop and asyncio client."""
 
 from __future__ import annotations
 
@@ -24,16 +22,14 @@ __all__ = ["Background", "Borrowed"]
 
 T = TypeVar("T")
 
-# Those whose thread runs, with their process id.
+# Maps each running background thread to its process ID.
 _alive: dict[Background, int] = {}
-# The processes that have told their pool what to do when they end.
+# The processes that have registered a pool finalizer.
 _finalized: set[int] = set()
 
 
 class Background:
-    """The thread of a blocking client. It connects at the first call, and at the next one again if
-    that has failed.
-    """
+    """A blocking client's thread. It connects on the first call, and retries on later calls."""
 
     loop: asyncio.AbstractEventLoop
     _lender: Lender | None
@@ -77,9 +73,7 @@ class Background:
         timeout: Duration | None,
         options: PublishOptions,
     ) -> Published:
-        """Publishes one message to the queue that `on` gives. A lone caller does that in its own
-        thread.
-        """
+        """Publishes to the queue that `on` returns, from the calling thread if uncontended."""
         if self.client is not None and (loan := self._loan) is not None:
             published = loan.publish(on(self.client), message, timeout, options)
             if published is not None:
@@ -104,13 +98,13 @@ class Background:
         return result_of(self.loop, act)
 
     def begin_close(self) -> None:
-        """Closes the client and ends the thread, without waiting. A signal handler may call this."""
+        """Starts closing the client and its thread. Safe in a signal handler."""
         if self.client is not None:
             self.client._begin_close()
         call_soon(self.loop, self._end, False)
 
     def wait_until_closed(self) -> None:
-        """Waits for what `begin_close` has begun. Raises once what `Client.close` has raised."""
+        """Waits for `begin_close` to finish. An error from `Client.close` is raised once."""
         try:
             self._result_of(self.loop.create_future)
         except ClosedError:
@@ -185,12 +179,12 @@ class Background:
 
 
 class Borrowed(Background):
-    """A client in an event loop of the program. Whoever has made it closes it."""
+    """Wraps a client in the application's own event loop. Its owner closes it."""
 
     def __init__(self, client: Client) -> None:
         self.client = client
         self.loop = client._loop
-        # The program has its own use for that connection.
+        # The application also uses this connection, so its socket is never lent.
         self._lender = None
 
     def run(self, act: Callable[[Client], Awaitable[T]], timeout: Duration | None = None) -> T:
@@ -198,7 +192,7 @@ class Borrowed(Background):
         if self.client is None or self.client.state == "closed":
             raise ClosedError()
         if not self.loop.is_running():
-            raise RuntimeError("the event loop of the client does not run")
+            raise RuntimeError("the client's event loop is not running")
         return super().run(act, timeout)
 
     def begin_close(self) -> None:
@@ -212,7 +206,7 @@ class Borrowed(Background):
 
 
 async def _cancel_others() -> None:
-    """Tells the threads that came when the client was closing."""
+    """Cancels calls that arrived during shutdown, which wakes their threads."""
     others = asyncio.all_tasks() - {asyncio.current_task()}
     for task in others:
         task.cancel()
@@ -221,7 +215,7 @@ async def _cancel_others() -> None:
 
 @atexit.register
 def _settle_at_exit() -> None:
-    """Acks do not wait, and the threads that write them end with the program."""
+    """Flushes pending acks before the daemon threads that send them are killed."""
     leave_hubs()
     for background, process in _alive.copy().items():
         if process == os.getpid():

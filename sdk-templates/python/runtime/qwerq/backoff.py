@@ -1,6 +1,4 @@
-"""How long to wait before connecting again: exponential with full jitter, so that many clients do
-not come back at once.
-"""
+"""Reconnect backoff: exponential with full jitter, to avoid a thundering herd."""
 
 from __future__ import annotations
 
@@ -10,25 +8,26 @@ from dataclasses import dataclass
 __all__ = ["Backoff", "Reconnect"]
 
 GOOD_CONNECTION = 5.0
-"""A connection that lasted so many seconds was a good one; the waits start small again after it."""
+"""Seconds that a connection must last to reset the backoff."""
 
 
 @dataclass(frozen=True)
 class Reconnect:
-    """What a client does when its connection is lost."""
+    """The reconnect policy: exponential backoff with full jitter."""
 
     first: float = 0.1
-    """The first wait is between 0 and so many seconds."""
+    """The upper bound of the first random delay, in seconds."""
     longest: float = 10.0
-    """Later waits are between 0 and at most so many seconds."""
+    """The upper bound of all later delays, in seconds."""
     attempts: int | None = None
-    """Consecutive attempts before the client closes; 0: a lost connection closes it; None: no
-    limit.
+    """The number of consecutive failed attempts after which the client closes.
+
+    0 disables reconnecting. The default, None, retries forever.
     """
 
 
 class Backoff:
-    """The waits of one client."""
+    """The backoff state of one client."""
 
     def __init__(self, policy: Reconnect) -> None:
         self._policy = policy
@@ -36,7 +35,7 @@ class Backoff:
         self._failures = 0
 
     def next(self) -> float | None:
-        """Seconds before the next attempt; None when there have been enough."""
+        """Returns the next delay in seconds, or None if the attempts are used up."""
         if self._policy.attempts is not None and self._failures >= self._policy.attempts:
             return None
         self._failures += 1
@@ -46,10 +45,10 @@ class Backoff:
         return random.random() * longest
 
     def connected(self) -> None:
-        """An attempt succeeded. The waits stay long until the connection has proved good."""
+        """Resets the failure count. The delay resets only once the connection proves stable."""
         self._failures = 0
 
     def lasted(self, seconds: float) -> None:
-        """A connection ended after so long."""
+        """Records how long a connection lasted, and resets the delay if it was stable."""
         if seconds >= GOOD_CONNECTION:
             self._doublings = 0

@@ -1,6 +1,4 @@
-"""The client: a handle to one connection that comes back by itself. What it carries is for `queue`
-and `service`.
-"""
+"""The asyncio client, its options, and `connect`."""
 
 from __future__ import annotations
 
@@ -44,50 +42,53 @@ R = TypeVar("R", bound=MessageType)
 
 
 class ConnectOptions(TypedDict, total=False):
-    """Settings of a client."""
+    """Keyword options of `connect`, `SyncClient` and `Worker`."""
 
     token: str | None
-    """The broker's auth token. Default: what the variable QWERQ_AUTH_TOKEN says."""
+    """The auth token. Defaults to the environment variable `QWERQ_AUTH_TOKEN`."""
     name: str | None
-    """The name that the broker shows for this client. Default: OTEL_SERVICE_NAME, or what
-    pyproject.toml or the program's file is called.
+    """The name that the broker shows for this client.
+
+    Defaults to `OTEL_SERVICE_NAME`, then the project name in pyproject.toml, then the name of the
+    main module or script.
     """
     version: str | None
-    """The version that the broker shows for this client. Default: that of pyproject.toml."""
+    """The version that the broker shows for this client. Defaults to that in pyproject.toml."""
     wait: Duration
-    """How long the first connection waits while no broker answers. Default: every address is tried
-    once; a worker waits 30 s.
+    """How long to keep retrying the first connection while no broker answers.
+
+    By default each address is tried once; a `Worker` retries for 30 s.
     """
     grace: Duration
-    """How long `close` waits for handlers and loops to finish what they have begun. Default: 25 s.
-    """
+    """How long `close` waits for messages in progress to be settled. Defaults to 25 s."""
     tls: Tls
-    """An `ssl.SSLContext`, or True for that of the environment, as an address that begins with
-    qwerqs:// has it.
+    """Enables TLS.
+
+    Pass an `ssl.SSLContext`, or True to trust the CAs in `QWERQ_TLS_CA`, or the system's if that is
+    unset. A `qwerqs://` address implies True.
     """
     tls_server_name: str | None
-    """The name that the broker's certificate has, if clients reach it by another one."""
+    """The name to verify in the broker's certificate. Defaults to the host of the address."""
     hooks: Sequence[Hooks]
-    """Around each publish and each handler; the first one is the outermost."""
+    """Middleware that wraps each publish and handler call. The first hook is the outermost."""
     reconnect: Reconnect
-    """What to do when the connection is lost. Default: come back for ever, first within 0.1 s,
-    later within 10 s.
+    """The reconnect policy.
+
+    By default the client retries forever, with random delays whose upper bound grows from 0.1 s to
+    10 s.
     """
     publish_window: int
-    """Messages that may be published and not yet acknowledged; beyond it publishers wait. Default:
-    1,024.
-    """
+    """The maximum number of unconfirmed messages; further publishes wait. Defaults to 1,024."""
     publish_window_bytes: int
-    """Payload bytes that may be published and not yet acknowledged. Default: 16 MiB."""
+    """The maximum total payload size of unconfirmed messages. Defaults to 16 MiB."""
     heartbeat: Duration | None
-    """How often this side says something at least. Default, and at most: what the broker says (10
-    s).
-    """
+    """The heartbeat interval. Defaults to the broker's (10 s), and cannot be longer."""
     connect_timeout: Duration
-    """How long one attempt to connect may take. Default: 5 s."""
+    """The timeout of each connection attempt. Defaults to 5 s."""
     max_lease: Duration
-    """How long a lease is renewed at most, from its delivery; then the message goes back to the
-    queue. Default: 12 h.
+    """How long after delivery the client stops renewing a message's lease.
+
+    The message then returns to the queue. Defaults to 12 hours.
     """
 
 
@@ -99,8 +100,10 @@ C = TypeVar("C", bound=_Closable)
 
 
 class Connecting(Generic[C]):
-    """A connection to be: `async with connect(..) as client`, which closes it, or
-    `client = await connect(..)`.
+    """A pending connection, returned by `connect`.
+
+    Use it with `async with` to close the client automatically, or await it and call `close`
+    yourself.
     """
 
     def __init__(self, connect: Callable[[], Awaitable[C]]) -> None:
@@ -125,15 +128,19 @@ class Connecting(Generic[C]):
 
 
 class Client:
-    """A connection to a broker. Close it. It belongs to the event loop that it was connected in."""
+    """An asyncio connection to a broker that reconnects automatically.
+
+    Create it with `connect`, and close it before the program exits. Using it from another event
+    loop raises `RuntimeError`; threads can share a `SyncClient` instead.
+    """
 
     admin: Admin
-    """Queues, groups and positions."""
+    """Administration of queues and consumer groups."""
 
     def __init__(self, address: str | Iterable[str], options: ConnectOptions) -> None:
-        """For `connect`."""
+        """Internal; use `connect`."""
         if unknown := options.keys() - ConnectOptions.__annotations__.keys():
-            raise TypeError(f"no such option of a client: {', '.join(sorted(unknown))}")
+            raise TypeError(f"unknown client option: {', '.join(sorted(unknown))}")
         seeds = seeds_of(address)
         who = program()
         token, heartbeat, tls = options.get("token"), options.get("heartbeat"), options.get("tls")
@@ -169,7 +176,7 @@ class Client:
 
     @property
     def state(self) -> str:
-        """`connected`, `reconnecting` (work waits) or `closed`."""
+        """The connection state: `connected`, `reconnecting` (requests wait) or `closed`."""
         return self._connection.state
 
     @overload
@@ -179,8 +186,10 @@ class Client:
     @overload
     def queue(self, queue: Contract[M]) -> Queue[M]: ...
     def queue(self, queue: str | Contract[Any]) -> Queue[Any]:
-        """The queue with that name, whose messages are bytes, or the one that a contract of
-        generated code names.
+        """Returns a handle for publishing to and consuming from a queue.
+
+        Pass a generated contract for typed messages, or a queue name for raw bytes. This does not
+        contact the broker.
         """
         has_results = issubclass(type(queue), (str, ResultContract))
         return cast("Queue[Any]", ResultQueue(self, queue)) if has_results else Queue(self, queue)
@@ -190,26 +199,29 @@ class Client:
     @overload
     def service(self, queue: CallContract[M, R]) -> Service[M, R]: ...
     def service(self, queue: str | CallContract[Any, Any]) -> Service[Any, Any]:
-        """The queue with that name to call or to serve, or the one that a contract of generated
-        code names.
+        """Returns a handle for calling or serving a request/reply queue.
+
+        Pass a generated contract for typed messages, or a queue name for raw bytes.
         """
         return Service(self, queue)
 
     @watched
     async def ack_leases(self, *ids: bytes) -> list[QwerqError | None]:
-        """Acknowledges leases by their ids, such as detached ones, and waits until that is durable;
-        one result each, None when it went well.
+        """Acknowledges messages by lease ID, and waits until the acks are durable.
+
+        Use it for leases from `Queue.fetch(detached=True)`. Returns one entry per ID: None on
+        success, otherwise the error. Raises `ClosedError` if the client is not connected.
         """
         return await self._settle_leases(ACK, ids)
 
     @watched
     async def release_leases(self, *ids: bytes) -> list[QwerqError | None]:
-        """Gives messages back by their leases' ids, without counting an attempt; one result each."""
+        """Like `ack_leases`, but requeues the messages without using up an attempt."""
         return await self._settle_leases(RELEASE, ids)
 
     @watched
     async def reject_leases(self, reason: str, *ids: bytes) -> list[QwerqError | None]:
-        """Rejects messages by their leases' ids; one result each."""
+        """Like `ack_leases`, but rejects the messages with `reason`."""
         return await self._settle_leases(Say(opcode.REJECT, limited(reason)), ids)
 
     async def _settle_leases(self, say: Say, ids: Sequence[bytes]) -> list[QwerqError | None]:
@@ -225,10 +237,13 @@ class Client:
         return [result if isinstance(result, QwerqError) else None for result in results]
 
     def close_on_signals(self) -> Callable[[], None]:
-        """Closes the client at SIGTERM and Ctrl-C: loops end, handlers finish. What it gives takes
-        the signals back.
+        """Closes the client gracefully on SIGTERM or Ctrl-C.
 
-        Another signal ends the program at once; two SIGTERM within a second are one.
+        Consume loops end and running handlers finish. A second signal exits the process
+        immediately, except for a SIGTERM within one second of the first signal.
+
+        Returns a function that restores the previous signal handlers. Raises `RuntimeError` outside
+        the main thread.
         """
         return stop_on_signals(self._begin_close)
 
@@ -239,12 +254,14 @@ class Client:
 
     @watched
     async def close(self) -> None:
-        """Takes no further messages and calls, and gives those back that nobody had taken.
+        """Shuts the client down gracefully.
 
-        Waits until the program has settled what it had taken, 25 s at most (`grace`); what is still
-        unsettled then costs an attempt and is delivered again. Then it sends what waits, has it
-        confirmed, 5 s at most if the broker answers nothing, and closes the connection. Raises
-        DisconnectedError when something may not have arrived.
+        Stops receiving messages and calls, and releases prefetched messages. Then waits up to
+        `grace` (25 s by default) for messages in progress to be settled; the rest use up an attempt
+        and are redelivered. Finally sends pending publishes and acks and waits for confirmation,
+        giving up if the broker is silent for 5 s.
+
+        Raises `DisconnectedError` if a publish or ack may not have reached the broker.
         """
         await self._connection.close()
 
@@ -265,12 +282,19 @@ class Client:
 
 
 def connect(address: str | Iterable[str], **options: Unpack[ConnectOptions]) -> Connecting[Client]:
-    """Connects to the broker at `host:port`, or to the leader of a cluster by some of its nodes,
-    `a:9876,b:9876,c:9876`.
+    """Connects to a broker, or to the leader of a cluster.
 
-    Tries each address once, in random order, and goes to the leader that a node names; while a
-    cluster has no leader it keeps trying for ten seconds. Raises ConnectError when no broker
-    answers within `wait`, RefusedError when one does but refuses the token.
+    `address` is `host:port`, or several nodes such as `a:9876,b:9876`. The client tries them in
+    random order and follows redirects to the leader. During an election it retries for 10 s. See
+    `ConnectOptions` for the options.
+
+    Raises `ConnectError` if no broker answers within `wait`, and `RefusedError` if the address is
+    invalid or the broker refuses the token.
+
+    Example::
+
+        async with qwerq.connect("localhost:9876") as client:
+            await client.queue("emails").publish(b"hello")
     """
 
     async def make() -> Client:

@@ -1,7 +1,6 @@
-"""Protobuf for the classes of `wire`: their fields in, bytes out, and back.
+"""A protobuf codec for the protocol messages in `wire`.
 
-What a class does not know is skipped, so that either side may be newer. Users' messages never pass
-through here.
+Unknown fields are skipped, so either side may be newer. Application payloads are not decoded here.
 """
 
 from __future__ import annotations
@@ -21,11 +20,11 @@ T = TypeVar("T")
 class _Field(NamedTuple):
     name: str
     kind: type[Any]
-    """What one value is: int, bool, str, bytes, or a class of `wire`."""
+    """The element type: int, bool, str, bytes or a class from `wire`."""
     container: type[Any] | None
-    """`list` or `dict` where there are several."""
+    """`list` for a repeated field, or `dict` for a map."""
     is_optional: bool
-    """Its default is told apart from nothing."""
+    """Whether the field has explicit presence."""
 
 
 _PLANS: dict[type[Any], dict[int, _Field]] = {}
@@ -56,7 +55,7 @@ def _field(name: str, hint: Any) -> _Field:
 
 
 def utf8(text: str, what: str) -> bytes:
-    """Text as the wire has it."""
+    """Encodes text as UTF-8, or raises `RefusedError` that names `what`."""
     try:
         return text.encode()
     except UnicodeEncodeError as error:
@@ -68,10 +67,10 @@ def utf8(text: str, what: str) -> bytes:
 
 
 def encode(message: Any) -> bytes:
-    """The bytes of a message, its fields in the order of their numbers.
+    """Encodes a message in field number order.
 
-    Raises RefusedError when a value is not of its field's kind: a broker would close the
-    connection, and with it end what others have there.
+    Raises `RefusedError` for a value of the wrong type. Sending it would make the broker close the
+    connection, failing unrelated requests.
     """
     out: list[bytes] = []
     kind: type[Any] = message.__class__
@@ -100,7 +99,7 @@ def _write(number: int, kind: type[Any], value: Any, name: str) -> bytes:
 
 
 def decode(message: type[T], data: bytes) -> T:
-    """The message that the bytes are. ValueError or IndexError when they are none."""
+    """Decodes a message. Raises `ValueError` or `IndexError` if the data is malformed."""
     result = message()
     plan = _plan(message)
     at = 0
@@ -119,7 +118,7 @@ def decode(message: type[T], data: bytes) -> T:
         elif tag & 7 == 2:
             size, at = varint.read(data, at)
             if at + size > len(data):
-                raise ValueError(f"{field.name} ends behind its message")
+                raise ValueError(f"{field.name} extends past the end of its message")
             value = _read(field, data[at : at + size])
             at += size
         else:
@@ -148,7 +147,7 @@ def _read(field: _Field, data: bytes) -> Any:
 
 
 def skip(data: bytes, at: int, tag: int) -> int:
-    """Where a field ends that nobody knows."""
+    """Skips an unknown field and returns the offset after it."""
     kind = tag & 7
     if kind == 0:
         _, end = varint.read(data, at)
@@ -162,5 +161,5 @@ def skip(data: bytes, at: int, tag: int) -> int:
     else:
         raise ValueError(f"a field with wire type {kind}")
     if end > len(data):
-        raise ValueError("a field ends behind its message")
+        raise ValueError("a field extends past the end of its message")
     return end

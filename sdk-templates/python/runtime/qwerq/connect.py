@@ -1,6 +1,4 @@
-"""From an address to a session's makings: dials, says HELLO, hears HELLO_ACK. Goes where nodes say
-that the leader is.
-"""
+"""Dials brokers, performs the HELLO handshake, and follows redirects to the leader."""
 
 from __future__ import annotations
 
@@ -26,21 +24,19 @@ __all__ = ["Greeting", "Link", "connect_any", "connect_one"]
 PROTOCOL_VERSION = 1
 
 HEARTBEAT_DEFAULT = 10.0
-"""What a broker means that does not say its heartbeat, in seconds."""
+"""The heartbeat interval in seconds if the broker specifies none."""
 
 ELECTION_PAUSE = 0.25
-"""How many seconds to wait when a node that knows no leader does not say."""
+"""The default retry delay during an election, in seconds."""
 
 SOON = 1.0
-"""How many seconds a node may take to answer before others are asked: one that is paused takes
-connections and says nothing.
-"""
+"""Seconds before trying the next node. A paused node accepts connections but never answers."""
 
 CLUSTER = "cluster"
-"""What this client would like of the broker: to know whether it is a node of a cluster."""
+"""The protocol feature that reveals whether the broker is a cluster node."""
 
 V0_1_1 = "0.1.1"
-"""The feature for all that brokers know from that version on."""
+"""The protocol feature that covers everything added in version 0.1.1."""
 
 V0_1_2 = "0.1.2"
 """The same for version 0.1.2. A broker grants it together with `V0_1_1`."""
@@ -48,22 +44,22 @@ V0_1_2 = "0.1.2"
 
 @dataclass(frozen=True)
 class Greeting:
-    """What one attempt needs to know."""
+    """The settings of a connection attempt."""
 
     token: str = field(repr=False)
     name: str
     version: str
     connect_timeout: float
     heartbeat: float | None
-    """How often this side says something at least; never less often than the broker wants."""
+    """The requested heartbeat interval, capped at the broker's."""
     tls: Tls
-    """None: everybody on the way can read along."""
+    """The TLS setting, or None for plaintext."""
     tls_server_name: str | None
-    """Whom the certificate must name, if not the host of the address."""
+    """The name to verify in the certificate, if it differs from the host."""
 
 
 class Link(asyncio.Protocol):
-    """A connection on which HELLO is said and answered. A session takes over from it."""
+    """A connection during the handshake, before a session takes it over."""
 
     address = ""
     agreed: Agreed
@@ -79,7 +75,7 @@ class Link(asyncio.Protocol):
         self.transport = cast(asyncio.Transport, transport)
 
     def data_received(self, data: bytes) -> None:
-        """See asyncio. What comes after the answer waits for the session."""
+        """Reads the handshake reply, and buffers later bytes for the session."""
         self.decoder.push(data)
         if self.answer.done():
             return
@@ -99,7 +95,7 @@ class Link(asyncio.Protocol):
             self.answer.exception()  # nobody may wait for it any more
 
     def hand_over(self, session: Session) -> None:
-        """From here on the session hears what comes."""
+        """Passes the transport to the session."""
         self.transport.set_protocol(session)
         session.start()
         if self._lost is not None:
@@ -107,11 +103,9 @@ class Link(asyncio.Protocol):
 
 
 async def connect_any(leader: str | None, addresses: Sequence[str], greeting: Greeting) -> Link:
-    """Tries the leader, if one is known, and then every address once, and goes where nodes say that
-    the leader is.
+    """Tries the known leader and then each address, following redirects.
 
-    A broker that answers and says no is believed. One of several that does not answer soon gets
-    more time only after the others have been asked.
+    A refusal is final. A slow node gets a longer timeout only after the others have been tried.
     """
     longest = greeting.connect_timeout
     limit = min(SOON, longest) if len(addresses) > 1 else longest
@@ -127,7 +121,7 @@ async def connect_any(leader: str | None, addresses: Sequence[str], greeting: Gr
             except (QwerqError, OSError, asyncio.TimeoutError) as error:
                 is_silent = isinstance(error, asyncio.TimeoutError) and not str(error)
                 is_slow = is_slow or is_silent
-                # A broker that is going down is as good as one that is not there.
+                # Treat a broker that is shutting down as unreachable.
                 if isinstance(error, QwerqError) and not isinstance(
                     error, (UnavailableError, FaultError)
                 ):
@@ -147,9 +141,7 @@ async def connect_any(leader: str | None, addresses: Sequence[str], greeting: Gr
 
 
 async def connect_one(address: str, greeting: Greeting, limit: float = SOON) -> Link:
-    """Says HELLO at one address, and waits so many seconds for the answer. TimeoutError when none
-    comes.
-    """
+    """Performs the handshake at one address, timing out after `limit` seconds."""
     host, port = host_and_port(address)
     link = Link()
 
@@ -225,4 +217,4 @@ def _agree(frame: Frame, wanted: float | None) -> Agreed:
 
 
 def _not_a_broker(what: object) -> ProtocolError:
-    return ProtocolError("malformed-frame", f"what answered is not a QWER-Q broker: {what}")
+    return ProtocolError("malformed-frame", f"the server is not a QWER-Q broker: {what}")

@@ -1,6 +1,4 @@
-"""Keeps one connection open: connects, hands the work to a session, and comes back when the session
-is lost.
-"""
+"""Keeps the client connected: starts a session, and reconnects when it is lost."""
 
 from __future__ import annotations
 
@@ -30,10 +28,10 @@ ELECTION_TIMEOUT = 10.0
 """How many seconds the first connection waits for a cluster that has no leader."""
 
 ELECTION_PAUSE_MAX = 0.5
-"""The longest wait between two rounds through a cluster that is there and has no leader."""
+"""The maximum retry delay during an election, in seconds."""
 
 LOOK_AGAIN = 0.25
-"""How often another leader is looked for while the one that led does not answer."""
+"""Seconds between probes for a new leader while the current one is unresponsive."""
 
 CLOSE_TIMEOUT = 5.0
 """How many seconds a closing client waits for a broker that does not answer."""
@@ -42,16 +40,17 @@ FIRST_PAUSE_MAX = 1.0
 """The longest wait between two attempts to make the first connection."""
 
 SLOW_PUBLISH = 5.0
-"""The log tells of publishes that have had no answer for so many seconds."""
+"""Seconds after which an unanswered publish is logged."""
 
 FRAME_OVERHEAD = 64 << 10
-"""What a frame needs beside payload and headers of a message: see max_message_bytes in
-docs/protocol.md.
-"""
+"""Frame bytes beyond payload and headers; see max_message_bytes in docs/protocol.md."""
 
-ENDS_UNCONFIRMED = "the program ends, and the broker has not confirmed the last acks or submitted messages. Close the client before the end"
+ENDS_UNCONFIRMED = (
+    "the program is exiting, but the broker has not confirmed the last acks or submitted "
+    "messages. Close the client before exiting"
+)
 
-# With the process that has made each.
+# Maps each connection to the ID of the process that created it.
 _connections: WeakKeyDictionary[Connection, int] = WeakKeyDictionary()
 
 
@@ -70,14 +69,14 @@ class Connection:
     ) -> None:
         self.work = work
         self._loop = asyncio.get_running_loop()
-        # Why nothing more is taken on; None while the client is open.
+        # The error that new requests raise, or None while the client is open.
         self.closed: QwerqError | None = None
-        # The broker, when last heard, was a node of a cluster.
+        # Whether the most recent broker was a cluster node.
         self.is_cluster = False
         # Bytes that one frame carries, as last negotiated.
         self.frame_room = FRAME_BYTES_DEFAULT - FRAME_OVERHEAD
         self.grace = grace
-        # Handlers that are cut off when they take too long after a stop.
+        # Handler tasks to cancel when the grace period expires.
         self.handlers: set[asyncio.Task[None]] = set()
         self._addresses = addresses
         self._greeting = greeting
@@ -107,21 +106,19 @@ class Connection:
         return "reconnecting" if self.session is None else "connected"
 
     def wake(self) -> None:
-        """There is work."""
+        """Schedules the session to send pending work."""
         if self._session is not None:
             self._session.wake()
 
     def wake_to_publish(self) -> None:
-        """There is something to publish."""
+        """Like `wake`, and starts watching for slow publishes."""
         self.wake()
         if not self._is_watching_publishes:
             self._is_watching_publishes = True
             self._watch_publishes(-1, 0.0)
 
     def _watch_publishes(self, answers: int, since: float) -> None:
-        """Runs a few times in `SLOW_PUBLISH` while publishes wait. The broker's answers have been
-        so many since that time.
-        """
+        """Periodically warns if the reply count has stayed at `answers` since `since`."""
         if self.work.window.is_empty:
             self._is_watching_publishes = False
             return
@@ -140,19 +137,16 @@ class Connection:
         )
 
     def halt(self) -> None:
-        """No further handler begins, and no loop gets a message. Any thread and a signal handler
-        may call this; `close` must follow.
-        """
+        """Stops handing out messages ahead of shutdown. Safe in any thread or signal handler."""
         for receiver in list(self.work.receivers.values()):
             receiver.halt()
 
     def check_loop(self) -> None:
-        """Refuses another event loop than that of the client, where nobody would ever be told of a
-        result.
-        """
+        """Raises `RuntimeError` in a foreign event loop, where results would never arrive."""
         if self.closed is None and asyncio.get_running_loop() is not self._loop:
             raise RuntimeError(
-                "the client belongs to another event loop; connect one in this event loop, or share a `SyncClient` among threads"
+                "the client belongs to another event loop; connect one in this event loop, or "
+                "share a `SyncClient` among threads"
             )
 
     def open(self, receiver: Receiver) -> None:
@@ -174,7 +168,7 @@ class Connection:
                 link = await connect_any(None, self._addresses, self._greeting)
                 break
             except ConnectError as error:
-                # A broker that says no is believed; that is another error.
+                # Refusals are not `ConnectError`, so they are not retried.
                 timeout = (
                     self._wait if error.electing is None else max(self._wait, ELECTION_TIMEOUT)
                 )
@@ -187,15 +181,13 @@ class Connection:
         self.take_over(link)
 
     def take_over(self, link: Link) -> None:
-        """Begins with that connection."""
+        """Starts the first session on an established link."""
         self._running = asyncio.get_running_loop().create_task(
             self._run(self._begin(link)), name="qwerq connection"
         )
 
     async def request(self, request: Request) -> tuple[bytes, Session]:
-        """Sends a request as soon as there is a connection, and gives the reply and what it came
-        by.
-        """
+        """Sends a request once connected, and returns the reply and the session it used."""
         if self.closed is not None:
             raise self.closed
         self.check_loop()
@@ -220,7 +212,7 @@ class Connection:
                 self._cancel(request)
 
     def _cancel(self, request: Request) -> None:
-        """Nobody waits for the request any more."""
+        """Cancels a request whose caller has stopped waiting."""
         request.is_cancelled = True
         if self.work.requests.pop(request, request) is None:
             return
@@ -236,7 +228,7 @@ class Connection:
         return session
 
     async def _run(self, session: Session) -> None:
-        """Lives as long as the client: session after session, and the waits between them."""
+        """Runs sessions and reconnects between them, for the client's lifetime."""
         try:
             while True:
                 leader = await self._follow(session)
@@ -249,7 +241,7 @@ class Connection:
             log.error("the client gives up: %s", printable(str(error)))
             self._end(error)
         except Exception as error:
-            log.exception("the client gives up: it has failed")
+            log.exception("the client gives up after an internal error")
             self._end(FaultError("internal", f"the client has failed: {error!r}"))
         except BaseException as error:
             # The event loop is ending.
@@ -267,9 +259,7 @@ class Connection:
             raise
 
     async def _end_with_loop(self) -> None:
-        """`asyncio.run` has cancelled all tasks, and waits for them. So what was settled or
-        submitted can still go out.
-        """
+        """Flushes acks and publishes while `asyncio.run` waits for its cancelled tasks."""
         self._is_loop_ending = self.work.running.is_stopping = True
         session = self.session
         if session is None:
@@ -288,7 +278,7 @@ class Connection:
             warn(ENDS_UNCONFIRMED)
 
     async def _follow(self, session: Session) -> str | None:
-        """Waits until the session ends. Gives whom to try first then; None: the client is done."""
+        """Waits for the session to end. Returns the next address to try, or None to stop."""
         watch = asyncio.ensure_future(self._watch(session)) if session.agreed.is_cluster else None
         try:
             how: Exit = await asyncio.shield(session.ended)
@@ -310,11 +300,11 @@ class Connection:
         return how.leader or successor or session.address
 
     async def _watch(self, session: Session) -> str | None:
-        """Ends the session when it does not answer and another node leads, and gives that node.
+        """Ends an unresponsive session if another node is now leader, and returns that node.
 
-        A leader that is paused or cut off closes no connection. Of the other nodes only a new
-        leader takes a client. Clients outside a cluster's network may not reach the addresses that
-        nodes tell, so whoever came by one that it was given tries the rest of them too.
+        A paused or partitioned leader does not close its connections, and only a new leader accepts
+        clients. Advertised addresses may be unreachable from outside the cluster's network, so a
+        client connected through a configured address also probes the other configured ones.
         """
         given: Sequence[str] = self._addresses if session.address in self._addresses else ()
         while not session.is_over:
@@ -329,13 +319,13 @@ class Connection:
                     continue
                 link.transport.abort()
                 if session.successors():
-                    session.lose("it does not answer, and another node leads now")
+                    session.lose("the node does not answer, and another node is now the leader")
                     return other
                 break
         return None
 
     async def _reconnect(self, leader: str) -> Link:
-        """Comes back, or says why not."""
+        """Reconnects with backoff, or raises the last error."""
         last: QwerqError = DisconnectedError(False)
         while (pause := self._backoff.next()) is not None:
             if isinstance(last, ConnectError) and last.electing is not None:
@@ -357,12 +347,7 @@ class Connection:
         raise last
 
     async def close(self) -> None:
-        """Takes no more messages and calls, waits for what runs, sends all that waits, has it
-        confirmed, gives leases back, and closes.
-
-        What runs may publish and call to its end. Raises DisconnectedError when something may not
-        have arrived.
-        """
+        """Implements `Client.close`. Running handlers can publish and call until they finish."""
         self.check_loop()
         await asyncio.shield(self.begin_close())
 
@@ -372,15 +357,14 @@ class Connection:
             self._closing = asyncio.get_running_loop().create_task(
                 self._close(), name="qwerq close"
             )
-            # Whoever waits for it hears what went wrong.
+            # Mark the exception as retrieved; `close` raises it to its caller.
             self._closing.add_done_callback(lambda task: task.cancelled() or task.exception())
         return self._closing
 
     async def settle_all(self) -> None:
-        """The program ends without `close`: gives back what it has not settled, and has all
-        settlements confirmed.
+        """Releases unsettled messages and confirms settlements at exit without `close`.
 
-        The connection stays open, since other functions that run at exit may publish.
+        The connection stays open, because other exit handlers may publish.
         """
         is_heard = await self._stop_taking()
         session = self.session
@@ -389,7 +373,8 @@ class Connection:
             session.catch_up()
             if session.is_unconfirmed and not (is_heard and await session.confirm(CLOSE_TIMEOUT)):
                 warn(
-                    "the program ends, and the broker has not confirmed its last acks; their messages may be delivered again"
+                    "the program is exiting, but the broker has not confirmed its last acks; "
+                    "their messages may be delivered again"
                 )
         flush()
 
@@ -404,7 +389,7 @@ class Connection:
         await self._leave(monotonic() if is_heard else began)
 
     async def _stop_taking(self) -> bool:
-        """Says whether the broker has heard it: calls that cross it still come until then."""
+        """Unsubscribes, and returns whether the broker confirmed. Calls may arrive until then."""
         for receiver in list(self.work.receivers.values()):
             receiver.stop_taking()
         waiting = [*self.work.requests, *(self.session.waiting() if self.session else ())]
@@ -414,7 +399,7 @@ class Connection:
         return self.session is None or await self.session.all_parted(CLOSE_TIMEOUT)
 
     async def _leave(self, since: float) -> None:
-        """Nothing runs any more, or for too long."""
+        """Finishes closing, once handlers are done or the grace period has expired."""
         for handler in self.handlers:
             handler.cancel()
         session = self.session
@@ -435,14 +420,14 @@ class Connection:
             if left > 0:
                 await within(self._ended, left)
                 continue
-            # Whatever this side has said last, nobody knows whether it was heard.
+            # The last frames may not have reached the broker.
             self._is_unconfirmed = self._is_unconfirmed or self.session is not None
             self._abandon()
         if self._is_unconfirmed:
             raise DisconnectedError(True)
 
     def _abandon(self) -> None:
-        """Ends the client as it is."""
+        """Closes the client without flushing."""
         if self._running is not None:
             self._running.cancel()
         if self.session is not None:
@@ -450,7 +435,7 @@ class Connection:
         self._end(ClosedError())
 
     def _end(self, error: QwerqError) -> None:
-        """There will be no further connection: tells everybody why."""
+        """Marks the client as permanently closed, and fails all pending work with `error`."""
         if self._ended.is_set():
             return
         self.closed = error
@@ -459,8 +444,7 @@ class Connection:
         is_unsent = False
         for queue in work.publish_queues:
             while (batch := queue.take(FRAME_BYTES_DEFAULT)) is not None:
-                # What had been sent on an earlier connection may be stored, whatever became of the
-                # later ones.
+                # A batch sent on any earlier connection may have been stored.
                 is_unsent = True
                 resolve_all(
                     work, batch.entries, error if batch.lost_at is None else DisconnectedError(True)
@@ -480,7 +464,7 @@ class Connection:
 
 @atexit.register
 def _warn_at_exit() -> None:
-    """An event loop that was only stopped has cancelled no task, and sends nothing more."""
+    """Warns of unsent work in event loops that were stopped without cancelling their tasks."""
     for connection, process in list(_connections.items()):
         session = connection.session
         if process != os.getpid() or connection._ended.is_set() or connection._loop.is_running():

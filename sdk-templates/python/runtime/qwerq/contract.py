@@ -1,8 +1,7 @@
-"""What generated code says of a queue: its name, the types of its messages, and the version of the
-contract that it was made from.
+"""Contracts, which generated code uses to bind a queue to its message types and version.
 
-A message type is any class with `SerializeToString` and `ParseFromString`, so this knows no
-protobuf library.
+A message type is any class with `SerializeToString` and `ParseFromString`, so the client does not
+depend on a protobuf library.
 """
 
 from __future__ import annotations
@@ -26,14 +25,14 @@ __all__ = [
 
 
 class MessageType(Protocol):
-    """A message of protobuf's library, or whatever can do the same."""
+    """A protobuf message, or any class with the same two serialization methods."""
 
     def SerializeToString(self) -> bytes:
-        """Its bytes."""
+        """Returns the encoded message."""
         ...
 
     def ParseFromString(self, serialized: bytes, /) -> int:
-        """Fills it in."""
+        """Replaces the message's contents by decoding `serialized`."""
         ...
 
 
@@ -42,7 +41,7 @@ R = TypeVar("R", bound=MessageType)
 
 
 class Contract(Generic[M]):
-    """A queue that carries messages of type `M`."""
+    """Binds a queue name to its message type `M`. `qwer-q gen` generates one per queue."""
 
     def __init__(
         self,
@@ -56,20 +55,26 @@ class Contract(Generic[M]):
         self.queue = queue
         """The queue's name."""
         self.message = message
-        """The class of its messages."""
+        """The message class."""
         self.version = version
-        """The contract's version; 0: no broker had numbered it."""
+        """The contract's version, or 0 if no broker had assigned one at generation time."""
         self.fingerprint = bytes.fromhex(fingerprint)
-        """The contract's content address; empty: the broker's active version judges."""
+        """The contract's content hash.
+
+        If empty, the broker validates against its active version.
+        """
         self.reads = reads
-        """The fields that consumers read; None: all."""
+        """The paths of the fields that consumers read, or None for all fields."""
 
     def __repr__(self) -> str:
-        return f"{type(self).__name__}({self.queue!r}, {type_name(self.message)}, version={self.version})"
+        return (
+            f"{type(self).__name__}({self.queue!r}, {type_name(self.message)}, "
+            f"version={self.version})"
+        )
 
 
 class CallContract(Contract[M], Generic[M, R]):
-    """A queue that is called with messages of type `M` and replies with `R`."""
+    """The contract of a request/reply queue, with request type `M` and reply type `R`."""
 
     def __init__(
         self,
@@ -82,11 +87,11 @@ class CallContract(Contract[M], Generic[M, R]):
     ) -> None:
         super().__init__(queue, request, version=version, fingerprint=fingerprint)
         self.reply = reply
-        """The class of its replies."""
+        """The reply class."""
 
 
 class ResultContract(Contract[M], Generic[M, R]):
-    """A queue that carries messages of type `M`, whose handlers return results of type `R`."""
+    """The contract of a queue with message type `M`, whose handlers return results of type `R`."""
 
     def __init__(
         self,
@@ -100,20 +105,18 @@ class ResultContract(Contract[M], Generic[M, R]):
     ) -> None:
         super().__init__(queue, message, version=version, fingerprint=fingerprint, reads=reads)
         self.result = result
-        """The class of its results."""
+        """The result class."""
 
 
 def type_name(message: type[Any]) -> str:
-    """What the schema calls it."""
+    """Returns the full protobuf name of a message class."""
     return cast(str, getattr(getattr(message, "DESCRIPTOR", None), "full_name", message.__name__))
 
 
 def encode_message(
     kind: type[Any], message: MessageType, expects: str = "this queue carries"
 ) -> bytes:
-    """The payload of a message. What cannot be written, or breaks a value rule that is checked, is
-    refused before anything is sent.
-    """
+    """Encodes a message after checking its type and any enabled value rules."""
     if not isinstance(message, kind):
         given = type(message).__name__
         if type_name(type(message)) == type_name(kind):
@@ -124,7 +127,7 @@ def encode_message(
         payload: bytes = message.SerializeToString()
         return payload
     except Exception as error:
-        raise invalid(f"the {type_name(kind)} cannot be written: {error}") from error
+        raise invalid(f"the {type_name(kind)} cannot be encoded: {error}") from error
 
 
 def decoder(kind: type[M], reads: Sequence[str] | None = None) -> Callable[[bytes], M]:

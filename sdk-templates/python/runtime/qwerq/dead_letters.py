@@ -1,8 +1,4 @@
-"""Dead letters: messages that a group has given up on.
-
-The broker does bulk work in pieces and says where it stopped; the functions here go on from there
-until all is done.
-"""
+"""Listing and redriving dead letters, following the broker's pagination to the end."""
 
 from __future__ import annotations
 
@@ -30,55 +26,59 @@ T = TypeVar("T")
 
 
 class DeadLetterFilter(TypedDict, total=False):
-    """Chooses dead letters. What is not given does not narrow the choice."""
+    """Keyword filters of `Queue.dead_letters` and `Queue.redrive`. All given filters must match."""
 
     group: str
-    """The consumer group that they belong to."""
+    """Matches dead letters of this consumer group."""
     reason: str
-    """`max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`.
-    """
+    """Matches dead letters with this reason; see `DeadLetter.reason` for the values."""
     id: MessageId
-    """That of one message."""
+    """Matches the message with this ID."""
     since: datetime
-    """They became dead letters not before that time."""
+    """Matches messages dead-lettered at or after this time."""
     until: datetime
-    """They became dead letters before that time."""
+    """Matches messages dead-lettered before this time."""
 
 
 class DeadLetter(StoredMessage[T], Generic[T]):
-    """A message that became a dead letter, and why. `seq` is its position in the dead letter queue."""
+    """A dead-lettered message with the details of its failure.
+
+    `seq` is its position in the dead letter queue.
+    """
 
     @property
     def reason(self) -> str:
-        """`max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or
+        """Why the message was dead-lettered.
+
+        One of `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or
         `parts-failed`.
         """
         return self.headers.get("qwerq-reason", "")
 
     @property
     def error(self) -> str:
-        """What the consumer said, or the violation of the contract."""
+        """The error that the consumer reported, or the contract violation."""
         return self.headers.get("qwerq-error", "")
 
     @property
     def stack(self) -> str:
-        """Where the handler has failed; empty: not known."""
+        """The stack trace of the failed handler, or empty if there is none."""
         return self.headers.get("qwerq-stack", "")
 
     @property
     def group(self) -> str:
-        """The consumer group that it belongs to; empty: none."""
+        """The consumer group in which the message failed, or empty if there is none."""
         return self.headers.get("qwerq-group", "")
 
     @property
     def attempts(self) -> int:
-        """How many deliveries ended."""
+        """The number of delivery attempts that the message used up."""
         text = self.headers.get("qwerq-attempts", "")
         return int(text) if text.isdecimal() else 0
 
     @property
     def failed_at(self) -> datetime | None:
-        """When it became a dead letter."""
+        """When the message was dead-lettered, or None if unknown."""
         try:
             return datetime.fromisoformat(
                 self.headers.get("qwerq-failed-at", "").replace("Z", "+00:00")
@@ -89,19 +89,19 @@ class DeadLetter(StoredMessage[T], Generic[T]):
 
 @dataclass
 class Redriven:
-    """What became of dead letters that were sent back."""
+    """The result of `Queue.redrive`."""
 
     redriven: int = 0
-    """How many went back."""
+    """The number of dead letters that were requeued."""
     refused: int = 0
-    """How many stay, since the contract or a limit refuses them now."""
+    """The number of dead letters that remain because the contract or a limit refused them."""
     refusal: QwerqError | None = None
-    """Why the first of those stays."""
+    """The error for the first refused dead letter, if any."""
 
 
 def _wire(queue: str, chosen: DeadLetterFilter, from_seq: int) -> WireDeadLetters:
     if unknown := chosen.keys() - DeadLetterFilter.__annotations__.keys():
-        raise TypeError(f"dead letters cannot be chosen by: {', '.join(sorted(unknown))}")
+        raise TypeError(f"unknown dead letter filter: {', '.join(sorted(unknown))}")
     since, until = chosen.get("since"), chosen.get("until")
     return WireDeadLetters(
         queue=queue,
@@ -136,7 +136,7 @@ async def dead_letters(
 
 
 async def redrive(admin: Admin, queue: str, chosen: DeadLetterFilter) -> Redriven:
-    """Sends dead letters back to the group that each comes from, with their attempts counted anew."""
+    """Requeues matching dead letters for their original groups and resets their attempts."""
     total = Redriven()
     next_seq: int | None = 0
     while next_seq is not None:

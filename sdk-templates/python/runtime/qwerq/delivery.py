@@ -1,6 +1,4 @@
-"""A message on loan: its contents, and what its holder says about it in the end. The loan itself is
-kept in `lease`.
-"""
+"""Received messages and the methods that settle them. `lease` tracks their leases."""
 
 from __future__ import annotations
 
@@ -29,7 +27,7 @@ __all__ = ["Decode", "Message", "Source", "StoredMessage", "raw"]
 T = TypeVar("T")
 
 Decode = Callable[[bytes], Any]
-"""Turns a payload into a body. Whatever it raises says that the payload is none."""
+"""Decodes a payload. Any exception means that the payload is invalid."""
 
 
 def raw(payload: bytes) -> bytes:
@@ -38,7 +36,7 @@ def raw(payload: bytes) -> bytes:
 
 
 class Source:
-    """What the messages of one subscription or request have in common."""
+    """The queue name and decoder shared by the messages of a subscription or request."""
 
     __slots__ = ("decode", "message_type", "queue")
 
@@ -49,34 +47,30 @@ class Source:
 
 
 class StoredMessage(Generic[T]):
-    """A stored message. `delivery_decoder` fills it in; what the broker did not say has these
-    values.
-    """
+    """A message read from the broker, with its payload and metadata."""
 
     seq: int = 0
-    """Its position in the queue, or its offset in the stream."""
+    """The message's sequence number in the queue, or its offset in the stream."""
     attempt: int = 0
-    """Which delivery of this message to this group it is, from 1."""
+    """The number of this delivery attempt within the consumer group, starting at 1."""
     skipped: int = 0
-    """Streams: so many messages before this one were removed by retention before the group saw
-    them.
-    """
+    """In a stream, how many preceding messages retention deleted before the group read them."""
     schema_version: int = 0
-    """The version of the contract that it was accepted under; 0 on a queue without one."""
+    """The contract version that validated the payload, or 0 if the queue has no contract."""
     ordering_key: str = ""
-    """As published; empty: none."""
+    """The ordering key set by the publisher, or empty."""
     lane: str = ""
-    """Its lane; empty: the unnamed lane."""
+    """The message's lane, or empty for the unnamed lane."""
     priority: int = PRIORITY_DEFAULT
-    """From 0 to 9; 4 if the publisher gave none."""
+    """The priority, from 0 to 9. Higher priorities are delivered first. Defaults to 4."""
     delay_key: str = ""
-    """As published; empty: none."""
+    """The delay key set by the publisher, or empty."""
     payload: bytes = b""
-    """As published, byte for byte."""
+    """The encoded message, exactly as published."""
 
     _id: bytes = bytes(16)
     _published_at: bytes = b"\0"
-    """As the wire has it, in milliseconds."""
+    """A varint of Unix milliseconds, decoded on demand."""
     _headers: Sequence[tuple[str, str]] = ()
     _lease_id: bytes = b""
     _lease_ms: int = 0
@@ -87,32 +81,32 @@ class StoredMessage(Generic[T]):
 
     @property
     def queue(self) -> str:
-        """The queue that it came from."""
+        """The name of the queue that the message came from."""
         return self._source.queue
 
     @property
     def id(self) -> MessageId:
-        """The message's id, a ULID when the broker made it."""
+        """The message ID: the publisher's own, or a ULID assigned by the broker."""
         return MessageId(self._id)
 
     @property
     def published_at(self) -> datetime:
-        """When the broker accepted it, in UTC."""
+        """When the broker accepted the message, in UTC."""
         return date(varint.read(self._published_at, 0)[0])
 
     @property
     def headers(self) -> Mapping[str, str]:
-        """As published, and the broker's own on dead letters."""
+        """The publisher's headers, plus any `qwerq-` headers added by the broker."""
         return dict(self._headers)
 
     @property
     def parts(self) -> PartCounts | None:
-        """Of a message that has waited for parts: how they had ended when it fell due."""
+        """For a fan-in message, the outcomes of its parts when it became due; otherwise None."""
         return PartCounts.of(self.headers)
 
     @property
     def body(self) -> T:
-        """The message. Raises DecodeError when the payload is not what the contract says."""
+        """The decoded payload. Raises `DecodeError` if it does not match the contract's type."""
         body = self._body
         if body is None:
             source = self._source
@@ -129,33 +123,39 @@ class StoredMessage(Generic[T]):
         return result
 
     def __repr__(self) -> str:
-        return f"<{type(self).__name__} {self.id} queue={self.queue!r} seq={self.seq} attempt={self.attempt}>"
+        return (
+            f"<{type(self).__name__} {self.id} queue={self.queue!r} seq={self.seq} "
+            f"attempt={self.attempt}>"
+        )
 
 
 class Message(StoredMessage[T]):
-    """A message that this consumer holds a lease on. Settle it: `ack`, `nack`, `snooze`, `reject`
-    or `release`. A worker does so by itself.
+    """A delivered message, leased to this consumer until it is settled.
 
-    None of them waits. When the lease has ended, with a lost connection for instance, they do
-    nothing, and the message is delivered again. `ack_confirmed` and the like say so. Until the
-    message is settled the client renews its lease, or until nothing refers to the message any more.
+    Settle it with `ack`, `nack`, `snooze`, `reject` or `release`; a `Worker` does so automatically.
+    These methods do not wait for the broker. If the lease has ended, for example after a
+    disconnect, they have no effect and the message is redelivered. Use `ack_confirmed` or
+    `reject_confirmed` to detect that.
 
-    All may be called from other threads, as by a handler that is a plain function. There those that
-    can be awaited wait by themselves.
+    The client renews the lease until the message is settled or garbage collected, or `max_lease`
+    has passed.
+
+    All methods are thread-safe. Outside the client's event loop, methods that return an awaitable
+    block instead and need no `await`.
     """
 
     _lease: Lease | None = None
     _ack: Say = ACK
-    """What is said when the handler has returned."""
+    """The settlement to send when the handler returns."""
 
     @property
     def lease_id(self) -> bytes | None:
-        """What `Client.ack_leases` and its like take; None for a reader without leases."""
+        """The lease ID for `Client.ack_leases` and related methods, or None without a lease."""
         return self._lease_id or None
 
     @property
     def is_held(self) -> bool:
-        """Whether the lease still waits to be settled, as far as this side knows."""
+        """Whether the message is unsettled and, as far as the client knows, still leased."""
         return self._lease is not None and self._lease.state == HELD
 
     @property
@@ -164,61 +164,65 @@ class Message(StoredMessage[T]):
         return self._lease is not None and self._lease.state == LOST
 
     def progress(self, percent: float, text: str = "") -> None:
-        """Says how far the work is, from 0 to 100, for whoever asks for the message's `status`.
+        """Reports progress from 0 to 100 percent, which `Queue.status` then shows.
 
-        Call it as often as you like: four reports a second leave, and the last one follows. Raises
-        `unsupported` if the broker is older than 0.1.1.
+        Call it as often as you like: the client sends at most four reports a second, and always the
+        last one. Raises `RefusedError` (`unsupported`) if the broker is older than 0.1.1.
         """
         if self._lease is not None:
             self._lease.grant.leases.progress(self._lease, progress_of(percent, text))
 
     def ack(self) -> None:
-        """The message is done."""
+        """Acknowledges the message as processed, without waiting for the broker."""
         check_calls()
         self._settle(ACK)
 
     def nack(self, reason: str = "", *, delay: Duration | None = None) -> None:
-        """The attempt failed. The message comes again after `delay`, or after the queue's backoff.
-        The reason is for its dead letter.
+        """Fails this attempt, so that the message is redelivered after `delay`.
+
+        The delay defaults to the queue's retry backoff. If this was the last attempt, the dead
+        letter records `reason`.
         """
         self._settle(
             Say(opcode.NACK, limited(reason), None if delay is None else delay_milliseconds(delay))
         )
 
     def snooze(self, delay: Duration) -> None:
-        """The message comes again after `delay`, and keeps its ordering key until then. That costs
-        no attempt.
+        """Redelivers the message after `delay` without using up an attempt.
+
+        Later messages with the same ordering key keep waiting for it.
         """
         self._settle(snoozed(milliseconds(delay)))
 
     def reject(self, reason: str = "") -> None:
-        """The message is hopeless: it goes to the dead letters at once, with the reason for whoever
-        looks at them.
-        """
+        """Dead-letters the message without further retries, and records `reason`."""
         self._settle(Say(opcode.REJECT, limited(reason)))
 
     def release(self) -> None:
-        """Gives the message back as if it had not been delivered."""
+        """Returns the message to the queue without using up an attempt."""
         self._settle(RELEASE)
 
     def ack_confirmed(self) -> Awaitable[None]:
-        """`await` it: the message is done, and that is durable. Raises `stale-lease` when the lease
-        has ended.
+        """Like `ack`, but returns an awaitable that completes once the ack is durable.
+
+        Raises `RefusedError` (`stale-lease`) if the lease has ended.
         """
         check_calls()
         return self._settle_confirmed(ACK)
 
     def reject_confirmed(self, reason: str = "") -> Awaitable[None]:
-        """As `reject`, and durable when it was awaited. Raises `stale-lease` when the lease has
-        ended.
+        """Like `reject`, but returns an awaitable that completes once the rejection is durable.
+
+        Raises `RefusedError` (`stale-lease`) if the lease has ended.
         """
         return self._settle_confirmed(Say(opcode.REJECT, limited(reason)))
 
     def extend(self, length: Duration) -> Awaitable[None]:
-        """Makes the lease end so long from now, and renews it for as long from then on. Only a hint
-        to the broker: renewals go on by themselves.
+        """Sets the lease to expire `length` from now, and uses that length for later renewals.
 
-        `await` it to know that the broker has agreed, or do not.
+        This is rarely needed, because the client renews leases automatically. Awaiting the result
+        is optional, and waits for the broker's confirmation. Raises `RefusedError` (`stale-lease`)
+        if the lease has ended.
         """
         lease = self._lease
         if lease is None:
@@ -241,9 +245,9 @@ class Message(StoredMessage[T]):
         leases.settle(lease, say)
 
     def _returned(self, result: bytes, contract: bytes) -> None:
-        """The handler has returned a result, which leaves with the ack."""
+        """Stores the handler's result, to be sent with the ack."""
         if self._lease is None:
-            raise invalid("a reader without a group has no acks")
+            raise invalid("a reader without a consumer group cannot acknowledge messages")
         self._ack = Say(opcode.ACK, result=result, contract=contract)
 
     def _refuse_result(self, reason: str) -> None:
@@ -256,7 +260,7 @@ class Message(StoredMessage[T]):
             )
 
     def _ack_result(self) -> None:
-        """In the event loop, after `_returned`."""
+        """Sends the ack with the result stored by `_returned`. Runs in the event loop."""
         lease, queue, what = (
             self._lease,
             self.queue,

@@ -1,6 +1,4 @@
-"""Reads the messages of MESSAGE and FETCHED. They come by the thousand, so this is written by hand
-and not by `codec`.
-"""
+"""Decodes MESSAGE and FETCHED frames. This is a hot path, so it bypasses the generic `codec`."""
 
 from __future__ import annotations
 
@@ -22,21 +20,21 @@ class Deliver(NamedTuple):
 
     subscription: int
     messages: list[tuple[int, int]]
-    """Where each begins and ends."""
+    """The start and end offset of each message in the frame."""
     report_begun: bool
-    """The broker wants to know at once when the program takes one of them."""
+    """Whether to notify the broker as soon as the application takes a message."""
 
 
 class Fetched(NamedTuple):
-    """Messages that were asked for."""
+    """The decoded envelope of a FETCHED frame."""
 
     messages: list[tuple[int, int]]
     next_seq: int | None
-    """There may be more from there on."""
+    """The start of the next page, or None on the last page."""
 
 
 def decode_deliver(data: bytes) -> Deliver:
-    """To whom the messages go, and where they are."""
+    """Decodes a MESSAGE frame's subscription number and message offsets."""
     subscription = report_begun = 0
     messages: list[tuple[int, int]] = []
     at, end = 0, len(data)
@@ -57,7 +55,7 @@ def decode_deliver(data: bytes) -> Deliver:
 
 
 def decode_fetched(data: bytes) -> Fetched:
-    """Where the messages are."""
+    """Decodes a FETCHED frame's message offsets and next page."""
     messages: list[tuple[int, int]] = []
     next_seq: int | None = None
     at, end = 0, len(data)
@@ -76,7 +74,7 @@ def decode_fetched(data: bytes) -> Fetched:
 
 
 def read_message(message: StoredMessage[Any], data: bytes, at: int, end: int) -> None:
-    """Fills in a message with what lies there."""
+    """Decodes `data[at:end]` into `message`."""
     while at < end:
         tag = data[at]
         at += 1
@@ -103,7 +101,7 @@ def read_message(message: StoredMessage[Any], data: bytes, at: int, end: int) ->
             message._id = data[at : at + size]
             at += size
         elif tag == 0x38:
-            # Few look at it, so it is read when they do. It has six bytes until the year 2109.
+            # Rarely used, so decoded lazily. The varint has six bytes until the year 2109.
             begin, at = at, at + 6
             if at > end or data[at - 1] > 0x7F or data[at - 2] < 0x80:
                 _, at = varint.read(data, begin)
@@ -147,7 +145,7 @@ def read_message(message: StoredMessage[Any], data: bytes, at: int, end: int) ->
 
 
 def lease_ids(data: bytes, messages: list[tuple[int, int]]) -> list[bytes]:
-    """The leases of messages that nobody looks at."""
+    """Extracts the lease IDs of messages that are to be released unread."""
     found: list[bytes] = []
     for at, end in messages:
         message = StoredMessage[bytes](NOWHERE)

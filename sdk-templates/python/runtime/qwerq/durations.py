@@ -1,4 +1,4 @@
-"""Times as Python has them, and as the wire has them: whole milliseconds."""
+"""Converts between Python's time types and the protocol's whole milliseconds."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ __all__ = [
 ]
 
 Duration = float | timedelta
-"""A length of time: seconds, or a `timedelta`."""
+"""A duration, as a number of seconds or a `timedelta`."""
 
 _MAX_MS = (1 << 63) - 1
 
@@ -33,25 +33,23 @@ def seconds(duration: Duration) -> float:
 
 
 def milliseconds(duration: Duration) -> int:
-    """A duration in milliseconds; one that is not nothing does not become nothing."""
+    """Converts a duration to milliseconds, rounding up."""
     length = seconds(duration) * 1000
     if length > _MAX_MS:
-        raise invalid("a duration must end one day")
+        raise invalid("the duration is too long; use a finite value below 2**63 milliseconds")
     return math.ceil(round(length, 3))
 
 
 def delay_milliseconds(delay: Duration) -> int:
-    """How long a message waits until it comes again. A negative delay is none: `due - time.time()`
-    is one when the time has passed.
-    """
+    """Converts a retry delay to milliseconds. A negative delay (a past due time) becomes 0."""
     length = delay.total_seconds() if isinstance(delay, timedelta) else delay
     return 0 if isinstance(length, (int, float)) and length < 0 else milliseconds(delay)
 
 
 def epoch_milliseconds(time: datetime) -> int:
-    """Since 1970. A time without a zone is one of this computer's zone, as everywhere in Python."""
+    """Converts to Unix milliseconds. A naive datetime is taken as local time."""
     if not isinstance(time, datetime):
-        raise TypeError(f"a time is a datetime, not {type(time).__name__}")
+        raise TypeError(f"a time must be a datetime, not {type(time).__name__}")
     return max(0, round(time.timestamp() * 1000))
 
 

@@ -1,8 +1,8 @@
-"""What can go wrong, sorted by who must act.
+"""The client's exceptions, grouped by how to react.
 
-The caller changes the request (RefusedError), or tries again (UnavailableError, DisconnectedError,
-ConnectError), or somebody repairs something (FaultError, ProtocolError). Codes are the broker's;
-each has a page, docs/errors/CODE.md.
+After `RefusedError`, change the request. After `UnavailableError`, `DisconnectedError` or
+`ConnectError`, retry. `FaultError` and `ProtocolError` need an operator. Each of the broker's error
+codes is documented in docs/errors/CODE.md.
 """
 
 from __future__ import annotations
@@ -47,22 +47,22 @@ class BrokenRule(NamedTuple):
     rule: str
     """The id of the rule, such as `int64.gt`."""
     message: str
-    """What the rule demands, for people."""
+    """A human-readable description of the requirement."""
 
 
 class QwerqError(Exception):
-    """Any failure of this client."""
+    """The base class of errors reported by the broker or the client."""
 
     code: str
-    """Stable, in kebab case. A broker that is newer than this client may send others."""
+    """A stable code such as `schema-violation`. Newer brokers may add codes."""
     number: int
-    """The code's number; 0 for those that only a client has."""
+    """The numeric form of `code`, or 0 for codes that only the client raises."""
     message: str
-    """One sentence for people."""
+    """A human-readable description of the error."""
     details: Mapping[str, str]
-    """Facts for programs: `path`, `offset`, `type`, `version`, `limit`, `queue` and others."""
+    """Machine-readable details, such as `path`, `offset`, `type`, `version`, `limit` or `queue`."""
     retry_after: float | None
-    """In how many seconds trying again makes sense; None: not said."""
+    """The suggested delay before a retry, in seconds, or None if the broker sent none."""
 
     def __init__(
         self,
@@ -127,13 +127,13 @@ class RefusedError(QwerqError):
 
     @property
     def offset(self) -> int | None:
-        """Where in the payload the contract breaks: bytes from its start."""
+        """The byte offset of the contract violation in the payload, if known."""
         offset = self.details.get("offset", "")
         return int(offset) if offset.isdecimal() else None
 
 
 class UnavailableError(QwerqError):
-    """The request is right but cannot be served now; try again, not before `retry_after`."""
+    """The request is valid but cannot be served now. Retry it after `retry_after`."""
 
     @property
     def retryable(self) -> bool:
@@ -141,17 +141,18 @@ class UnavailableError(QwerqError):
 
 
 class FaultError(QwerqError):
-    """The broker failed; its log says why."""
+    """An internal failure, usually of the broker. See its log for the cause."""
 
 
 class ProtocolError(QwerqError):
-    """Client and broker do not understand each other; the connection was closed."""
+    """The connection was closed because of a protocol violation or version mismatch."""
 
 
 class CallError(QwerqError):
-    """A responder's refusal, with one of the protocol's codes: the caller gets it as it is.
+    """Raise this in a call handler to send the caller a specific error code and message.
 
-    Any other error of a handler is `internal` to the caller.
+    `code` must be one of the protocol's error codes, or the constructor raises `ValueError`.
+    Ordinary exceptions reach the caller as `internal`.
     """
 
     def __init__(
@@ -159,7 +160,8 @@ class CallError(QwerqError):
     ) -> None:
         if code not in NUMBERS:
             raise ValueError(
-                f"`{code}` is no error code; docs/errors lists them, such as `invalid-argument`"
+                f"`{code}` is not a known error code; use one from docs/errors, such as "
+                "`invalid-argument`"
             )
         super().__init__(
             code,
@@ -169,17 +171,19 @@ class CallError(QwerqError):
 
 
 class DisconnectedError(QwerqError, ConnectionError):
-    """The connection was lost before the reply came. The client connects again by itself; only this
-    request is lost.
+    """The connection was lost before the reply arrived.
+
+    Only this request fails; the client reconnects automatically.
     """
 
     maybe_stored: bool
-    """The request had been sent, so the broker may have carried it out."""
+    """Whether the request was already sent, so that the broker may have executed it."""
 
     def __init__(self, maybe_stored: bool) -> None:
         super().__init__(
             "disconnected",
-            "maybe stored: the connection was lost before the broker replied (with an idempotency_key the client publishes again)"
+            "maybe stored: the connection was lost before the broker replied (with an "
+            "idempotency_key the client publishes again)"
             if maybe_stored
             else "not sent: the connection was lost before; send it again",
         )
@@ -191,12 +195,10 @@ class DisconnectedError(QwerqError, ConnectionError):
 
 
 class UnconfirmedError(QwerqError, TimeoutError):
-    """The `timeout` of a publish passed before the broker had confirmed the message."""
+    """A publish timed out before the broker confirmed the message."""
 
     maybe_stored: bool
-    """The message had been sent, so the broker may have stored it. Otherwise it is not sent any
-    more.
-    """
+    """Whether the message was sent and may be stored. If False, it will never be sent."""
 
     def __init__(self, maybe_stored: bool) -> None:
         super().__init__(
@@ -217,7 +219,7 @@ class BatchError(QwerqError):
     """Some messages of a batch were not published; the others are stored."""
 
     results: Sequence[Published | QwerqError]
-    """What became of each message, in their order: what was published, or the error."""
+    """The `Published` confirmation or the error of each message, in input order."""
 
     def __init__(self, results: Sequence[Published | QwerqError]) -> None:
         errors = [
@@ -228,7 +230,8 @@ class BatchError(QwerqError):
         place, first = errors[0]
         super().__init__(
             first.code,
-            f"{len(errors)} of {len(results)} messages were not published; the first is message {place}: {first.message}",
+            f"{len(errors)} of {len(results)} messages were not published; the first is message "
+            f"{place}: {first.message}",
             number=first.number,
             details=first.details,
             retry_after=first.retry_after,
@@ -238,7 +241,7 @@ class BatchError(QwerqError):
 
     @property
     def retryable(self) -> bool:
-        """Whether all that failed may succeed later."""
+        """Whether every failed message may succeed if retried."""
         return all(result.retryable for result in self.results if isinstance(result, QwerqError))
 
 
@@ -246,16 +249,15 @@ class ConnectError(QwerqError, ConnectionError):
     """No broker could be reached."""
 
     tried: Sequence[str]
-    """Each attempt: the address and what happened there."""
+    """The address and error of each connection attempt."""
     electing: float | None
-    """Seconds until another round makes sense, if nodes of a cluster answered and none of them
-    leads.
-    """
+    """The suggested retry delay in seconds if the cluster is electing a leader; otherwise None."""
 
     def __init__(self, tried: Sequence[str], electing: float | None = None) -> None:
         super().__init__(
             "connect-failed",
-            f"cannot reach a broker (tried: {', '.join(tried)}); is it running, and is the address right?",
+            f"cannot reach a broker (tried: {', '.join(tried)}); is it running, and is the "
+            "address right?",
         )
         self.tried = tried
         self.electing = electing
@@ -266,14 +268,14 @@ class ConnectError(QwerqError, ConnectionError):
 
 
 class ClosedError(QwerqError):
-    """The client was closed, by `close` or because it gave up on connecting again."""
+    """The client is closed, because `close` was called or it gave up reconnecting."""
 
     def __init__(self) -> None:
         super().__init__("closed", "the client is closed; connect a new one")
 
 
 class DecodeError(QwerqError):
-    """A payload is not the message that the contract says."""
+    """A payload could not be decoded as the contract's message type."""
 
     def __init__(self, what: str, message_type: str, cause: object) -> None:
         super().__init__("undecodable", f"{what} is not a {message_type}: {cause}")
@@ -283,7 +285,7 @@ _CLASSES: dict[int, type[QwerqError]] = {1: RefusedError, 2: UnavailableError, 3
 
 
 def from_wire(error: WireError) -> QwerqError:
-    """The error that the broker's message says."""
+    """Converts a protocol error to the matching exception."""
     kind = _CLASSES.get(error.code // 1000, FaultError)
     return kind(
         error.name,
@@ -295,7 +297,7 @@ def from_wire(error: WireError) -> QwerqError:
 
 
 def invalid(message: str) -> RefusedError:
-    """The caller gave a value that no broker would take."""
+    """Returns an `invalid-argument` error."""
     return RefusedError("invalid-argument", message)
 
 
@@ -307,22 +309,23 @@ def checked_count(count: int, what: str) -> int:
 
 
 def too_large(size: int, limit: int) -> RefusedError:
-    """One frame cannot carry it."""
+    """Returns the error for a request that exceeds the frame limit."""
     return RefusedError(
         "message-too-large",
-        f"{size} bytes are more than the {limit} bytes that one frame carries; send less at once",
+        f"{size} bytes exceed the frame limit of {limit} bytes; send less at once",
     )
 
 
 def stale_lease() -> RefusedError:
-    """The lease ended with its connection, its subscription or its time."""
+    """Returns the error for a lease that expired or ended with its connection or subscription."""
     return RefusedError(
         "stale-lease", "the lease has ended; settle the next delivery of the message"
     )
 
 
 def call_lost() -> UnavailableError:
-    """The leader is gone with a call: nobody knows what became of it."""
+    """Returns the error for a call whose outcome is unknown because the leader was lost."""
     return UnavailableError(
-        "responder-lost", "the leader was lost with the call; whether it ran is not known"
+        "responder-lost",
+        "the connection to the leader was lost during the call, which may or may not have run",
     )

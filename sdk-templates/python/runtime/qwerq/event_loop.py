@@ -1,4 +1,4 @@
-"""Work that comes from other threads into the event loop of a client."""
+"""Runs work from other threads in a client's event loop."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 
 class _Done:
-    """Nothing is left to wait for."""
+    """An awaitable that completes immediately."""
 
     def __await__(self) -> Generator[None, None, None]:
         yield from ()
@@ -56,7 +56,8 @@ def result_of(loop: asyncio.AbstractEventLoop, act: Callable[[], Awaitable[T]]) 
     """
     if running_loop() is loop:
         raise RuntimeError(
-            "the event loop of the client cannot wait for itself; in an `async def` and in a hook use the client for asyncio"
+            "a blocking call would deadlock, because the client's event loop cannot wait for "
+            "itself; use the asyncio client in an `async def` or a hook"
         )
     wakeup = new_wakeup()
     tasks: list[asyncio.Task[T]] = []
@@ -109,13 +110,11 @@ def release_callers(loop: asyncio.AbstractEventLoop) -> None:
 def confirmed(
     loop: asyncio.AbstractEventLoop, act: Callable[[], Awaitable[None]]
 ) -> Awaitable[None]:
-    """Does something in the event loop, and gives what can be awaited there. Elsewhere it is done
-    when this returns.
-    """
+    """Runs `act` in `loop`. Returns an awaitable within that loop, and blocks elsewhere."""
     if running_loop() is loop:
         return act()
     if not loop.is_running() and not loop.is_closed():
-        raise RuntimeError("the event loop of the client does not run")
+        raise RuntimeError("the client's event loop is not running")
     result_of(loop, act)
     return DONE
 

@@ -1,6 +1,4 @@
-"""What a handler's error means for its message, and what it is called in a dead letter or in the
-answer to a call.
-"""
+"""Maps handler exceptions to settlements, dead letter reasons and call errors."""
 
 from __future__ import annotations
 
@@ -30,10 +28,10 @@ __all__ = [
 ]
 
 REASON_BYTES_MAX = 4096
-"""As much as the broker keeps of a reason."""
+"""The broker's size limit for this text, in bytes."""
 
 CAUSES_MAX = 16
-"""A chain is followed so far: one that leads back to itself has no end."""
+"""The maximum number of causes to follow, since a chain may be cyclic."""
 
 INTERNAL = 4001
 """The number of the code `internal`."""
@@ -41,23 +39,24 @@ INTERNAL = 4001
 CANCELLED = "the handler was cancelled before it was done"
 
 GROUPS_MAX = 3
-"""Groups of errors within each other are read so far."""
+"""The maximum depth of exception groups to include in a reason."""
 
 NESTING_MAX = 8
-"""A verdict is looked for in so many groups within each other."""
+"""The maximum depth of exception groups to search for a verdict."""
 
 
 class Reject(Exception):
-    """Raised by a handler: the message is hopeless. It goes to the dead letters at once, with the
-    text as the reason.
+    """Raise this in a handler to dead-letter the message without further retries.
+
+    The dead letter records the exception's text.
     """
 
 
 class Retry(Exception):
-    """Raised by a handler: the message comes again, `after` so long, or after the queue's
-    `retry_backoff`, until its `max_deliveries`.
+    """Raise this in a handler to fail the attempt and choose when the message is redelivered.
 
-    It comes at once when `after` is negative, as the time until a moment that has passed.
+    `after` defaults to the queue's `retry_backoff`; a negative value means immediately. The attempt
+    counts toward the queue's `max_deliveries`.
     """
 
     after: Duration | None = None
@@ -70,9 +69,7 @@ class Retry(Exception):
 
 
 class Snooze(Exception):
-    """Raised by a handler: the message comes again after `delay`. That is no failure, and it costs
-    no attempt.
-    """
+    """Raise this in a handler to redeliver the message after `delay` without using an attempt."""
 
     delay: Duration = 0
 
@@ -89,9 +86,7 @@ Verdict = Reject | Retry | Snooze
 
 
 def verdict_of(error: BaseException | None, depth: int = 0) -> Verdict | None:
-    """What the handler has said on purpose: by the error itself, in its group, or by the cause that
-    `raise .. from` names.
-    """
+    """Finds a `Reject`, `Retry` or `Snooze` in an error, its group or its explicit causes."""
     for _ in range(CAUSES_MAX):
         if error is None or isinstance(error, (Reject, Retry, Snooze)):
             return error
@@ -121,9 +116,7 @@ def _strongest(verdicts: Sequence[Verdict | None]) -> Verdict | None:
 
 
 def say_of(error: BaseException | None) -> Say:
-    """What is said to the broker about the message whose handler raised that. There is an answer
-    for every error, however odd.
-    """
+    """Returns the settlement for a handler's exception. Never raises."""
     if error is None:
         return ACK
     verdict = verdict_of(error)
@@ -141,7 +134,7 @@ def say_of(error: BaseException | None) -> Say:
 
 
 def _ungrouped(error: BaseException) -> BaseException:
-    """The only member of a group says more than the group."""
+    """Unwraps exception groups that have a single member."""
     for _ in range(NESTING_MAX):
         members = members_of(error)
         if len(members) != 1:
@@ -186,9 +179,7 @@ def cause_of(error: BaseException) -> BaseException | None:
 
 
 def members_of(error: BaseException) -> list[BaseException]:
-    """The errors of a group, by Python or by a package. Other errors may have something else under
-    that name.
-    """
+    """Returns the members of a built-in or third-party exception group, or an empty list."""
     try:
         several: object = getattr(error, "exceptions", ())
     except Exception:  # a user's property
@@ -214,9 +205,7 @@ def _text(error: BaseException, with_types: bool, depth: int = 0) -> str:
 
 
 def wire_error(error: BaseException) -> Error:
-    """What a caller gets when the handler raised that: a code of the protocol as it is, everything
-    else as `internal` with its text.
-    """
+    """Converts an exception to a call error. Those without a protocol code become `internal`."""
     if isinstance(only := _ungrouped(error), CallError):
         error = only
     if isinstance(error, DecodeError):
@@ -237,10 +226,10 @@ def wire_error(error: BaseException) -> Error:
 
 
 def _valid(text: object) -> str:
-    """Text that can be sent. Names of files may have what is no Unicode: it becomes an escape."""
+    """Escapes invalid Unicode, such as the surrogates that file names may contain."""
     return str(text).encode("utf-8", "backslashreplace").decode()
 
 
 def limited(reason: str) -> str:
-    """A reason as long as the broker keeps it, in valid Unicode."""
+    """Truncates a reason to the broker's limit and escapes invalid Unicode."""
     return reason.encode("utf-8", "backslashreplace")[:REASON_BYTES_MAX].decode("utf-8", "ignore")

@@ -1,8 +1,7 @@
-"""The features of HELLO: what needs them, and the error when a broker lacks one. It would ignore
-the new fields.
+"""Determines which protocol features a request needs.
 
-Only the connection that writes a frame knows its broker, so `session` checks for a feature each
-time that it sends.
+An older broker would silently ignore the new fields. The broker can change on reconnect, so
+`session` checks on every send.
 """
 
 from __future__ import annotations
@@ -33,10 +32,10 @@ __all__ = [
 FLOW_CONTROL = "flow-control"
 
 FLOW_OPTIONS = frozenset(("lane", "priority", "delay_key"))
-"""The options of a publish that `flow-control` brings."""
+"""The publish options that require the `flow-control` feature."""
 
 SET_OPTIONS = frozenset(("max_delay", "unique_key", "parts", "part"))
-"""Those that `0.1.1` brings."""
+"""The publish options that require the `0.1.1` feature."""
 
 PRIORITY_DEFAULT = 4
 PRIORITY_MAX = 9
@@ -46,9 +45,7 @@ UNIQUE_KEY_BYTES_MAX = 1024
 
 
 def needs_flow_control(options: Mapping[str, object]) -> bool:
-    """Whether a broker that ignores the options would do something else. The default values mean
-    the same to every broker.
-    """
+    """Whether any `flow-control` option has a non-default value."""
     return bool(options.get("lane") or options.get("delay_key")) or options.get("priority") not in (
         None,
         PRIORITY_DEFAULT,
@@ -56,18 +53,18 @@ def needs_flow_control(options: Mapping[str, object]) -> bool:
 
 
 def needs_0_1_1(options: Mapping[str, object]) -> bool:
-    """The same for the options that `0.1.1` brings."""
+    """Whether the options require the `0.1.1` feature."""
     return any(options.get(name) not in (None, "") for name in SET_OPTIONS)
 
 
 def needs_0_1_2(options: Mapping[str, object]) -> bool:
-    """The same for `0.1.2`."""
+    """Whether the options require the `0.1.2` feature."""
     parts = options.get("parts")
     return isinstance(parts, Parts) and parts.require_success
 
 
 def checked_priority(priority: object) -> int:
-    """Refuses what is no priority."""
+    """Raises `RefusedError` unless `priority` is an integer from 0 to 9."""
     if (
         not isinstance(priority, int)
         or isinstance(priority, bool)
@@ -75,13 +72,14 @@ def checked_priority(priority: object) -> int:
     ):
         given = priority if isinstance(priority, (int, float)) else f"a {type(priority).__name__}"
         raise invalid(
-            f"the priority is {given}; use a whole number from 0 to {PRIORITY_MAX}, where {PRIORITY_MAX} goes first"
+            f"the priority is {given}; use a whole number from 0 to {PRIORITY_MAX}, where "
+            f"{PRIORITY_MAX} goes first"
         )
     return int(priority)
 
 
 def checked_text(text: str, what: str, bytes_max: int) -> bytes:
-    """A lane or a key as the wire has it."""
+    """Encodes a lane or key as UTF-8 and checks its length."""
     encoded = utf8(text, what)
     if len(encoded) > bytes_max:
         raise invalid(f"{what} has {len(encoded)} bytes; use at most {bytes_max}")
@@ -89,8 +87,10 @@ def checked_text(text: str, what: str, bytes_max: int) -> bytes:
 
 
 def unsupported(what: str, maybe_stored: bool = False) -> RefusedError:
-    """The broker lacks the feature, which `what` needs. With `maybe_stored` an earlier connection
-    has sent the request to a newer broker.
+    """Returns the error for a broker that is too old for `what`.
+
+    `maybe_stored` means that the request was already sent to a newer broker on an earlier
+    connection.
     """
     text = f"the broker is too old for {what}; update the broker"
     if maybe_stored:

@@ -1,6 +1,4 @@
-"""Frames: how bytes on a connection fall into messages. Nothing waits for a length that was not
-compared with the limit.
-"""
+"""Frame encoding and decoding. Lengths are checked against the limit before buffering."""
 
 from __future__ import annotations
 
@@ -22,10 +20,10 @@ HEADER_BYTES = 6
 FLAG_CORRELATED = 1
 
 FRAME_BYTES_BEFORE_HELLO = 4096
-"""What a frame's length may be before HELLO_ACK."""
+"""The maximum frame length before HELLO_ACK."""
 
 FRAME_BYTES_DEFAULT = 16 << 20
-"""What it may be after it when the broker names no limit."""
+"""The maximum frame length after HELLO_ACK, unless the broker specifies one."""
 
 _HEADER = Struct(">BBI")
 _HEADER_WITH_ID = Struct(">BBII")
@@ -47,7 +45,7 @@ def encode_frame(opcode: int, request_id: int | None, payload: bytes) -> bytes:
 
 
 class FrameDecoder:
-    """Takes bytes as they come and gives frames."""
+    """Incrementally splits a byte stream into frames."""
 
     def __init__(self, limit: int) -> None:
         self.limit = limit
@@ -60,11 +58,11 @@ class FrameDecoder:
 
     @property
     def is_empty(self) -> bool:
-        """No part of a frame waits for its rest."""
+        """Whether no partial frame is buffered."""
         return self._at == len(self._data)
 
     def push(self, data: bytes) -> None:
-        """More bytes have arrived."""
+        """Appends received bytes."""
         if self._missing > len(data):
             self._more.append(data)
             self._missing -= len(data)
@@ -77,7 +75,7 @@ class FrameDecoder:
         self._at = 0
 
     def next(self) -> Frame | None:
-        """The next frame, if all of it is there. ProtocolError when there is none."""
+        """Returns the next complete frame or None. Raises `ProtocolError` if it is malformed."""
         data, at = self._data, self._at
         there = len(data) - at
         if there < HEADER_BYTES or self._missing:
@@ -92,7 +90,7 @@ class FrameDecoder:
         if flags and length < 4:
             raise ProtocolError(
                 "malformed-frame",
-                f"{name_of(opcode)} of {length} bytes has no room for a request id",
+                f"{name_of(opcode)} of {length} bytes is too short for a request id",
             )
         begin = at + HEADER_BYTES
         end = begin + length

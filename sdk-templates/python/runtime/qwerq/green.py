@@ -125,7 +125,7 @@ def _poll(
 
 
 class Wakeup:
-    """The thread that made it waits once, until another thread wakes it."""
+    """A one-shot signal that wakes its creating thread from another thread."""
 
     def __init__(self, new_lock: Callable[[], threading.Lock]) -> None:
         self._lock = new_lock()
@@ -141,7 +141,7 @@ class Wakeup:
             self._lock.release()
 
     def close(self) -> None:
-        """Nobody waits any more."""
+        """Frees resources after the wait."""
 
 
 class _GreenWakeup(Wakeup):
@@ -163,7 +163,7 @@ class _GreenWakeup(Wakeup):
 
 
 def new_wakeup() -> Wakeup:
-    """One for the calling thread or greenlet."""
+    """Creates a wakeup for the calling thread or greenlet."""
     gevent = _gevent()
     if gevent is None:
         return Wakeup(threading.Lock)

@@ -1,9 +1,7 @@
-"""Runs a handler over a subscription: so many messages at once, each in a clean task and within its
-time.
+"""Runs a handler over a subscription, with concurrency and time limits.
 
-A task for each message would halve the rate of quick handlers. So a task takes the next message too
-if the handler has left no trace in it: it has not changed the context, cancelled the task or kept a
-reference to it. Otherwise a new task takes its place.
+One task per message would halve the throughput of fast handlers. A task is therefore reused, unless
+the handler changed its context, cancelled it or kept a reference to it.
 """
 
 from __future__ import annotations
@@ -41,7 +39,7 @@ __all__ = ["Batching", "Handling"]
 THREADS_MAX = 1024
 
 ABANDONED_SPARE = 64
-"""While `concurrency` and so many more handlers are abandoned, no further one begins."""
+"""New handlers pause while the abandoned ones exceed `concurrency` by this number."""
 
 WATCH_PAUSE = 0.01
 """The shortest time between two checks of all running handlers, in seconds."""
@@ -50,9 +48,7 @@ _strong_references: Callable[[object], int] = getattr(sys, "getrefcount", lambda
 
 
 class Batching:
-    """How a handler of batches gets them: when there are so many messages, or so many seconds after
-    the first.
-    """
+    """Batch limits: `size` messages, or `wait` seconds after the first."""
 
     def __init__(self, size: int, wait: float) -> None:
         self.size = size
@@ -62,7 +58,7 @@ class Batching:
 
 
 class Handling:
-    """A handler that runs. It goes on through lost connections until it is stopped."""
+    """A running handler, returned by `Queue.handle`. It survives reconnects until it is stopped."""
 
     def __init__(
         self,
@@ -75,7 +71,7 @@ class Handling:
         timeout: float | None = None,
         around: Around | None = None,
     ) -> None:
-        """For `Queue.handle`. `around` takes care of what the handler returns."""
+        """Internal; use `Queue.handle`. `around` wraps the handler to process its return value."""
         self._connection = connection
         self._subscription = subscription
         self._loop = asyncio.get_running_loop()
@@ -92,7 +88,7 @@ class Handling:
         self._batching = batching
         self._timeout = inf if timeout is None else timeout
         self._concurrency = concurrency
-        # What each handler finds in its context variables.
+        # The initial context variables of each handler call.
         self._context = copy_context()
         # A worker sets it when all of its subscriptions are open.
         self.may_begin = asyncio.Event()
@@ -110,12 +106,13 @@ class Handling:
         self._begin()
 
     async def ready(self) -> Opened:
-        """Waits until the broker has agreed. Raises what it says otherwise."""
+        """Waits until the broker accepts the subscription, or raises the broker's error."""
         return await self._subscription.ready()
 
     async def wait(self) -> None:
-        """Waits until the handler has ended: it was stopped, or the subscription ended with an
-        error, which this raises.
+        """Waits until handling has stopped.
+
+        Raises the error that ended the subscription, if any.
         """
         try:
             await self._ended.wait()
@@ -127,8 +124,9 @@ class Handling:
 
     @watched
     async def stop(self) -> None:
-        """Takes nothing further, and waits until what runs is done: 25 s at most (`grace`), then it
-        is cancelled, which costs an attempt.
+        """Stops receiving messages and waits for running handlers.
+
+        After `grace` (25 s by default) they are cancelled, and their messages use up an attempt.
         """
         self._subscription.leave()
         self.may_begin.set()
@@ -138,14 +136,15 @@ class Handling:
             # They may still need what the caller closes next.
             await asyncio.wait(cancelled, timeout=STUCK_AFTER)
         if self._abandoned.running and self._timeout == inf:
-            text = "a cancelled handler is stuck, and the program cannot end before it returns. Give the handler a timeout"
+            text = (
+                "a cancelled handler is stuck, and the program cannot end before it returns. "
+                "Give the handler a timeout"
+            )
             warn(text, queue=self._subscription.queue)
         await self.wait()
 
     def halt(self) -> None:
-        """No further handler begins. Any thread and a signal handler may call this; `stop` must
-        follow.
-        """
+        """Prevents new handler calls; `stop` must follow. Safe in any thread or signal handler."""
         self._subscription.halt()
 
     def _cut(self) -> list[Task[None]]:
@@ -160,16 +159,14 @@ class Handling:
     # Tasks.
 
     def _begin(self) -> None:
-        """Has one more task wait for messages. It does not come from the task factory, which may
-        start it before it is listed.
-        """
+        """Starts a task. Bypasses the task factory, which might run it before it is listed."""
         task = self._context.run(lambda: Task(self._work(), loop=self._loop, name=self._name))
         self._tasks[task] = None
         self._connection.handlers.add(task)
         task.add_done_callback(self._failed)
 
     def _replace(self, task: Task[None]) -> None:
-        """The task takes no further message. Another one does, unless there will be none."""
+        """Retires a task, and starts a replacement unless the subscription is exhausted."""
         if task not in self._tasks:
             return
         del self._tasks[task]
@@ -223,7 +220,7 @@ class Handling:
                 await attempt(self._hooks, subscription.group, messages, self._call, messages[0])
             else:
                 await attempt_batch(self._hooks, subscription.group, messages, self._call)
-            # The next ones are waited for without holding on to these.
+            # Drop the references before waiting for more messages.
             del messages
             if (
                 task not in tasks
@@ -255,12 +252,13 @@ class Handling:
             ended, _ = await asyncio.wait(abandoned, timeout=1, return_when=asyncio.FIRST_COMPLETED)
             if not ended:
                 warn(
-                    f"{len(abandoned)} handlers are stuck, so no further one begins until one of them ends",
+                    f"{len(abandoned)} handlers are stuck, so no new handler starts until one of "
+                    "them returns",
                     queue=self._subscription.queue,
                 )
 
     async def _batch(self, batching: Batching) -> list[Message[Any]]:
-        """What comes within the time, up to the size. Empty: the subscription has ended."""
+        """Collects the next batch. Returns an empty list once the subscription has ended."""
         async with batching.filling:
             while (first := await self._subscription.next()) is not None:
                 if messages := await self._fill(batching, first):
@@ -285,7 +283,7 @@ class Handling:
         finally:
             for message in messages:
                 if not is_open or message.is_stale:
-                    # Nobody has begun with it.
+                    # The handler never saw this message.
                     message.release()
         return [message for message in messages if not message.is_stale] if is_open else []
 

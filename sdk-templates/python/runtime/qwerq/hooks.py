@@ -1,7 +1,6 @@
-"""What a program can put around each publish and each attempt of a handler: tracing, logging,
-metrics, or rules of its own.
+"""Hooks (middleware) that wrap publishes and handler calls, such as for tracing or metrics.
 
-A client has a list of hooks. The first one is the outermost: before `a`, before `b`, the work,
+The first hook is the outermost. With `[a, b]` the order is: before `a`, before `b`, the operation,
 after `b`, after `a`.
 """
 
@@ -18,7 +17,7 @@ from .publish import Published
 __all__ = ["Attempt", "Hooks", "Publishing"]
 
 Done = Callable[[Published | QwerqError], None]
-"""Called when the result of a publish is known: what was published, or the error."""
+"""A callback that receives the confirmation or the error of a publish."""
 
 
 @dataclass
@@ -27,39 +26,44 @@ class Publishing:
 
     queue: str
     headers: dict[str, str] = field(default_factory=dict[str, str])
-    """What a hook writes here goes with the message. A header that the program gave the message
-    itself stays as it is.
-    """
+    """Headers for hooks to add to the message. The publisher's own headers take precedence."""
 
 
 @dataclass(frozen=True)
 class Attempt:
-    """One call of a handler."""
+    """Describes one handler call to `Hooks.handle`."""
 
     queue: str
     group: str
     messages: Sequence[Message[Any]]
-    """The message; of a batch handler all of its batch."""
+    """The messages being handled: one, or the whole batch for a batch handler."""
 
 
 class Hooks:
-    """A pair of hooks. Override what you need."""
+    """The base class for middleware. Override `publish`, `handle` or both.
+
+    Example::
+
+        class Tenant(qwerq.Hooks):
+            def publish(self, publishing: qwerq.Publishing) -> None:
+                publishing.headers["tenant"] = "acme"
+
+        client = await qwerq.connect("localhost:9876", hooks=[Tenant()])
+    """
 
     def publish(self, publishing: Publishing) -> Done | None:
-        """Called before a message is published. The function that it returns is called with the
-        result.
+        """Runs before a message is published, and may return a callback for the result.
 
-        What this raises the caller gets, and the message is not sent. What the function raises is
-        logged, since the message is stored.
+        An exception raised here reaches the publisher, and the message is not sent. An exception in
+        the callback is only logged, because the message may already be stored.
         """
         return None
 
     async def handle(self, attempt: Attempt, next: Callable[[], Awaitable[None]]) -> None:
-        """Around each call of a handler: `await next()` calls it, and raises what it raises. A
-        `Snooze` is no failure; let it pass.
+        """Wraps a handler call. `await next()` runs the handler and propagates its exception.
 
-        What this returns or raises is what became of the attempt. So a hook may turn an error into
-        another one, or into none, or not call the handler at all, as for a message that was seen
-        before.
+        The message is settled according to whether this method returns or raises. A hook can
+        therefore replace or suppress an error, or skip the handler, for example for a duplicate.
+        `Snooze` is not a failure; let it propagate.
         """
         await next()

@@ -1,4 +1,4 @@
-"""Who connects: what a program says of itself when its author says nothing."""
+"""The default client name, version and token."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import NamedTuple
 __all__ = ["Identity", "presentable", "program", "token_of_environment"]
 
 NAME_BYTES_MAX = 256
-"""How much of a name the broker is told: HELLO is small."""
+"""The maximum name length, which keeps HELLO within its frame limit."""
 
 
 class Identity(NamedTuple):
@@ -37,7 +37,7 @@ def program() -> Identity:
 
 
 def _project(file: Path) -> Identity:
-    """What the first pyproject.toml above the file says, where Python can read it (from 3.11 on)."""
+    """Reads the name and version from the nearest pyproject.toml. Requires Python 3.11."""
     try:
         loads = import_module("tomllib").loads
         for folder in file.resolve().parents:
@@ -51,12 +51,10 @@ def _project(file: Path) -> Identity:
 
 
 def token_of_environment() -> str:
-    """The secret of `QWERQ_AUTH_TOKEN`. A file that it was read from may have begun with a mark and
-    ended in a line end.
-    """
+    """Reads `QWERQ_AUTH_TOKEN`, stripping any byte order mark or newline left from a file."""
     return os.environ.get("QWERQ_AUTH_TOKEN", "").strip("\ufeff\r\n")
 
 
 def presentable(name: str) -> str:
-    """A name that HELLO has room for, in valid Unicode."""
+    """Truncates a name to fit HELLO, and replaces invalid Unicode."""
     return name.encode("utf-8", "replace")[:NAME_BYTES_MAX].decode("utf-8", "ignore")

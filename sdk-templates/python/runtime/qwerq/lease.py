@@ -1,8 +1,7 @@
-"""The leases that one connection holds: who still has them, when they must be renewed, and what is
-to be said about them.
+"""Tracks, renews and settles the leases of one connection.
 
-A lease ends with its connection, so every connection has its own `Leases`. A settlement is noted
-there; `session` turns the notes into frames, many leases each.
+Leases end with their connection, so each session has its own `Leases`. Settlements are batched into
+notes, which `session` sends as frames.
 """
 
 from __future__ import annotations
@@ -29,12 +28,10 @@ from .varint import write
 __all__ = ["ACK", "MAX_LEASE_OVER", "RELEASE", "Grant", "Lease", "Leases", "Note", "Say", "snoozed"]
 
 NOTE_LEASES_MAX = 4096
-"""Leases of one frame at most."""
+"""The maximum number of leases per frame."""
 
 RENEW_PART = 6
-"""A lease is renewed when this part of its length has passed, and looked at as often: no lease is
-older than a third of its length.
-"""
+"""Renewal checks per lease length. Each lease is thus renewed within a third of its length."""
 
 LEASE_MAX = 12 * 60 * 60.0
 """The longest lease that a broker gives, in seconds."""
@@ -42,20 +39,16 @@ LEASE_MAX = 12 * 60 * 60.0
 LEASE_ID_BYTES = 24
 
 LAST_WORD = 0.25
-"""A lease that is not renewed any more is settled up to so many seconds before its end, so that the
-broker still takes it.
-"""
+"""The margin in seconds before expiry at which a lease past `max_lease` is settled."""
 
 OVERDUE_MIN = 2.0
-"""After fewer seconds without a renewal the client does not assume that a lease is lost, however
-short that is.
-"""
+"""The minimum seconds without renewal before a lease is presumed lost."""
 
 MAX_LEASE_OVER = "the lease ran out after max_lease"
 
 
 class Say(NamedTuple):
-    """What is said about leases: the opcode that says it, and its details."""
+    """An operation on leases, such as an ack or a renewal: its opcode and arguments."""
 
     opcode: int
     reason: str = ""
@@ -66,17 +59,17 @@ class Say(NamedTuple):
     snooze: bool = False
     """Of a NACK: the delivery counts no attempt."""
     stack: str = ""
-    """Where the handler has failed."""
+    """The stack trace of the failed handler, or empty if there is none."""
     result: bytes | None = None
-    """Of an ACK: what the handler has returned."""
+    """For an ACK, the handler's encoded result."""
     contract: bytes = b""
     """The fingerprint of the result's contract."""
     progress: Progress | None = None
-    """Of a PROGRESS."""
+    """For a PROGRESS, the report."""
 
 
 def snoozed(delay_ms: int) -> Say:
-    """What is said about a message that is to come again later."""
+    """Returns the settlement that snoozes a message."""
     return Say(opcode.NACK, "snoozed", delay_ms, snooze=True)
 
 
@@ -84,7 +77,7 @@ ACK = Say(opcode.ACK)
 RELEASE = Say(opcode.RELEASE)
 
 UNSETTLED = Say(opcode.NACK, "the consumer ended before it had settled the message")
-"""What is said about a message that the program had when it closed its client."""
+"""The settlement of messages still in progress when the client closes."""
 
 HELD = 0
 LOST = 1
@@ -93,7 +86,7 @@ DROPPED = 3
 
 
 class Grant:
-    """What the leases of one frame have in common."""
+    """The properties shared by leases that arrived in one frame."""
 
     __slots__ = ("at", "detached", "leases", "length", "renewed_until", "reports_begun", "source")
 
@@ -112,21 +105,21 @@ class Grant:
         # In seconds. A detached one outlives the connection and ends by its time.
         self.length = length
         self.detached = detached
-        # The broker wants to know at once when the program takes a message.
+        # Whether to notify the broker as soon as the application takes a message.
         self.reports_begun = reports_begun
         self.renewed_until = self.at + leases.max_lease
 
 
 class Lease:
-    """A hold on a message."""
+    """The client's record of one message's lease."""
 
     state: int = HELD
     is_taken: bool = False
-    """The program has got the message."""
+    """Whether the application has received the message."""
     is_awaited: bool = False
-    """A client that closes waits until the program has settled it."""
+    """Whether `close` waits for this lease to be settled."""
     length: float | None = None
-    """How long it is from one renewal to the next, if not as at first."""
+    """The lease length set by `extend`, in seconds."""
     renewed_at: float | None = None
 
     lost_because: str = ""
@@ -136,9 +129,9 @@ class Lease:
     cancels: bool = False
     """The broker wants its handler cancelled."""
     is_logged: bool = False
-    """The log has said that the broker has ended it."""
+    """Whether the broker's ending of this lease was logged."""
     throttle: Throttle | None = None
-    """Takes the reports of its progress, from the first one on."""
+    """The rate limiter for progress reports, created on first use."""
 
     def __init__(self, id: bytes, grant: Grant, ends_at: float) -> None:
         self.id = id
@@ -147,15 +140,13 @@ class Lease:
         self.ends_at = ends_at
 
     def renew(self, now: float, length: float) -> None:
-        """A renewal is about to leave. It does not help a lease that has run out."""
+        """Records a renewal. An expired lease stays expired."""
         self.renewed_at = now
         if now <= self.ends_at and not self.grant.detached:
             self.ends_at = now + length
 
     def last_moment(self) -> float:
-        """When its holder must give it up, as far as is known now: after `max_lease`, shortly
-        before it runs out.
-        """
+        """Returns the deadline for settling: after `max_lease`, just before expiry."""
         return max(
             self.grant.renewed_until,
             self.ends_at - min(LAST_WORD, (self.length or self.grant.length) / RENEW_PART),
@@ -167,22 +158,25 @@ class Lease:
             return self.lost_because
         if self.ends_at >= self.grant.renewed_until:
             return MAX_LEASE_OVER
-        return "its lease had run out, because the event loop was blocked. Make a handler that blocks a plain `def`: it runs in a thread"
+        return (
+            "its lease had run out, because the event loop was blocked. Make a handler that "
+            "blocks a plain `def`: it runs in a thread"
+        )
 
 
 class Note:
-    """The same thing said about several leases: one frame."""
+    """One operation on several leases, sent as one frame."""
 
     __slots__ = ("leases", "say", "waiters")
 
     def __init__(self, say: Say, waiters: list[Future[None]] | None) -> None:
         self.say = say
         self.leases: list[bytes] = []
-        # Who wants to know, one for each lease; None: nobody is to answer.
+        # One future per lease, or None if no confirmation is requested.
         self.waiters = waiters
 
     def payload(self) -> bytes:
-        """The message that says it."""
+        """Encodes the frame's payload."""
         if self.say.progress is not None:
             return encode(wire.Progress(self.leases[0], False, *self.say.progress))
         out: list[bytes] = []
@@ -216,13 +210,13 @@ class Note:
         return b"\x0a\x18".join(out) + rest
 
     def agree(self) -> None:
-        """Tells all who wait for it that it was done."""
+        """Completes all waiters successfully."""
         for waiter in self.waiters or ():
             if not waiter.done():
                 waiter.set_result(None)
 
     def fail(self, error: QwerqError) -> None:
-        """Tells all who wait for it why it was not heard."""
+        """Fails all waiters with `error`."""
         for waiter in self.waiters or ():
             if not waiter.done():
                 waiter.set_exception(error)
@@ -238,10 +232,12 @@ class Leases:
         changed: Callable[[], object],
         report_now: Callable[[], object] | None = None,
     ) -> None:
-        """`changed` is called whenever there is something to say or to renew. `report_now` writes
-        it at once; None: the broker knows no progress.
+        """Creates an empty lease table.
+
+        `changed` is called when there is something to send or renew. `report_now` flushes
+        immediately, and is None if the broker does not support progress reports.
         """
-        # Leases belong to them. Other threads ask the event loop to do what they want done.
+        # Only this loop and thread may touch leases; other threads schedule their changes.
         self.loop = get_running_loop()
         self.thread = get_ident()
         self._held: dict[bytes, Lease] = {}
@@ -250,7 +246,7 @@ class Leases:
         self._changed = changed
         self._report_now = report_now
         self._notes: list[Note] = []
-        # Notes without an answer that take further leases.
+        # Notes that need no confirmation and can still take more leases.
         self._open: dict[Say, Note] = {}
         self._closed_because = ""
         self.sweep_due: float | None = None
@@ -260,7 +256,7 @@ class Leases:
 
     @property
     def has_notes(self) -> bool:
-        """Something is to be said."""
+        """Whether any notes are waiting to be sent."""
         return bool(self._notes)
 
     def hold(
@@ -271,7 +267,7 @@ class Leases:
         detached: bool = False,
         reports_begun: bool = False,
     ) -> list[Lease]:
-        """Takes down leases that have just arrived together. Detached ones are not renewed."""
+        """Registers leases that arrived together. Detached leases are not renewed."""
         grant = Grant(self, source, length, detached, reports_begun)
         ends_at = inf if detached or length <= 0 else grant.at + length
         leases = [Lease(id, grant, ends_at) for id in ids]
@@ -286,7 +282,7 @@ class Leases:
         return leases
 
     def take(self, lease: Lease) -> None:
-        """The program has got the message."""
+        """Marks the message as handed to the application."""
         lease.is_taken = True
         if not lease.grant.detached:
             lease.is_awaited = True
@@ -300,23 +296,19 @@ class Leases:
         )
 
     def stop_awaiting(self, lease: Lease) -> None:
-        """A client that closes does not wait for the message any longer."""
+        """Stops `close` from waiting for this lease."""
         if lease.is_awaited:
             lease.is_awaited = False
             self._running.end()
 
     def drop(self, lease: Lease) -> None:
-        """Nobody can settle it any more: it runs to its end. A client that closes gives it back
-        with the others.
-        """
+        """Lets a garbage collected message's lease expire, unless `close` will return it."""
         self.stop_awaiting(lease)
         if lease.state == HELD and not lease.grant.detached and not self._running.is_stopping:
             self._remove(lease, DROPPED)
 
     def settle(self, lease: Lease, say: Say) -> bool:
-        """Settles without waiting, and says whether there was a lease. When it has ended the
-        message is delivered again.
-        """
+        """Queues a settlement. Returns False if the lease has already ended."""
         if lease.is_awaited:
             self.stop_awaiting(lease)
         if lease.state != HELD:
@@ -336,7 +328,7 @@ class Leases:
 
     @watched
     async def settle_confirmed(self, lease: Lease, say: Say) -> None:
-        """Settles, and returns when that is durable. Raises `stale-lease` when the lease has ended."""
+        """Settles and waits until durable. Raises `stale-lease` if the lease has ended."""
         await self.settle_answered(lease, say)
 
     def settle_answered(self, lease: Lease, say: Say) -> Future[None]:
@@ -350,9 +342,7 @@ class Leases:
         return self.say_confirmed(say, lease.id)
 
     def progress(self, lease: Lease, progress: Progress) -> None:
-        """Reports how far the holder is. Any thread may call this. When the lease has ended, there
-        is nothing to say.
-        """
+        """Reports progress from any thread. Has no effect once the lease has ended."""
         if self._report_now is None:
             raise unsupported("progress")
         if lease.throttle is None:
@@ -371,9 +361,7 @@ class Leases:
             report_now()
 
     def settled_by_id(self, ids: Iterable[bytes]) -> None:
-        """Leases are settled by their ids, past their messages: nothing is left to renew, to wait
-        for or to give back.
-        """
+        """Stops tracking leases that were settled by ID instead of through their messages."""
         for id in ids:
             lease = self._held.get(id)
             if lease is not None:
@@ -381,9 +369,7 @@ class Leases:
                 self._remove(lease, SETTLED)
 
     def extend(self, lease: Lease, length: float) -> Future[None]:
-        """Makes the lease end so long from now, 0: as long as at first, and renews it for as long.
-        Done when the broker has agreed.
-        """
+        """Renews with a new length (0 for the original), and returns the confirmation future."""
         if lease.state != HELD:
             raise stale_lease()
         lease.length = min(length, LEASE_MAX) or lease.grant.length
@@ -396,12 +382,11 @@ class Leases:
         )
 
     def say_confirmed(self, say: Say, id: bytes) -> Future[None]:
-        """Says it, and gives what is done when it is durable."""
+        """Queues an operation, and returns a future that completes once it is durable."""
         waiter: Future[None] = get_running_loop().create_future()
-        # One that nobody awaits any more must not complain when the connection is lost.
+        # Avoid asyncio's "exception was never retrieved" warning.
         waiter.add_done_callback(_look_at)
-        # A confirmation also says that what was said before it has been heard, so it never joins an
-        # earlier note.
+        # A confirmation also covers all earlier frames, so only the last note can be joined.
         last = self._notes[-1] if self._notes else None
         if (
             last is None
@@ -419,7 +404,7 @@ class Leases:
         return waiter
 
     def take_notes(self) -> Sequence[Note]:
-        """What has been written down since the last time."""
+        """Removes and returns the pending notes."""
         notes = self._notes
         if notes:
             self._notes = []
@@ -427,7 +412,7 @@ class Leases:
         return notes
 
     def sweep(self, now: float) -> None:
-        """Writes down the renewals that are due, and gives up those that are too old."""
+        """Queues due renewals, and releases prefetched messages whose leases are too old."""
         if self.sweep_due is None or now < self.sweep_due:
             return
         self.sweep_due = None
@@ -441,7 +426,8 @@ class Leases:
                 # The broker delivers the message again, so this copy would be handled twice.
                 self.release([lease.id])
                 warn(
-                    f"a waiting message is delivered again: the client could not renew its lease of {length:g} s for {since:.1f} s"
+                    "a waiting message is delivered again: the client could not renew its lease "
+                    f"of {length:g} s for {since:.1f} s"
                 )
             elif now < grant.renewed_until:
                 if since >= length / RENEW_PART:
@@ -466,13 +452,13 @@ class Leases:
             self._lose(lease, "its lease ended with its subscription")
 
     def recall(self, ids: Iterable[bytes]) -> None:
-        """Gives back those of the messages that the program has not taken."""
+        """Releases the listed messages, except those that the application has taken."""
         self.release(
             [id for id in dict.fromkeys(ids) if id in self._held and not self._held[id].is_taken]
         )
 
     def end(self, ids: Iterable[bytes], why: str, cancels: bool) -> None:
-        """The broker has ended these leases. Nothing more is said about them."""
+        """Marks leases as ended by the broker, so that they are not renewed or settled."""
         for id in ids:
             lease = self._held.get(id)
             if lease is not None:
@@ -480,12 +466,10 @@ class Leases:
                 self._lose(lease, why)
 
     def give_back(self, subscription: int | None = None, *, counts: bool = True) -> None:
-        """Gives back what the program does not settle any more: of one subscription, or everything
-        that is not detached.
+        """Returns the unsettled messages of one subscription or of all, except detached ones.
 
-        If it counts, what the program had taken costs an attempt, so that a message that always
-        ends the program becomes a dead letter; of a fetch that is the oldest one. What nobody had
-        taken costs none.
+        With `counts`, messages that the application took use up an attempt (only the oldest of each
+        fetch), so that a message that always stops the program is eventually dead-lettered.
         """
         fetches: set[object] = set()
         for lease in list(self._held.values()):
@@ -500,7 +484,7 @@ class Leases:
             self._write(UNSETTLED if has_failed else RELEASE, lease.id)
 
     def give_back_untaken(self, subscription: int) -> None:
-        """Gives back uncounted what the program has not got."""
+        """Releases a subscription's prefetched messages without using up an attempt."""
         self.release(
             [
                 lease.id
@@ -517,7 +501,7 @@ class Leases:
             self._write(RELEASE, id)
 
     def close(self, why: object) -> None:
-        """The connection is gone, and all leases with it."""
+        """Marks all leases as lost with the connection."""
         self._closed_because = (
             f"its lease was lost with the connection: {why or 'the client is closed'}"
         )

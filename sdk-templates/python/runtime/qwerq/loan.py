@@ -1,13 +1,12 @@
-"""The socket of an idle session, lent to the threads of a blocking client: a lone caller writes its
-PUBLISH and reads the answer itself.
+"""The blocking client's fast path: a single publisher borrows an idle session's socket.
 
-A caller handles one case, in which the broker stores the message and says nothing else. In all
-others the session takes the socket back, and goes on as if it had sent the frame. So refusals,
-retries, reconnects and heartbeats exist once, in `session`.
+The caller writes its PUBLISH and reads the reply itself, but handles only plain success. In any
+other case the session takes the socket back and continues as if it had sent the frame. Refusals,
+retries, reconnects and heartbeats thus stay in `session`.
 
-A signal handler can interrupt a caller between any two instructions, and then raise, block, or use
-the client. Therefore a caller changes nothing that the event loop owns, one instruction makes a
-system call and notes its result, and the session never waits for a caller to finish.
+A signal handler can interrupt a caller between any two instructions, and then raise, block or use
+the client. Therefore a caller changes nothing that the event loop owns, a single instruction both
+makes a system call and records its result, and the session never waits for a caller to finish.
 """
 
 from __future__ import annotations
@@ -40,14 +39,10 @@ __all__ = ["Lender", "Loan"]
 T = TypeVar("T")
 
 PAUSE_MAX = 0.05
-"""A loan ends after so many seconds without an answer. Between two publishes nobody hears what the
-broker says.
-"""
+"""Seconds without a reply after which a loan ends. The socket is unread between publishes."""
 
 STREAK = 4
-"""So many publishes in a row must have been alone. Threads that publish together are faster when
-they share frames.
-"""
+"""Consecutive uncontended publishes needed for a loan. Concurrent ones are faster batched."""
 
 READ_BYTES = 4096
 
@@ -84,7 +79,7 @@ class Lender:
 
 
 class _Flight:
-    """One publish of a caller, and how far it has come."""
+    """The state of one publish on the borrowed socket."""
 
     __slots__ = (
         "frame",
@@ -103,7 +98,7 @@ class _Flight:
         self.queue = queue
         self.size = size
         self.options = options
-        # How many the loan has had before it.
+        # The zero-based index of this publish within the loan.
         self.number = 0
         self.item = self.frame = b""
         # What the system calls have returned.
@@ -140,7 +135,7 @@ class Loan:
         self._only_readable = [(socket, select.POLLIN)]
         self._timer = self._loop.call_later(PAUSE_MAX, self._expire)
 
-    # What callers do.
+    # Methods that run in the caller's thread.
 
     def publish(
         self, queue: Queue[T], message: T, timeout: Duration | None, options: PublishOptions
@@ -181,7 +176,7 @@ class Loan:
             self._socket.clear()
 
     def _send(self, flight: _Flight, payload: bytes) -> bool:
-        """Says whether the whole frame has left."""
+        """Writes the PUBLISH, and returns whether the whole frame was written."""
         flight.number = 0 if self._last is None else self._last.number + 1
         key = (
             self._session.work.retry_keys.ahead(flight.number)
@@ -189,7 +184,7 @@ class Loan:
             else None
         )
         flight.item = encode_item(payload, flight.options, key)
-        # What has come since the last answer may say that the broker is gone.
+        # Unread input may mean that the broker has closed the connection.
         if len(flight.item) > self._connection.frame_room or self._poll.poll(0):
             return False
         flight.frame = encode_frame(
@@ -200,7 +195,7 @@ class Loan:
         return flight.written == [len(flight.frame)]
 
     def _answer(self, flight: _Flight, limit: float) -> Published | None:
-        """None: nothing has come in so many seconds, or something that is for the session."""
+        """Reads the reply. Returns None on timeout, or if the session must handle it."""
         if self._poll.poll(limit * 1000) != self._only_readable:
             return None
         self._call(map(os.read, self._socket, [READ_BYTES]), flight.read)

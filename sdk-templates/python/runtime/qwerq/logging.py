@@ -1,6 +1,6 @@
-"""Hooks that log every publish and every attempt.
+"""Hooks that log publishes and handler calls.
 
-Failed attempts and lost connections are logged without them, by the logger `qwerq`.
+The `qwerq` logger reports failed attempts and lost connections even without them.
 """
 
 from __future__ import annotations
@@ -18,18 +18,17 @@ __all__ = ["Logging"]
 
 
 class Logging(Hooks):
-    """One line for each failed publish (warning), for each one that is stored, and for each attempt
-    that is done (debug).
+    """Logs failed publishes as warnings, and successful publishes and attempts at debug level.
 
-    Records have the fields `queue`, `group`, `id`, `seq`, `attempt`, `count`, `duration_ms` and
-    `error`, for loggers that write JSON.
+    Uses the `qwerq` logger by default. For structured logging, records carry the fields `queue`,
+    `group`, `id`, `seq`, `attempt`, `count`, `duration_ms` and `error`.
     """
 
     def __init__(self, logger: logging.Logger | None = None) -> None:
         self._log = logger or logging.getLogger("qwerq")
 
     def publish(self, publishing: Publishing) -> Done | None:
-        """See `Hooks`."""
+        """Logs the result and duration of a publish."""
         queue, began = publishing.queue, monotonic()
 
         def done(result: Published | QwerqError) -> None:
@@ -52,7 +51,7 @@ class Logging(Hooks):
         return done
 
     async def handle(self, attempt: Attempt, next: Callable[[], Awaitable[None]]) -> None:
-        """See `Hooks`."""
+        """Logs the duration of a successful handler call."""
         began = monotonic()
         await next()
         if self._log.isEnabledFor(logging.DEBUG):

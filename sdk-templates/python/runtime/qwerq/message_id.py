@@ -1,4 +1,4 @@
-"""Ids of messages: 16 bytes, a ULID when the broker made them."""
+"""Message IDs and their text form."""
 
 from __future__ import annotations
 
@@ -16,40 +16,42 @@ _TEXT = 26
 
 
 class MessageId(bytes):
-    """A message's id: 16 bytes. Its text is that of a ULID, 26 letters and digits."""
+    """A 16-byte message ID. `str()` formats it as a 26-character ULID."""
 
     __slots__ = ()
 
     def __new__(cls, value: bytes) -> MessageId:
         if len(value) != _BYTES:
-            raise invalid(f"a message id has {_BYTES} bytes, not {len(value)}")
+            raise invalid(f"a message id must have {_BYTES} bytes, not {len(value)}")
         return super().__new__(cls, value)
 
     @classmethod
     def random(cls) -> MessageId:
-        """A new id, for publishers that need it before they publish."""
+        """Returns a random ID, for publishers that need to know it before publishing."""
         return cls(os.urandom(_BYTES))
 
     @classmethod
     def of(cls, value: bytes | str | UUID) -> MessageId:
-        """An id from its bytes, from its text, or from a UUID, which is as long."""
+        """Converts 16 bytes, ULID text or a UUID to an ID. Raises `RefusedError` if invalid."""
         if isinstance(value, str):
             return cls.parse(value)
         return cls(value.bytes if isinstance(value, UUID) else value)
 
     @classmethod
     def parse(cls, text: str) -> MessageId:
-        """The id with that text."""
+        """Parses a 26-character ULID. Raises `RefusedError` if it is invalid."""
         number = 0
         for digit in text.upper():
             if digit not in _VALUES:
                 raise invalid(
-                    f"`{text}` is no message id: it has 26 letters and digits, such as 01M8RVQ2PX0000000000000000"
+                    f"`{text}` is not a valid message id: expected 26 letters and digits, such as "
+                    "01M8RVQ2PX0000000000000000"
                 )
             number = number << 5 | _VALUES[digit]
         if len(text) != _TEXT or number >> 128:
             raise invalid(
-                f"`{text}` is no message id: it has 26 letters and digits, such as 01M8RVQ2PX0000000000000000"
+                f"`{text}` is not a valid message id: expected 26 letters and digits, such as "
+                "01M8RVQ2PX0000000000000000"
             )
         return cls(number.to_bytes(_BYTES, "big"))
 

@@ -1,4 +1,4 @@
-"""Hooks that count and measure, and give it as text for Prometheus. Needs no library."""
+"""Hooks that collect Prometheus metrics, without any dependency."""
 
 from __future__ import annotations
 
@@ -33,8 +33,9 @@ class _Histogram:
 
 
 class Metrics(Hooks):
-    """Counts publishes and attempts. Serve `text()` where Prometheus looks, with the type
-    `text/plain; version=0.0.4`.
+    """Counts and times publishes and handler calls.
+
+    Serve `text()` from your metrics endpoint with the content type `text/plain; version=0.0.4`.
     """
 
     def __init__(self) -> None:
@@ -44,7 +45,7 @@ class Metrics(Hooks):
         self._handle_seconds: defaultdict[Labels, _Histogram] = defaultdict(_Histogram)
 
     def publish(self, publishing: Publishing) -> Done | None:
-        """See `Hooks`."""
+        """Records the outcome and duration of a publish."""
         queue, began = ("queue", publishing.queue), monotonic()
 
         def done(result: Published | QwerqError) -> None:
@@ -55,7 +56,7 @@ class Metrics(Hooks):
         return done
 
     async def handle(self, attempt: Attempt, next: Callable[[], Awaitable[None]]) -> None:
-        """See `Hooks`."""
+        """Records the outcome and duration of a handler call."""
         labels = (("queue", attempt.queue), ("group", attempt.group))
         began = monotonic()
         error: BaseException | None = None
@@ -72,7 +73,7 @@ class Metrics(Hooks):
             self._handled[what_became] += len(attempt.messages)
 
     def text(self) -> str:
-        """All of it, as Prometheus reads it."""
+        """Returns all metrics in the Prometheus text format."""
         return "\n".join(self._lines()) + "\n"
 
     def _lines(self) -> Iterator[str]:

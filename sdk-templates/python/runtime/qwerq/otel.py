@@ -1,8 +1,7 @@
-"""Hooks for OpenTelemetry: a span for each publish and each attempt, which joins the publisher's
-trace, and metrics.
+"""OpenTelemetry tracing and metrics.
 
-Needs the package opentelemetry-api, and nothing else in this package does. Without an SDK its calls
-do nothing.
+Only this module requires the opentelemetry-api package. It records nothing unless an SDK is
+configured.
 """
 
 from __future__ import annotations
@@ -28,10 +27,19 @@ BUCKETS = (0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0,
 
 
 class OpenTelemetry(Hooks):
-    """`connect(address, hooks=[OpenTelemetry()])`."""
+    """Hooks that record a span and metrics for each publish and handler call.
+
+    A handler's span joins the publisher's trace.
+
+    Example::
+
+        from qwerq.otel import OpenTelemetry
+
+        client = await qwerq.connect("localhost:9876", hooks=[OpenTelemetry()])
+    """
 
     def __init__(self, *, tracer_provider: Any = None, meter_provider: Any = None) -> None:
-        """Without providers those that the program has set."""
+        """Creates the hooks. Both providers default to the global ones."""
         self._trace = import_module("opentelemetry.trace")
         self._context = import_module("opentelemetry.context")
         # The program's propagators carry baggage too. The broker reads W3C trace context, so that
@@ -59,7 +67,7 @@ class OpenTelemetry(Hooks):
         )
 
     def publish(self, publishing: Publishing) -> Done | None:
-        """See `Hooks`."""
+        """Starts a producer span and injects its context into the message's headers."""
         attributes = _attributes(publishing.queue, "send")
         span = self._tracer.start_span(
             f"send {publishing.queue}", kind=self._trace.SpanKind.PRODUCER, attributes=attributes
@@ -83,7 +91,7 @@ class OpenTelemetry(Hooks):
         return done
 
     async def handle(self, attempt: Attempt, next: Callable[[], Awaitable[None]]) -> None:
-        """See `Hooks`."""
+        """Runs the handler in a consumer span. A batch's span links to each publisher's span."""
         attributes = {
             **_attributes(attempt.queue, "process"),
             "messaging.consumer.group.name": attempt.group,

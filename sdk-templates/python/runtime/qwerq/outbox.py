@@ -1,8 +1,8 @@
-"""A queue's outbox in PostgreSQL: a publish inserts a row in the program's transaction, and
-`qwer-q outbox relay` sends it after the commit.
+"""The transactional outbox for PostgreSQL.
 
-Knows no connection to a broker. The row is made in `outbox_row`, and the drivers are in
-`transaction`.
+A publish inserts a row in the application's transaction, without contacting a broker.
+`qwer-q outbox relay` sends it after the commit. `outbox_row` builds the row, and `transaction`
+adapts the database drivers.
 """
 
 from __future__ import annotations
@@ -31,24 +31,26 @@ _INSERT = "insert into qwerq_outbox (queue, message_id, payload, contract, optio
 
 
 class QueueOutbox(Generic[M]):
-    """The outbox of a queue, for asyncpg, psycopg's `AsyncConnection`, and SQLAlchemy's
-    `AsyncSession` and `AsyncConnection`.
+    """Publishes to a queue as part of an asynchronous PostgreSQL transaction.
 
-    For another library, pass an `async` function that takes the statement and the text for its
-    `$1`.
+    Supports asyncpg, psycopg's `AsyncConnection`, and SQLAlchemy's `AsyncSession` and
+    `AsyncConnection`. For another library, pass an `async` function that takes the SQL statement
+    and the text for its `$1`.
     """
 
     def __init__(self, contract: Contract[M]) -> None:
-        """For generated code."""
+        """Creates the outbox for a contract. Called by generated code."""
         self._contract = contract
 
     async def publish(
         self, transaction: object, message: M, **options: Unpack[PublishOptions]
     ) -> MessageId:
-        """Checks a message, inserts it in the transaction, and returns its id. The relay publishes
-        it after the commit.
+        """Validates a message, inserts it within `transaction`, and returns its ID.
 
-        `delay`, `max_delay` and `ttl` count from the relay's publish.
+        The relay publishes it after the commit; `delay`, `max_delay` and `ttl` count from then.
+
+        Raises `RefusedError` if the message is invalid or the connection would autocommit, and
+        `TypeError` if `transaction` is not of a supported type.
         """
         return (await self.publish_all(transaction, [(message, options)]))[0]
 
@@ -58,30 +60,33 @@ class QueueOutbox(Generic[M]):
         messages: Iterable[BatchItem[M]],
         **options: Unpack[PublishOptions],
     ) -> list[MessageId]:
-        """Inserts many with one statement, or none if one is refused."""
+        """Like `publish`, for several messages in one statement. Inserts none if one is invalid."""
         parameter, ids = _rows(self._contract, messages, options)
         await execute_async(transaction, _INSERT, parameter)
         return ids
 
 
 class SyncQueueOutbox(Generic[M]):
-    """The outbox of a queue, for psycopg's connection or cursor, SQLAlchemy's `Session` and
-    `Connection`, and Django's `connection`.
+    """Publishes to a queue as part of a blocking PostgreSQL transaction.
 
-    For another library, pass a function that takes the statement and the text for its `$1`.
+    Supports psycopg's connections and cursors, SQLAlchemy's `Session` and `Connection`, and
+    Django's `connection`. For another library, pass a function that takes the SQL statement and the
+    text for its `$1`.
     """
 
     def __init__(self, contract: Contract[M]) -> None:
-        """For generated code."""
+        """Creates the outbox for a contract. Called by generated code."""
         self._contract = contract
 
     def publish(
         self, transaction: object, message: M, **options: Unpack[PublishOptions]
     ) -> MessageId:
-        """Checks a message, inserts it in the transaction, and returns its id. The relay publishes
-        it after the commit.
+        """Validates a message, inserts it within `transaction`, and returns its ID.
 
-        `delay`, `max_delay` and `ttl` count from the relay's publish.
+        The relay publishes it after the commit; `delay`, `max_delay` and `ttl` count from then.
+
+        Raises `RefusedError` if the message is invalid or the connection would autocommit, and
+        `TypeError` if `transaction` is not of a supported type.
         """
         return self.publish_all(transaction, [(message, options)])[0]
 
@@ -91,7 +96,7 @@ class SyncQueueOutbox(Generic[M]):
         messages: Iterable[BatchItem[M]],
         **options: Unpack[PublishOptions],
     ) -> list[MessageId]:
-        """Inserts many with one statement, or none if one is refused."""
+        """Like `publish`, for several messages in one statement. Inserts none if one is invalid."""
         parameter, ids = _rows(self._contract, messages, options)
         execute(transaction, _INSERT, parameter)
         return ids

@@ -1,6 +1,4 @@
-"""A message as a row of the outbox. The broker sees it only after the commit, so what every broker
-would refuse is refused here.
-"""
+"""Builds outbox rows. Validates early, because the broker sees them only after the commit."""
 
 from __future__ import annotations
 
@@ -28,9 +26,12 @@ def row_of(
 ) -> dict[str, object]:
     """One element of the statement's parameter."""
     if len(payload) > _MESSAGE_BYTES_MAX:
-        text = f"the message has {len(payload)} bytes, and no queue takes more than {_MESSAGE_BYTES_MAX}; publish a reference to the data"
+        text = (
+            f"the message has {len(payload)} bytes, and no queue takes more than "
+            f"{_MESSAGE_BYTES_MAX}; publish a reference to the data"
+        )
         raise RefusedError("message-too-large", text)
-    # It refuses what a publish refuses.
+    # Apply the same validation as a direct publish.
     encode_item(b"", options, None)
     row: dict[str, object] = {
         "queue": queue,
@@ -66,7 +67,7 @@ def _options(options: Mapping[str, Any]) -> dict[str, object]:
         raise invalid("the message has a delay and a deliver_at; give one of them")
     if "max_delay_ms" in stored and "delay_key" not in stored:
         raise invalid(
-            "max_delay limits how long replacements put a message off; give a delay_key too"
+            "max_delay only applies to messages that can be replaced; give a delay_key too"
         )
     if "unique_key" in stored and any(
         stored.get(name) for name in ("delay_ms", "deliver_at_ms", "delay_key")
@@ -83,7 +84,8 @@ def _headers(headers: Mapping[str, str]) -> dict[str, str]:
     if any(not name or name.startswith("qwerq-") for name in headers):
         raise RefusedError(
             "invalid-header",
-            "the name of a header is empty or starts with `qwerq-`, which is the broker's; choose another one",
+            "the name of a header is empty or starts with `qwerq-`, which is the broker's "
+            "reserved prefix; choose another one",
         )
     size = sum(len(utf8(name + value, "a header")) for name, value in headers.items())
     if size > _HEADER_BYTES_MAX:
@@ -97,7 +99,7 @@ def _headers(headers: Mapping[str, str]) -> dict[str, str]:
 
 
 def _without_nul(text: str, what: str) -> str:
-    """PostgreSQL would refuse the character, and that would end the transaction."""
+    """Rejects NUL characters, which would abort the PostgreSQL transaction."""
     if "\0" in text:
         raise invalid(f"{what} has the character U+0000, which PostgreSQL cannot store; remove it")
     return text

@@ -1,6 +1,4 @@
-"""A set of parts, and the message that follows when all have ended: what a publisher says about
-them, and what that message tells.
-"""
+"""Types for fan-in: a message that is delivered once a set of parts has finished."""
 
 from __future__ import annotations
 
@@ -22,57 +20,56 @@ _HEADERS = ("qwerq-parts", "qwerq-parts-acknowledged", "qwerq-parts-failed", "qw
 
 @dataclass(frozen=True)
 class Parts:
-    """What a delayed message waits for."""
+    """Describes the set of parts that a fan-in message waits for. See `Queue.publish_parts`."""
 
     count: int
-    """How many parts there are, at most 100,000. With 0 the message is due at once."""
+    """The number of parts, at most 100,000. With 0, the message is due immediately."""
     group: str = ""
-    """The group that ends the parts; empty: the oldest group of their queue."""
+    """The consumer group that must finish the parts. Defaults to their queue's oldest group."""
     require_success: bool = False
-    """Deliver the message only if every part is acknowledged, and otherwise make it a dead letter.
-    """
+    """Whether to dead-letter the fan-in message unless every part is acknowledged."""
 
 
 @dataclass(frozen=True)
 class Part:
-    """Which part a message is, and of which set."""
+    """Marks a message as one of the parts that a fan-in message waits for."""
 
     delay_key: str
-    """That of the waiting message."""
+    """The delay key of the fan-in message."""
     index: int
-    """From 0."""
+    """The zero-based index of this part within its set."""
     queue: str = ""
-    """That of the waiting message; empty: the part's own queue."""
+    """The queue of the fan-in message. Defaults to the part's own queue."""
     id: MessageId | UUID | str | None = None
-    """That of the waiting message; None: whichever has the delay key now."""
+    """The ID of the fan-in message. Defaults to the message that now has the delay key."""
 
 
 @dataclass(frozen=True)
 class PartCounts:
-    """How the parts had ended when their message fell due."""
+    """The outcomes of a fan-in message's parts at the time it became due."""
 
     count: int
     acknowledged: int
     failed: int
-    """They became dead letters, were dropped, or expired."""
+    """The number of parts that were dead-lettered, dropped or expired."""
     missing: int
-    """They had not ended at the deadline."""
+    """The number of parts that were unfinished at the deadline."""
 
     @classmethod
     def of(cls, headers: Mapping[str, str]) -> PartCounts | None:
-        """What the broker's headers say; None: the message has not waited for parts."""
+        """Parses the counts from message headers. Returns None unless it is a fan-in message."""
         numbers = [headers.get(name, "") for name in _HEADERS]
         return cls(*map(int, numbers)) if all(number.isdecimal() for number in numbers) else None
 
     def headers(self) -> dict[str, str]:
-        """The headers that say so."""
+        """Returns the counts as the headers that the broker would set."""
         return dict(
             zip(_HEADERS, map(str, (self.count, self.acknowledged, self.failed, self.missing)))
         )
 
 
 def encode_parts(parts: Parts) -> bytes:
-    """As the wire has it."""
+    """Validates and encodes the `parts` option."""
     if not isinstance(parts, Parts):
         raise TypeError(f"the option `parts` takes `Parts(count)`, not {type(parts).__name__}")
     return encode(
@@ -85,7 +82,7 @@ def encode_parts(parts: Parts) -> bytes:
 
 
 def encode_part(part: Part) -> bytes:
-    """As the wire has it."""
+    """Validates and encodes the `part` option."""
     if not isinstance(part, Part):
         raise TypeError(
             f"the option `part` takes `Part(delay_key, index)`, not {type(part).__name__}"
@@ -97,7 +94,7 @@ def encode_part(part: Part) -> bytes:
 
 
 def _checked(number: int, what: str) -> int:
-    """The broker would read only the lowest 32 bits."""
+    """Checks the range, because the broker would truncate the number to 32 bits."""
     if not isinstance(number, int) or not 0 <= number <= PARTS_MAX:
         raise invalid(f"{what} is {number!r}; use a whole number from 0 to {PARTS_MAX}")
     return number

@@ -1,6 +1,4 @@
-"""How far a handler is. It may say so as often as it likes: a few reports a second leave, and the
-last one always follows.
-"""
+"""Progress reports, throttled to a few per second. The last report is always sent."""
 
 from __future__ import annotations
 
@@ -18,19 +16,19 @@ REPORT_PAUSE = 0.25
 """The shortest time between two reports about one message, in seconds."""
 
 TEXT_BYTES_MAX = 256
-"""As much as the broker keeps of a report's text."""
+"""The broker's size limit for this text, in bytes."""
 
 
 class Progress(NamedTuple):
-    """What a handler has reported."""
+    """A handler's progress report; see `Message.progress`."""
 
     percent: int
-    """From 0 to 100."""
+    """The completed share of the work, from 0 to 100."""
     text: str = ""
 
 
 def progress_of(percent: float, text: str) -> Progress:
-    """A report is a hint, so an odd one, such as 101 % or no number, fails no attempt."""
+    """Builds a report. Values such as 101 or NaN are clamped rather than failing the attempt."""
     whole = int(min(percent, 100)) if percent > 0 else 0
     return Progress(
         whole,
@@ -41,9 +39,7 @@ def progress_of(percent: float, text: str) -> Progress:
 
 
 class Throttle:
-    """Takes the reports about one message, from any thread, and passes some of them on in the event
-    loop.
-    """
+    """Rate-limits one message's reports from any thread, and sends them in the event loop."""
 
     def __init__(
         self, loop: AbstractEventLoop, thread: int, send: Callable[[Progress], None]
@@ -59,7 +55,7 @@ class Throttle:
         self._timer: TimerHandle | None = None
 
     def report(self, progress: Progress) -> None:
-        """Passes it on now, or later unless another one comes."""
+        """Sends the report now, or later unless a newer one replaces it."""
         self._last = progress
         if self._thread == get_ident():
             # A handler that blocks the event loop also blocks the timer.

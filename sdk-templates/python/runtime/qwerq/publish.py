@@ -1,7 +1,6 @@
-"""What a publisher says and what it gets back, and how both are written.
+"""Publish options and confirmations, and their wire encoding.
 
-Messages come by the thousand, so this is written by hand and not by `codec`. Knows no connection;
-read on in `publish_batch`.
+This is a hot path, so it bypasses the generic `codec`. See `publish_batch` for batching.
 """
 
 from __future__ import annotations
@@ -40,50 +39,56 @@ __all__ = [
 
 
 class PublishOptions(TypedDict, total=False):
-    """Everything that a publisher can say about a message beside its payload."""
+    """Keyword options of `Queue.publish` and the other publish methods."""
 
     headers: Mapping[str, str] | None
-    """Names that start with `qwerq-` are the broker's; at most 64 headers and 32 KiB."""
+    """Message headers: at most 64, and 32 KiB in total. The prefix `qwerq-` is reserved."""
     ordering_key: str | None
-    """Messages of one key are delivered one at a time and in order, within a group."""
+    """Within a group, messages with the same key are delivered in order, one at a time."""
     lane: str | None
-    """The lane, such as a tenant: lanes take turns. At most 128 bytes. A queue with `lane_by` takes
-    the lane from the payload instead.
+    """The lane for fair scheduling, such as a tenant ID, of at most 128 bytes.
+
+    Lanes take turns in delivery. A queue with `lane_by` reads the lane from the payload instead.
     """
     priority: int | None
-    """From 0 to 9; a higher one goes first. Default: 4."""
+    """The priority, from 0 to 9. Higher priorities are delivered first. Defaults to 4."""
     idempotency_key: str | None
-    """A second publish with the same key within the queue's dedup window stores nothing.
+    """Deduplicates publishes that have the same key within the queue's dedup window.
 
-    It also makes the publish safe to repeat, so that the client does so by itself after a lost
-    connection. For a batch the first message gets the key, the others `key#1`, `key#2` and so on.
+    With a key, the client also resends the message after a lost connection. In a batch, the first
+    message gets the key and the others get `key#1`, `key#2` and so on.
     """
     delay: Duration | None
-    """Deliver no sooner than so long from now."""
+    """Delays delivery by at least this duration."""
     deliver_at: datetime | None
-    """Deliver no sooner than then."""
+    """Delays delivery until this time. A naive datetime is taken as local time."""
     delay_key: str | None
-    """Names a delayed message. It replaces the delayed message with the same key, and `cancel`
-    removes it. At most 256 bytes.
+    """Identifies a delayed message, in at most 256 bytes.
+
+    Publishing with the same key replaces the message, and `Queue.cancel` removes it.
     """
     max_delay: Duration | None
-    """With a `delay_key`: the message is due after so long at the latest, however often it is
-    replaced. The first publish fixes that time.
+    """Limits how long replacements can postpone a message, counted from the first publish.
+
+    Requires a `delay_key`.
     """
     unique_key: str | None
-    """The publish is a duplicate while a message with this key waits and no group has begun it. At
-    most 1,024 bytes. It cannot have a delay.
+    """Skips the publish as a duplicate if a message with this key is still waiting.
+
+    The key is free again once any group starts on that message. At most 1,024 bytes. Cannot be
+    combined with a delay.
     """
     parts: Parts | None
-    """The message waits for parts. It needs a `delay_key`, and a delay as its deadline.
-    `publish_parts` sets this.
+    """Makes this a fan-in message; normally set by `Queue.publish_parts`.
+
+    Requires a `delay_key`, and a delay as the deadline.
     """
     part: Part | None
-    """The message is a part that another one waits for. `publish_parts` sets this."""
+    """Makes this message a part of a fan-in; normally set by `Queue.publish_parts`."""
     ttl: Duration | None
-    """Expire so long after falling due."""
+    """The time to live, counted from when the message becomes due."""
     id: MessageId | UUID | str | None
-    """The publisher's own id, or a UUID; without one the broker makes a ULID."""
+    """The message ID. By default the broker assigns a ULID."""
 
 
 NO_OPTIONS: PublishOptions = {}
@@ -94,7 +99,7 @@ DURABILITIES = ("unknown", "fsync", "interval", "none", "quorum")
 
 
 class _Ack:
-    """What a PUBLISH_ACK says about all of its messages."""
+    """The PUBLISH_ACK fields shared by all of its messages."""
 
     __slots__ = ("contract_unknown", "durability")
 
@@ -104,23 +109,23 @@ class _Ack:
 
 
 class Published:
-    """The broker's receipt for one message: it is stored as `durability` says."""
+    """The broker's confirmation of a published message."""
 
     seq: int | None = None
-    """Its position in the queue; None while it is delayed."""
+    """The message's sequence number in the queue, or None if it is delayed."""
     schema_version: int = 0
-    """The version of the contract that it was accepted under; 0 on a queue without one."""
+    """The contract version that validated the payload, or 0 if the queue has no contract."""
     duplicate: bool = False
-    """The idempotency key, the unique key, the set or the part was known, and nothing was stored.
+    """Whether nothing was stored because the broker already had the message.
+
+    Duplicates are detected by idempotency key, unique key, fan-in set or part.
     """
     replaced: bool = False
-    """The message has replaced a delayed one with the same delay key."""
+    """Whether the message replaced a delayed message with the same delay key."""
     late: bool = False
-    """The message is stored, but it is a part that nothing waits for any more."""
+    """Whether this part was stored after its fan-in message had stopped waiting."""
     dead_lettered: QwerqError | None = None
-    """Set when the message breaks the contract and the queue sends such ones to its dead letter
-    queue: the violation.
-    """
+    """The contract violation, if the queue dead-lettered the message instead of refusing it."""
 
     def __init__(self, id: bytes, ack: _Ack) -> None:
         self._id = id
@@ -128,31 +133,35 @@ class Published:
 
     @property
     def id(self) -> MessageId:
-        """The message's id; for a duplicate, the first one's."""
+        """The message ID. For a duplicate, this is the ID of the original message."""
         return MessageId(self._id)
 
     @property
     def durability(self) -> str:
-        """What the acknowledgement promises: `fsync`, `interval`, `none` or `quorum`."""
+        """The durability level of the confirmation: `fsync`, `interval`, `none` or `quorum`."""
         number = self._ack.durability
         return DURABILITIES[number] if number < len(DURABILITIES) else DURABILITIES[0]
 
     @property
     def contract_unknown(self) -> bool:
-        """The broker does not know the contract that this publisher was generated from; the active
-        version judged instead.
+        """Whether the publisher's contract is unknown to the broker.
+
+        If so, the message was validated against the active version.
         """
         return self._ack.contract_unknown
 
     def __repr__(self) -> str:
-        return f"Published(id={self.id!r}, seq={self.seq}, durability={self.durability!r}, duplicate={self.duplicate})"
+        return (
+            f"Published(id={self.id!r}, seq={self.seq}, durability={self.durability!r}, "
+            f"duplicate={self.duplicate})"
+        )
 
 
 class PublishedParts(NamedTuple):
-    """The receipts of a set."""
+    """The confirmations returned by `Queue.publish_parts`."""
 
     waiting: Published
-    """That of the message that follows the parts."""
+    """The confirmation of the fan-in message."""
     parts: list[Published]
 
 
@@ -160,7 +169,7 @@ def _bytes_field(tag: int, value: bytes) -> bytes:
     return varint.write(tag) + varint.write(len(value)) + value
 
 
-# What stands before the payload of a message without options, by the payload's length.
+# Cached encoding prefixes for messages without options, by payload length.
 _HEADS: dict[int, bytes] = {}
 _HEADS_MAX = 4096
 
@@ -184,9 +193,7 @@ def encode_item(payload: bytes, options: PublishOptions, retry_key: str | None) 
 
 def _encode_options(options: PublishOptions, retry_key: str | None) -> bytes:
     if not options.keys() <= _KNOWN:
-        raise TypeError(
-            f"no such option of a publish: {', '.join(sorted(options.keys() - _KNOWN))}"
-        )
+        raise TypeError(f"unknown publish option: {', '.join(sorted(options.keys() - _KNOWN))}")
     out: list[bytes] = []
     for name, value in (options.get("headers") or {}).items():
         header = _bytes_field(0x0A, utf8(name, "the name of a header")) + _bytes_field(
@@ -198,7 +205,7 @@ def _encode_options(options: PublishOptions, retry_key: str | None) -> bytes:
     key = options.get("idempotency_key")
     if key == "":
         warnings.warn(
-            "an empty idempotency key is none: it prevents no duplicates",
+            "an empty idempotency key is ignored and prevents no duplicates",
             RuntimeWarning,
             stacklevel=2,
         )

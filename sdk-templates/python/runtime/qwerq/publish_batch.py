@@ -1,7 +1,6 @@
-"""Publishes of one queue on their way out: they collect in the order in which they were made, and
-leave in batches, one PUBLISH each.
+"""Collects a queue's pending publishes, in order, into batches of one PUBLISH frame each.
 
-Nothing waits for a timer; `session` takes batches whenever the connection can carry them.
+There is no linger timer: `session` takes a batch whenever the connection can send it.
 """
 
 from __future__ import annotations
@@ -20,15 +19,15 @@ from .varint import write
 __all__ = ["BATCH_BYTES_MAX", "Batch", "PublishQueue", "Receipt"]
 
 BATCH_MESSAGES_MAX = 256
-"""Messages of one PUBLISH at most."""
+"""The maximum number of messages per PUBLISH."""
 
 BATCH_BYTES_MAX = 256 << 10
 """Bytes of one PUBLISH at most, unless a single message is larger."""
 
 GONE_MIN = 64
-"""Messages that were taken back leave the line when they are half of it, and at least so many."""
+"""Withdrawn entries are compacted once they reach this count and half of the backlog."""
 
-# Where a message is: it waits, a connection has it, or its publisher gave up while it waited.
+# Entry states: queued, sent, or withdrawn by the publisher while queued.
 WAITING = 0
 SENT = 1
 GONE = 2
@@ -46,10 +45,10 @@ class Generation:
 
 
 class Receipt:
-    """A message that was handed in: `await receipt` gives what was published, or raises what went
-    wrong.
+    """The pending result of `Queue.submit`.
 
-    It goes out whether or not anybody waits.
+    Awaiting it returns `Published` or raises the publish error. The message is sent whether or not
+    the receipt is awaited.
     """
 
     __slots__ = (
@@ -77,7 +76,7 @@ class Receipt:
         self, queue: PublishQueue, item: bytes, keyed: bool, retry: int, cost: int
     ) -> None:
         self.queue = queue
-        # The program has the receipt, and may never ask it.
+        # Whether `submit` returned this receipt, which may then never be awaited.
         self.is_submitted = False
         self.item = item
         # It has an idempotency key, so that it may go out twice; and the number of that key, if it
@@ -90,8 +89,7 @@ class Receipt:
         self.state = WAITING
         # It was sent on a connection that was lost since.
         self.maybe_stored = False
-        # Its publisher gave up while a connection had it: when it comes back, it does not go out
-        # again.
+        # The publisher gave up after it was sent, so it must not be resent.
         self.is_unwanted = False
         # An atomic batch, which goes as a whole.
         self.group: Sequence[Receipt] | None = None
@@ -104,11 +102,11 @@ class Receipt:
 
     @property
     def result(self) -> Published | QwerqError | None:
-        """What became of the message; None: it is not known yet."""
+        """The confirmation or error, or None while the publish is pending."""
         return self._result
 
     def resolve(self, result: Published | QwerqError) -> None:
-        """Tells whoever waits. The first word counts."""
+        """Sets the result and wakes the waiter. Only the first call has an effect."""
         if self._result is None:
             self._result = result
             generation = self._generation
@@ -124,7 +122,7 @@ class Receipt:
                 self._when_resolved(result)
 
     def when_resolved(self, act: Callable[[Published | QwerqError], None]) -> None:
-        """Calls back when the result is there."""
+        """Calls `act` with the result as soon as it is known."""
         if self._result is None:
             self._when_resolved = act
         else:
@@ -140,7 +138,7 @@ class Receipt:
         return self._result
 
     async def outcome(self) -> Published | QwerqError:
-        """What became of the message, the error too."""
+        """Waits for the result, and returns an error instead of raising it."""
         try:
             return await self
         except QwerqError as error:
@@ -169,7 +167,7 @@ class Batch:
         self.lost_at = lost_at
 
     def part(self, keeps: Callable[[Receipt], bool]) -> Batch | None:
-        """What of the batch satisfies that; None: nothing does."""
+        """Returns the entries that satisfy `keeps` as a batch, or None if there are none."""
         entries = [entry for entry in self.entries if keeps(entry)]
         if len(entries) == len(self.entries):
             return self
@@ -184,16 +182,16 @@ def is_waiting(entry: Receipt) -> bool:
 
 
 class PublishQueue:
-    """The way out of one queue, under one contract."""
+    """The outgoing buffer for one queue and contract."""
 
     def __init__(self, queue: str, contract: bytes) -> None:
         self.name = queue
         name = utf8(queue, "the name of the queue")
         self._head = b"\x0a" + write(len(name)) + name
         self._tail = b"\x22" + write(len(contract)) + contract if contract else b""
-        # It stands in the list of those that have work.
+        # Whether this buffer is in `Work.publish_queues`.
         self.is_listed = False
-        # The log has said that the broker does not know the contract.
+        # Whether the unknown contract warning was logged.
         self.is_warned = False
         # What a cancel waits for: the generation that new messages join, and the ends of those
         # before it.
@@ -201,30 +199,26 @@ class PublishQueue:
         self._earlier: list[Event] = []
         self._entries: list[Receipt] = []
         self._taken = 0
-        # What goes out as it is, before the entries: atomic batches, and those that come back.
+        # Atomic and retried batches, which are sent before the entries.
         self._batches: deque[Batch] = deque()
         self._gone = 0
 
     def push(self, entry: Receipt) -> None:
-        """One more message."""
+        """Appends a message."""
         self._entries.append(entry)
 
     def push_atomic(self, entries: Sequence[Receipt]) -> None:
-        """All or none. What was published before goes out before: the entries so far become
-        batches.
-        """
+        """Appends an atomic batch, after batching earlier entries to preserve order."""
         while (batch := self._cut()) is not None:
             self._batches.append(batch)
         self._batches.append(Batch(entries, atomic=True))
 
     def put_back(self, batch: Batch) -> None:
-        """A batch that comes back goes out first."""
+        """Requeues a batch at the front."""
         self._batches.appendleft(batch)
 
     def take(self, limit: int) -> Batch | None:
-        """The next batch, with so many bytes at most unless a single message is larger; None: there
-        is nothing.
-        """
+        """Takes the next batch, if any. Only a single message may exceed `limit` bytes."""
         while self._batches:
             batch = self._batches.popleft().part(is_waiting)
             if batch is not None:
@@ -232,7 +226,7 @@ class PublishQueue:
         return self._cut(min(limit, BATCH_BYTES_MAX))
 
     def unanswered(self) -> list[Event]:
-        """Events that are set when all that was handed in so far has its results."""
+        """Returns events that are set once all publishes so far have results."""
         self._earlier = [done for done in self._earlier if not done.is_set()]
         if self.generation.count:
             self.generation.done = Event()
@@ -241,13 +235,13 @@ class PublishQueue:
         return list(self._earlier)
 
     def has_work(self) -> bool:
-        """Something waits that somebody wants."""
+        """Whether any message is still waiting to be sent."""
         if any(is_waiting(entry) for batch in self._batches for entry in batch.entries):
             return True
         return any(is_waiting(entry) for entry in self._entries[self._taken :])
 
     def forget(self, entries: Sequence[Receipt]) -> None:
-        """These messages do not go out, and leave no payload behind."""
+        """Withdraws unsent messages and frees their payloads."""
         for entry in entries:
             entry.state = GONE
             entry.item = b""

@@ -1,6 +1,4 @@
-"""Publishes on their way: what becomes of them when the answer comes, when it says no, and when the
-connection is lost before.
-"""
+"""Handles replies, refusals and connection loss for publishes in flight."""
 
 from __future__ import annotations
 
@@ -63,7 +61,7 @@ class SentPublish:
             None,
         )
         if deposed is not None:
-            # That is no answer.
+            # The outcome is unknown, as after a lost connection.
             self.lost(session)
             session.depose(deposed.details)
             return
@@ -99,7 +97,7 @@ class SentPublish:
             resolve_all(session.work, self.batch.entries, error)
 
     def lost(self, session: Session) -> None:
-        """See `request.Sent`. What may be sent twice goes out again; the others are told."""
+        """Requeues the messages that are safe to resend, and fails the others."""
         work = session.work
         if self.batch.lost_at is None:
             self.batch.lost_at = monotonic()
@@ -121,9 +119,7 @@ class SentPublish:
         session.publishing_bytes -= self.batch.size
 
     def _publish_later(self, session: Session, batch: Batch, pause: float) -> None:
-        """The broker has taken nothing of it: it waits to go out again, and its publishers may
-        still give up.
-        """
+        """Schedules a retry of a refused batch. Publishers can still withdraw meanwhile."""
         batch.refusals += 1
         for entry in batch.entries:
             entry.state = WAITING
@@ -135,9 +131,7 @@ def _is_overloaded(result: object) -> bool:
 
 
 def put_back(work: Work, batches: Iterable[tuple[PublishQueue, Batch]]) -> None:
-    """Batches that come back go out first, in their order. Those whose publishers have given up do
-    not.
-    """
+    """Requeues batches at the front, in order, except messages whose publishers gave up."""
     for queue, batch in reversed(list(batches)):
         unwanted = [entry for entry in batch.entries if entry.is_unwanted]
         if unwanted:
@@ -151,16 +145,14 @@ def put_back(work: Work, batches: Iterable[tuple[PublishQueue, Batch]]) -> None:
 
 
 def in_time(work: Work, batch: Batch) -> Batch | None:
-    """What of a batch that is about to go out again the broker will still know; the others are
-    told.
-    """
+    """Fails messages whose retry keys the broker may have forgotten, and returns the rest."""
     if batch.lost_at is None or monotonic() - batch.lost_at <= RETRY_BUDGET:
         return batch
     return _keep(work, batch, lambda entry: not entry.retry)
 
 
 def without_flow_control(work: Work, batch: Batch) -> Batch | None:
-    """What of a batch a broker without the feature `flow-control` understands; the others are told."""
+    """Fails messages that need the `flow-control` feature, and returns the rest."""
     if not any([entry.needs_flow_control for entry in batch.entries]):
         return batch
     error = unsupported("lanes, priorities and delay keys", batch.lost_at is not None)
@@ -168,7 +160,7 @@ def without_flow_control(work: Work, batch: Batch) -> Batch | None:
 
 
 def without_0_1_1(work: Work, batch: Batch) -> Batch | None:
-    """The same for the feature `0.1.1`."""
+    """Fails messages that need the `0.1.1` feature, and returns the rest."""
     if not any([entry.needs_0_1_1 for entry in batch.entries]):
         return batch
     error = unsupported("a longest delay, unique keys and parts", batch.lost_at is not None)
@@ -176,7 +168,7 @@ def without_0_1_1(work: Work, batch: Batch) -> Batch | None:
 
 
 def without_0_1_2(work: Work, batch: Batch) -> Batch | None:
-    """The same for the feature `0.1.2`."""
+    """Fails messages that need the `0.1.2` feature, and returns the rest."""
     if not any([entry.needs_0_1_2 for entry in batch.entries]):
         return batch
     error = unsupported("a set that requires success", batch.lost_at is not None)
@@ -186,9 +178,9 @@ def without_0_1_2(work: Work, batch: Batch) -> Batch | None:
 def _keep(
     work: Work, batch: Batch, may: Callable[[Receipt], bool], error: QwerqError | None = None
 ) -> Batch | None:
-    """Those that may go out; the others get the error, or are told that they may have been stored.
+    """Returns the messages that satisfy `may`, and fails the others.
 
-    A part of an atomic batch would break it, so it is kept as a whole or not at all.
+    The default error is `DisconnectedError`. An atomic batch is kept or failed as a whole.
     """
     kept = [entry for entry in batch.entries if may(entry)]
     if len(kept) == len(batch.entries):
@@ -206,7 +198,7 @@ def _keep(
 def resolve(
     work: Work, entries: Sequence[Receipt], results: Sequence[Published | QwerqError]
 ) -> None:
-    """Tells whoever waits for the messages, and gives back what they took from the window."""
+    """Resolves the receipts and frees their share of the publish window."""
     messages = size = 0
     for entry, result in zip(entries, results):
         if entry.state == GONE:
@@ -214,8 +206,8 @@ def resolve(
         if entry.retry:
             work.retry_keys.settle(entry.retry)
             if isinstance(result, Published) and (entry.maybe_stored or not entry.needs_0_1_1):
-                # To its caller a message that the client sent twice was published once. One that
-                # left once is a duplicate by its unique key or parts.
+                # Hide duplicates caused by the client's own resend. A message sent only once can
+                # still be a real duplicate, by its unique key or parts.
                 result.duplicate = False
         entry.resolve(result)
         messages += entry.messages
@@ -224,5 +216,5 @@ def resolve(
 
 
 def resolve_all(work: Work, entries: Sequence[Receipt], error: QwerqError) -> None:
-    """Tells all of them the same."""
+    """Fails all the receipts with the same error."""
     resolve(work, entries, [error] * len(entries))

@@ -1,6 +1,4 @@
-"""Back-pressure on publishers: so many messages and payload bytes may be unacknowledged; whoever
-wants more waits in line.
-"""
+"""Backpressure for publishers: limits the number and size of unconfirmed messages."""
 
 from __future__ import annotations
 
@@ -13,7 +11,7 @@ __all__ = ["Window"]
 
 
 class Window:
-    """The room for publishes that have no answer yet."""
+    """A first-in, first-out semaphore over unconfirmed messages and bytes."""
 
     def __init__(self, messages: int, size: int) -> None:
         self.messages_max = checked_count(messages, "publish_window")
@@ -29,11 +27,11 @@ class Window:
         return self._messages == 0
 
     def cost(self, size: int) -> int:
-        """What a payload takes: one that is larger than the whole window takes all of it."""
+        """Returns a payload's cost in bytes, capped at the size of the window."""
         return size if size < self.bytes_max else self.bytes_max
 
     def try_take(self, messages: int, size: int) -> bool:
-        """Takes room if it is there and nobody waits for it."""
+        """Acquires capacity if it is available and no other publisher is waiting."""
         if self._closed is not None:
             raise self._closed
         if (
@@ -47,7 +45,7 @@ class Window:
         return True
 
     async def take(self, messages: int, size: int) -> None:
-        """Takes room, waiting for it in line. Nothing is taken when it is cancelled."""
+        """Waits for capacity and acquires it. Acquires nothing if cancelled."""
         if self.try_take(messages, size):
             return
         ready: Future[None] = get_running_loop().create_future()
@@ -65,12 +63,12 @@ class Window:
             raise
 
     def take_at_once(self, messages: int, size: int) -> None:
-        """Takes room for what has left already, even if the window is full or closed."""
+        """Accounts for messages already sent, even if the window is full or closed."""
         self._messages += messages
         self._bytes += size
 
     def give(self, messages: int, size: int) -> None:
-        """Gives room back."""
+        """Releases capacity."""
         self._messages -= messages
         self._bytes -= size
         if self._line:

@@ -1,7 +1,6 @@
-"""The publishing side of a client: room in the window, keys for publishes that may go out twice,
-hooks, and publishers that give up.
+"""The client's publish path: backpressure, retry keys, hooks, timeouts and cancellation.
 
-What waits to be sent is in `publish_batch`, how it is written in `publish`.
+See `publish_batch` for buffering and `publish` for encoding.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ KEY_BYTES_MAX = 1024
 """The longest idempotency key."""
 
 Outgoing = tuple[bytes, PublishOptions]
-"""A payload, and what is said beside it."""
+"""A payload and its publish options."""
 
 Result = Published | QwerqError
 
@@ -42,7 +41,7 @@ class Publisher:
         self._connection = connection
         self._work = connection.work
         self._window = connection.work.window
-        # Those that have nothing around a publish cost nothing.
+        # Skip hooks that do not override `publish`.
         self._hooks = [hook for hook in hooks if type(hook).publish is not Hooks.publish]
         self._queues: dict[tuple[str, bytes], PublishQueue] = {}
 
@@ -70,7 +69,7 @@ class Publisher:
     def submit(
         self, queue: str, contract: bytes, payload: bytes, options: PublishOptions
     ) -> Awaitable[Receipt]:
-        """Hands one message in and returns as soon as the window has room for it."""
+        """Queues a message as soon as the publish window has capacity."""
         return self._submit(self._queue(queue, contract), payload, options, True)
 
     async def answered(self, queue: str) -> None:
@@ -78,7 +77,7 @@ class Publisher:
         contract.
         """
         self._connection.check_loop()
-        # Tasks that were made to publish, and have not run yet, begin.
+        # Let newly created publishing tasks start first.
         await asyncio.sleep(0)
         for done in [
             done
@@ -90,23 +89,21 @@ class Publisher:
 
     @property
     def has_hooks(self) -> bool:
-        """Something runs around each publish."""
+        """Whether any publish hooks are installed."""
         return bool(self._hooks)
 
     def known_queue(self, queue: str, contract: bytes) -> PublishQueue | None:
-        """The way out of a queue that was published to before. Any thread may ask."""
+        """Returns the queue's outgoing buffer if it exists. Thread-safe."""
         return self._queues.get((queue, contract))
 
     def needs_retry_key(self, options: PublishOptions) -> bool:
-        """In a cluster each message has a key, so that it may go out twice."""
+        """Whether to add a retry key. In a cluster, every message needs a key to be resent."""
         return self._connection.is_cluster and not options.get("idempotency_key")
 
     def adopt(
         self, queue: PublishQueue, item: bytes, size: int, options: PublishOptions, retry: int
     ) -> Receipt:
-        """Takes down a message with so many bytes of payload that a caller has sent itself; see
-        `loan`.
-        """
+        """Registers a message that a caller sent on the borrowed socket; see `loan`."""
         receipt = self._noted(queue, item, size, options, retry)
         self._window.take_at_once(1, receipt.cost)
         self._connection.wake_to_publish()
@@ -205,7 +202,7 @@ class Publisher:
     async def publish_atomic(
         self, queue: str, contract: bytes, messages: Iterable[Outgoing | QwerqError]
     ) -> list[Published]:
-        """Publishes all or none, in one frame. Raises the refusal of the message that was to blame."""
+        """Implements `Queue.publish_atomic`."""
         line = self._queue(queue, contract)
         receipts: list[Receipt] = []
         size = 0
@@ -219,7 +216,7 @@ class Publisher:
                 return []
             if size > self._connection.frame_room:
                 raise too_large(size, self._connection.frame_room)
-            # What the batch as a whole takes is written down with its first message.
+            # The first receipt carries the window cost of the whole batch.
             for receipt in receipts:
                 receipt.messages = receipt.cost = 0
                 receipt.group = receipts
@@ -244,7 +241,7 @@ class Publisher:
         return [result for result in results if isinstance(result, Published)]
 
     def _receipt(self, queue: PublishQueue, payload: bytes, options: PublishOptions) -> Receipt:
-        """Writes a message down. Raises what is wrong with it."""
+        """Runs the hooks, validates and encodes a message, and returns its receipt."""
         if not self._hooks:
             return self._written(queue, payload, options)
         around = _Around(self._hooks, queue.name)
@@ -295,12 +292,12 @@ class Publisher:
         return receipt
 
     def _forgo(self, receipt: Receipt, error: BaseException) -> None:
-        """It never leaves."""
+        """Fails a message that was never queued."""
         self._settle_key(receipt)
         receipt.resolve(_known(error))
 
     def _settle_key(self, receipt: Receipt) -> None:
-        """It will not be sent again."""
+        """Retires the retry key of a message that will not be resent."""
         if receipt.retry:
             self._work.retry_keys.settle(receipt.retry)
 
@@ -310,9 +307,7 @@ class Publisher:
                 self._give_up(receipt)
 
     def _give_up(self, receipt: Receipt) -> None:
-        """Nobody waits for the message any more. One that has not left never will; an atomic batch
-        goes as a whole.
-        """
+        """Abandons a publish, or its whole atomic batch. Unsent messages are withdrawn."""
         if receipt.result is not None:
             return
         entries = receipt.group or (receipt,)
@@ -354,7 +349,7 @@ class _Around:
         }
 
     def failed(self, error: BaseException) -> None:
-        """Nothing is sent."""
+        """Notifies the hooks of a failure before sending."""
         self.done(_known(error))
 
     def done(self, result: Result) -> None:
@@ -381,7 +376,7 @@ def _result(receipt: Receipt | QwerqError) -> Result:
 
 
 def all_of(results: Sequence[Result]) -> list[Published]:
-    """What was published, or the error that holds all results."""
+    """Returns the confirmations, or raises `BatchError` if any message failed."""
     published = [result for result in results if isinstance(result, Published)]
     if len(published) < len(results):
         raise BatchError(results)
@@ -391,11 +386,11 @@ def all_of(results: Sequence[Result]) -> list[Published]:
 def with_places(
     messages: Iterable[M | tuple[M, PublishOptions]], shared: PublishOptions
 ) -> Iterator[tuple[M, PublishOptions] | QwerqError]:
-    """The messages of a batch with their options: their own come before those for all.
+    """Yields each message of a batch with its own options merged over the shared ones.
 
-    One idempotency key for all would make each a duplicate of the first: that one keeps it, the
-    others add their place to it (`import-42#1`). When that is too long for the last message, all
-    are refused before the first one is sent.
+    A shared idempotency key would deduplicate the batch against itself, so messages after the first
+    get their index appended (`import-42#1`). If that makes a key too long, all messages are refused
+    before any is sent.
     """
     key = shared.get("idempotency_key")
     if key:
@@ -405,7 +400,8 @@ def with_places(
         )
         if longest > KEY_BYTES_MAX:
             error = invalid(
-                f"the idempotency key has {longest} bytes with the place of the last message, of {KEY_BYTES_MAX}"
+                f"the idempotency key has {longest} bytes including the last message's `#index` "
+                f"suffix; use at most {KEY_BYTES_MAX}"
             )
             yield from [error] * len(messages)
             return

@@ -1,4 +1,4 @@
-"""A queue: publishes and consumes what it carries, typed messages under a contract or else bytes."""
+"""Queue handles, which publish and consume typed messages or raw bytes."""
 
 from __future__ import annotations
 
@@ -49,9 +49,7 @@ F = TypeVar("F")
 R = TypeVar("R")
 
 BatchItem: TypeAlias = T | tuple[T, PublishOptions]
-"""A message of a batch: by itself, or together with its options, which come before those of the
-batch.
-"""
+"""A message, or a `(message, options)` pair whose options override those of the batch."""
 
 
 def payload_of(message: Any) -> bytes:
@@ -61,15 +59,16 @@ def payload_of(message: Any) -> bytes:
     if isinstance(message, (bytearray, memoryview)):
         return bytes(cast(bytes, message))
     raise TypeError(
-        f"without a contract a message is bytes, not {type(message).__name__}; generated code has typed queues"
+        f"without a contract a message is bytes, not {type(message).__name__}; generated code has "
+        "typed queues"
     )
 
 
 class Queue(Generic[T]):
-    """A queue that carries messages of type `T`."""
+    """A handle for publishing and consuming messages of type `T`. See `Client.queue`."""
 
     def __init__(self, client: Client, queue: str | Contract[Any]) -> None:
-        """For `Client.queue`."""
+        """Internal; use `Client.queue`."""
         self._client = client
         self._encode: Callable[[T], bytes]
         if isinstance(queue, Contract):
@@ -77,7 +76,7 @@ class Queue(Generic[T]):
             self.name = queue.queue
             """The queue's name."""
             self.contract: Contract[Any] | None = queue
-            """The contract that the code was generated for."""
+            """The generated contract, or None for a queue of raw bytes."""
             self._fingerprint = queue.fingerprint
             self._encode = lambda message: encode_message(kind, cast(Any, message))
             self._message_type = type_name(kind)
@@ -90,10 +89,20 @@ class Queue(Generic[T]):
     async def publish(
         self, message: T, *, timeout: Duration | None = None, **options: Unpack[PublishOptions]
     ) -> Published:
-        """Publishes one message and returns when it is durable. Concurrent publishes share frames.
+        """Publishes a message and waits until it is durable.
 
-        When `timeout` passes first this raises UnconfirmedError: a message that had not left is not
-        sent any more, one that had left may be stored.
+        Concurrent publishes are batched automatically. See `PublishOptions` for the options. By
+        default there is no timeout, so the call waits while the client reconnects.
+
+        Raises `RefusedError` if the message is invalid, `UnavailableError` if the broker cannot
+        accept it now, `UnconfirmedError` if `timeout` expires, and `DisconnectedError` if the
+        connection is lost and resending is unsafe. For the last two, check `maybe_stored`.
+
+        Example::
+
+            emails = client.queue("emails")
+            published = await emails.publish(b"hello", idempotency_key="welcome-42", timeout=5)
+            print(published.id)
         """
         payload = self._encode(message)
         return await self._client._publisher.publish(
@@ -102,8 +111,10 @@ class Queue(Generic[T]):
 
     @watched
     async def submit(self, message: T, **options: Unpack[PublishOptions]) -> Receipt:
-        """Hands one message in and returns when the window has room. `await receipt` gives the
-        result later. Else a failure is logged.
+        """Starts a publish without waiting for its confirmation.
+
+        Waits only while the publish window is full. Await the returned receipt for the result; a
+        failure is logged if nothing is awaiting it.
         """
         return await self._client._publisher.submit(
             self.name, self._fingerprint, self._encode(message), options or NO_OPTIONS
@@ -117,10 +128,10 @@ class Queue(Generic[T]):
         timeout: Duration | None = None,
         **options: Unpack[PublishOptions],
     ) -> list[Published]:
-        """Publishes many and returns when all are durable.
+        """Publishes several messages and waits until all are durable.
 
-        When some are refused the others are stored all the same, and this raises BatchError, which
-        has the result of each.
+        If some fail, the others are still stored, and this raises `BatchError` with the result of
+        each message.
         """
         return all_of(await self.publish_batch(messages, timeout=timeout, **options))
 
@@ -132,8 +143,9 @@ class Queue(Generic[T]):
         timeout: Duration | None = None,
         **options: Unpack[PublishOptions],
     ) -> list[Published | QwerqError]:
-        """Publishes many and gives one result for each: what was published, or the error. Of
-        `publish_all` nobody overlooks the error.
+        """Publishes several messages and returns a confirmation or error for each, in order.
+
+        Prefer `publish_all`, which raises on failure, unless you check every result.
         """
         outgoing = self._outgoing(messages, options)
         return await self._client._publisher.publish_batch(
@@ -144,7 +156,10 @@ class Queue(Generic[T]):
     async def publish_atomic(
         self, messages: Iterable[BatchItem[T]], **options: Unpack[PublishOptions]
     ) -> list[Published]:
-        """Publishes all or none, in one frame. Raises the refusal of the message that was to blame."""
+        """Publishes several messages so that either all or none are stored.
+
+        They must fit in one frame. Raises the error of the message that caused the refusal.
+        """
         return await self._client._publisher.publish_atomic(
             self.name, self._fingerprint, self._outgoing(messages, options)
         )
@@ -162,17 +177,24 @@ class Queue(Generic[T]):
         timeout: Duration | None = None,
         **options: Unpack[PublishOptions],
     ) -> PublishedParts:
-        """Publishes `messages` as parts, and to `queue` a message that follows when `group` has
-        ended all of them, or else at the deadline.
+        """Publishes `messages` as parts, and a fan-in `message` to `queue` that waits for them.
 
-        The options are those of that message. It needs a `delay_key`, which names the set. An
-        idempotency key also holds for the parts. `timeout` limits each of the two steps. BatchError
-        says that some parts were refused; the message then waits for them. After any error or a
-        crash, repeat the call with the same parts in the same order. The broker skips the parts
-        that it already has, and refuses different ones.
+        The fan-in message is delivered once `group` has finished every part, or at `deadline`. With
+        `require_success` (broker 0.1.2 or later), it is dead-lettered unless every part is
+        acknowledged.
 
-        With `require_success`, the message becomes a dead letter unless every part is acknowledged.
-        That needs a broker of version 0.1.2 or later.
+        The options apply to the fan-in message and must include a `delay_key`, which identifies the
+        set. An idempotency key also covers the parts. `timeout` applies separately to publishing
+        the fan-in message and the parts.
+
+        Raises `BatchError` if some parts are refused; the fan-in message keeps waiting for them.
+        After any error or a crash, repeat the call with the same parts in the same order. The
+        broker skips the parts that it already has, and refuses different ones.
+
+        Example::
+
+            pages, books = client.queue("pages"), client.queue("books")
+            await pages.publish_parts([b"1", b"2"], books, b"bind", deadline=600, delay_key="b-7")
         """
         delay_key, key = options.get("delay_key"), options.get("idempotency_key")
         if not delay_key:
@@ -229,12 +251,13 @@ class Queue(Generic[T]):
 
     @watched
     async def cancel(self, delay_key: str) -> bool:
-        """Removes the delayed message with that delay key. True: it is removed, and nobody gets it.
-        False: there is none, or it is due already.
+        """Cancels the delayed message that has `delay_key`.
 
-        It first waits for the results of this client's earlier publishes to the queue. After
-        DisconnectedError the message may be removed or not. Cancel it again to make sure; False can
-        then mean that the first request has removed it.
+        Returns True if it was removed, and False if it does not exist or is already due. First
+        waits for this client's earlier publishes to the queue.
+
+        After `DisconnectedError` the outcome is unknown, so cancel again. False can then mean that
+        the first request succeeded.
         """
         if not checked_text(delay_key, "the delay key", DELAY_KEY_BYTES_MAX):
             raise invalid(
@@ -244,9 +267,7 @@ class Queue(Generic[T]):
 
     @watched
     async def cancel_by_id(self, id: MessageId | UUID | str) -> bool:
-        """As `cancel`, for the delayed message with that id. The broker searches for it, so a delay
-        key is faster.
-        """
+        """Like `cancel`, but by message ID. This is slower, because the broker must search."""
         return await self._cancel(CancelDelayed(self.name, id=MessageId.of(id)))
 
     async def _cancel(self, cancel: CancelDelayed) -> bool:
@@ -269,10 +290,10 @@ class Queue(Generic[T]):
     async def status(
         self, id: MessageId | UUID | str, *, group: str | None = None
     ) -> Status[object]:
-        """Where the newest message with that id stands: in that group, or in the queue's only one,
-        or in `default`.
+        """Returns the status of the newest message with this ID.
 
-        A message that has ended is known while the queue keeps its record (`keep_finished`).
+        `group` defaults to the queue's only group, or else to `default`. A finished message is
+        known only while the queue keeps its record (`keep_finished`).
         """
         return await self._status(MessageStatus(self.name, MessageId.of(id), group or ""))
 
@@ -280,12 +301,12 @@ class Queue(Generic[T]):
     async def wait(
         self, id: MessageId | UUID | str, timeout: Duration, *, group: str | None = None
     ) -> object:
-        """Waits until the message is acknowledged, and returns its result; None: the ack had none.
-        It goes on after a lost connection.
+        """Waits until the message is acknowledged, and returns its result or None.
 
-        Raises RefusedError (`message-failed` with the dead letter's error, `message-not-found`,
-        `records-off`) or UnavailableError (`timeout`). Neither that nor a cancellation affects the
-        message.
+        The wait survives reconnects. A timeout or cancellation does not affect the message.
+
+        Raises `UnavailableError` (`timeout`) or `RefusedError` (`message-failed` with the dead
+        letter's error, `message-not-found` or `records-off`).
         """
         question = MessageStatus(self.name, MessageId.of(id), group or "", waits=True)
         # The program may have chosen the id, and not awaited the publish.
@@ -317,11 +338,19 @@ class Queue(Generic[T]):
             raise DecodeError(f"the result (queue {self.name})", type_name(kind), error) from error
 
     def consume(self, **options: Unpack[ConsumeOptions]) -> Subscription[T]:
-        """Opens a subscription: `async for message in queue.consume(group="billing")`. What is
-        wrong with it is raised where it is iterated.
+        """Opens a subscription to iterate with `async for`.
 
-        Settle each message. Leaving the loop ends the subscription; what was handed out may still
-        be settled, the rest goes back uncounted.
+        Settle each message yourself. Subscription errors are raised during iteration. See
+        `ConsumeOptions` for the options.
+
+        Leaving the loop ends the subscription. Messages already yielded can still be settled, and
+        prefetched ones are released without using up an attempt.
+
+        Example::
+
+            async for message in client.queue("emails").consume(group="mailer"):
+                print(message.body)
+                message.ack()
         """
         return self._subscribe(options, adaptive=False)
 
@@ -348,8 +377,9 @@ class Queue(Generic[T]):
         timeout: Duration | None = None,
         **options: Unpack[ConsumeOptions],
     ) -> Handling:
-        """Gives each message to a function, `concurrency` at once, and settles it by how that ends;
-        see `Worker.handler`.
+        """Starts calling `handler` for each message in the background.
+
+        Messages are settled as described in `Worker.handler`. Use the returned `Handling` to stop.
         """
         return self._handle(handler, options, None, timeout)
 
@@ -362,8 +392,9 @@ class Queue(Generic[T]):
         timeout: Duration | None = None,
         **options: Unpack[ConsumeOptions],
     ) -> Handling:
-        """As `handle`, with up to `size` messages at once, or those that came within `wait` after
-        the first.
+        """Like `handle`, but passes lists of up to `size` messages.
+
+        A partial batch is handled once `wait` has passed since its first message.
         """
         if size < 1:
             raise invalid(f"a batch cannot have {size} messages")
@@ -418,11 +449,12 @@ class Queue(Generic[T]):
         start_at: StartAt | None = None,
         reads: Sequence[str] | None = None,
     ) -> list[Message[T]]:
-        """Pulls up to `limit` messages, waiting so long for the first one. None is no error. Settle
-        each.
+        """Pulls up to `limit` messages, waiting up to `wait` for the first.
 
-        Detached leases outlive this connection and are not renewed: they end by time, or by whoever
-        presents the lease id.
+        Returns an empty list if there are none. Settle each message yourself.
+
+        With `detached`, the leases outlive this connection and are not renewed. Until they expire,
+        any client can settle them by ID; see `Client.ack_leases`.
         """
         reads = reads if reads is not None or self.contract is None else self.contract.reads
         message = Fetch(
@@ -454,16 +486,18 @@ class Queue(Generic[T]):
         return messages
 
     def dead_letters(self, **chosen: Unpack[DeadLetterFilter]) -> AsyncIterator[DeadLetter[T]]:
-        """The queue's dead letters, oldest first:
-        `async for letter in queue.dead_letters(group="billing")`.
+        """Iterates over the matching dead letters, oldest first. See `DeadLetterFilter`.
+
+        Example::
+
+            async for letter in client.queue("emails").dead_letters(group="mailer"):
+                print(letter.id, letter.error)
         """
         return dead_letters(self._client.admin, self._source(None), chosen)
 
     @watched
     async def redrive(self, **chosen: Unpack[DeadLetterFilter]) -> Redriven:
-        """Sends dead letters back to the group that each comes from, with their attempts counted
-        anew.
-        """
+        """Requeues matching dead letters for their original groups and resets their attempts."""
         return await redrive(self._client.admin, self.name, chosen)
 
     def _with_reads(self, options: ConsumeOptions) -> ConsumeOptions:
@@ -487,13 +521,13 @@ class ResultQueue(Queue[T], Generic[T, R]):
         async def status(
             self, id: MessageId | UUID | str, *, group: str | None = None
         ) -> Status[R]:
-            """See `Queue.status`."""
+            """Like `Queue.status`, with a typed result."""
             ...
 
         async def wait(
             self, id: MessageId | UUID | str, timeout: Duration, *, group: str | None = None
         ) -> R | None:
-            """See `Queue.wait`."""
+            """Like `Queue.wait`, with a typed result."""
             ...
 
     def process(
@@ -503,7 +537,7 @@ class ResultQueue(Queue[T], Generic[T, R]):
         timeout: Duration | None = None,
         **options: Unpack[ConsumeOptions],
     ) -> Handling:
-        """As `handle`, and what the function returns is the message's result; see `Worker.process`."""
+        """Like `handle`, but stores the return value as the result; see `Worker.process`."""
         return self._handle(handler, options, None, timeout, result_writer(self.contract))
 
 
@@ -518,7 +552,8 @@ def result_writer(contract: Contract[Any] | None) -> ResultWriter:
     kind = _result_type(contract)
     if kind is None:
         raise TypeError(
-            f"the contract of queue {contract.queue} has no result; use `handler`, or give it one and run `qwer-q gen` again"
+            f"the contract of queue {contract.queue} has no result; use `handler`, or give it one "
+            "and run `qwer-q gen` again"
         )
     return ResultWriter(
         partial(encode_message, kind, expects="the contract's result is"), contract.fingerprint

@@ -1,6 +1,4 @@
-"""What the clients of generated code have in common: a typed member for each queue, and one
-connection.
-"""
+"""The base class of generated asyncio clients."""
 
 from __future__ import annotations
 
@@ -20,11 +18,11 @@ Q = TypeVar("Q", bound="Queues")
 
 
 class Queues:
-    """The queues of one client."""
+    """A connection whose generated subclass has a typed attribute for each queue."""
 
     def __init__(self, client: Client) -> None:
         self.client = client
-        """The client without types, for queues by name."""
+        """The underlying client, for administration and for accessing queues by name."""
 
     @classmethod
     def connect(
@@ -32,9 +30,7 @@ class Queues:
         address: str | Iterable[str] = "localhost:9876",
         **options: Unpack[ConnectOptions],
     ) -> Connecting[Q]:
-        """Connects to the broker at `host:port`: `async with queues.connect(..) as q`, or
-        `q = await queues.connect(..)`. See `qwerq.connect`.
-        """
+        """Connects to a broker. Use with `async with` or `await`; see `qwerq.connect`."""
 
         async def make() -> Q:
             return cls(await connect(address, **options))

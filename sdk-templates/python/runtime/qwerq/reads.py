@@ -1,7 +1,7 @@
-"""What a consumer reads of a message.
+"""Strips fields that a consumer does not read from a payload before decoding.
 
-The other fields are cut out before a payload is decoded: a later version of the contract may have
-given them another type, and then the message as a whole would not decode.
+A later contract version may have changed their types, which would make the whole message
+undecodable.
 """
 
 from __future__ import annotations
@@ -15,15 +15,13 @@ from .codec import skip
 __all__ = ["Parts", "cut", "parts_of"]
 
 Parts: TypeAlias = "dict[int, Parts | None]"
-"""By field number what is read below it; None: everything."""
+"""Maps each field number to its selected subfields, or to None for the whole field."""
 
 _GROUP = 10  # FieldDescriptor.TYPE_GROUP
 
 
 def parts_of(descriptor: Any, paths: Sequence[str]) -> Parts | None:
-    """What the paths lead to, by the message's descriptor; None: everything, since one of them
-    leads to no field.
-    """
+    """Resolves field paths. Returns None, meaning all fields, if any path is unknown."""
     read: Parts = {}
     for path in paths:
         if not _add(read, descriptor, path.split(".")):
@@ -66,7 +64,7 @@ def _add_field(read: Parts, field: Any, below: Sequence[str]) -> bool:
 
 
 def cut(payload: bytes, parts: Parts) -> bytes:
-    """The payload without what is not read."""
+    """Returns the payload with only the selected fields."""
     kept: list[bytes] = []
     at = 0
     while at < len(payload):
@@ -92,6 +90,6 @@ def _end_of_group(payload: bytes, at: int, number: int) -> int:
         tag, at = varint.read(payload, at)
         if tag & 7 == 4:
             if tag >> 3 != number:
-                raise ValueError("a group ends that had not begun")
+                raise ValueError("an end-group tag has no matching start-group tag")
             return at
         at = _end_of_group(payload, at, tag >> 3) if tag & 7 == 3 else skip(payload, at, tag)

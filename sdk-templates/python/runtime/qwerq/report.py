@@ -1,7 +1,6 @@
-"""Warnings of the logger `qwerq`. Repeats are folded, and text from outside cannot look like a line
-of its own.
+"""Logs warnings, collapsing repeats and escaping untrusted text against log injection.
 
-Each event loop folds its own lines, so nothing here needs a lock.
+Each event loop tracks its own repeats, so no lock is needed.
 """
 
 from __future__ import annotations
@@ -21,16 +20,14 @@ from .event_loop import running_loop
 __all__ = ["flush", "log", "printable", "warn", "warn_of_contract"]
 
 FOLD_INTERVAL = 10.0
-"""For so many seconds the repeats of a line are only counted."""
+"""Seconds during which repeats of a line are counted instead of logged."""
 
 FOLDED_MAX = 256
-"""So many different lines are told apart. Further ones count as repeats of one line."""
+"""The maximum number of distinct lines tracked. Further lines share one counter."""
 
 STACK_LINE_MAX = 4096
 STACK_LINES_MAX = 400
-"""A stack quotes the text of its error, which can have any size. The log has so many lines of it,
-each with so many characters.
-"""
+"""Limits on the line length and line count of a logged trace, whose error text is unbounded."""
 
 log = logging.getLogger("qwerq")
 
@@ -76,7 +73,10 @@ def warn(
 
 def warn_of_contract(queue: str) -> None:
     """The broker does not know the contract of a publisher, a consumer or a responder."""
-    text = "the broker does not know the contract that this code was generated from, and validates against its active version"
+    text = (
+        "the broker does not know the contract that this code was generated from, and validates "
+        "against its active version"
+    )
     warn(f"{text}; register the contract, or generate the code again", queue=queue)
 
 
@@ -124,7 +124,7 @@ def _log_count(repeats: _Repeats) -> None:
 
 
 def _indent_stack(record: logging.LogRecord) -> bool:
-    """A stack quotes the text of its error, which may have several lines."""
+    """Indents, escapes and truncates a trace, whose error text may span several lines."""
     if record.exc_info and not record.exc_text:
         lines = logging.Formatter().formatException(record.exc_info).split("\n")
         if len(lines) > STACK_LINES_MAX:

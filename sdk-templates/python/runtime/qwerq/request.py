@@ -1,6 +1,4 @@
-"""What is on its way to the broker and wants an answer, and what is left for connections to do. It
-outlives them.
-"""
+"""Requests and other pending work, which outlive individual connections."""
 
 from __future__ import annotations
 
@@ -32,24 +30,23 @@ __all__ = [
 ]
 
 OVERLOADED_RETRIES_MAX = 10
-"""How often a publish or request is sent again after `overloaded` before the caller gets to know.
-"""
+"""The maximum number of retries after `overloaded` before the error is raised."""
 
 OVERLOADED_PAUSE = 0.05
-"""How many seconds to wait after `overloaded` when the broker does not say."""
+"""The default retry delay after `overloaded`, in seconds."""
 
 
 class Sent(Protocol):
-    """A correlated frame without an answer."""
+    """A sent frame that is awaiting its reply."""
 
     def answered(self, session: Session, frame: Frame) -> None:
-        """The reply has come."""
+        """Handles the reply."""
 
     def refused(self, session: Session, error: QwerqError) -> None:
-        """The broker has answered with an error."""
+        """Handles an error reply."""
 
     def lost(self, session: Session) -> None:
-        """The connection was lost before."""
+        """Handles the loss of the connection before the reply."""
 
 
 class Receiver(Protocol):
@@ -57,21 +54,21 @@ class Receiver(Protocol):
 
     number: int
     was_open: bool
-    """The broker has agreed once."""
+    """Whether the broker has ever accepted the subscription."""
     needs_0_1_1: str
-    """What of it needs a broker with the feature `0.1.1`; empty: nothing."""
+    """Names the capability that requires the `0.1.1` feature, or is empty."""
 
     @property
     def queue(self) -> str:
-        """The queue that it consumes or serves."""
+        """The name of the subscribed queue."""
         ...
 
     def consume(self) -> Consume:
-        """What opens it; a reader that keeps its own position goes on there."""
+        """Builds the CONSUME request. A groupless reader resumes at its last position."""
         ...
 
     def opened(self, ack: ConsumeAck) -> None:
-        """The broker has agreed, for the first time or again."""
+        """Called each time the broker accepts the subscription."""
 
     def delivered(self, session: Session, data: bytes, deliver: Deliver) -> None:
         """Messages have arrived."""
@@ -86,23 +83,21 @@ class Receiver(Protocol):
         """The connection is gone, and with it all leases."""
 
     def ended(self, error: QwerqError | None) -> None:
-        """It is over: with an error, or because it was closed."""
+        """Called when the subscription ends, with None if it was closed normally."""
 
     def halt(self) -> None:
-        """`stop_taking` will follow, and no message is handed out until then. Any thread and a
-        signal handler may call this.
-        """
+        """Stops handing out messages ahead of shutdown. Safe in any thread or signal handler."""
 
     def stop_taking(self) -> None:
-        """The client closes: nothing more is taken."""
+        """Unsubscribes because the client is closing."""
 
 
 class Work:
-    """What waits for a connection."""
+    """The client state that carries over from one session to the next."""
 
     def __init__(self, window: Window) -> None:
         self.window = window
-        # In their order; one that nobody waits for leaves at once.
+        # An ordered set, so that cancelled requests can be removed quickly.
         self.requests: dict[Request, None] = {}
         self.publish_queues: list[PublishQueue] = []
         self.receivers: dict[int, Receiver] = {}
@@ -110,7 +105,7 @@ class Work:
         # Each cancels those of its handlers whose messages an operator has taken. They run on after
         # their subscription has ended.
         self.cancellers: set[Callable[[], None]] = set()
-        # The log has said that the broker knows no snooze.
+        # Whether the warning about a broker without snooze support was logged.
         self.is_warned_of_snooze = False
         # The client is closing, and nothing runs any more: nothing new comes.
         self.is_closing = False
@@ -119,18 +114,18 @@ class Work:
         self.publish_answers = 0
 
     def has_any(self) -> bool:
-        """Something waits to be sent."""
+        """Whether any request or publish is waiting to be sent."""
         return bool(self.requests) or any(queue.has_work() for queue in self.publish_queues)
 
     def list(self, queue: PublishQueue, *, first: bool = False) -> None:
-        """The queue has something to publish."""
+        """Marks the queue as having messages to send."""
         if not queue.is_listed:
             queue.is_listed = True
             self.publish_queues.insert(0 if first else len(self.publish_queues), queue)
 
 
 class Request:
-    """A request and who waits for its reply."""
+    """A request and the future for its reply."""
 
     __slots__ = (
         "expect",
@@ -160,13 +155,13 @@ class Request:
         self.opcode = opcode
         self.payload = payload
         self.expect = expect
-        # Twice is like once, so that it may be sent again after a lost connection.
+        # Whether the request is idempotent, and so can be resent after a reconnect.
         self.repeats = repeats
-        # It may wait for somebody other than the broker.
+        # Whether the reply may depend on another client, as for a call or a long poll.
         self.may_wait = may_wait
-        # What of it needs a broker with the feature `flow-control`; empty: nothing.
+        # Names the capability that requires the `flow-control` feature, or is empty.
         self.flow_control = flow_control
-        # The same for the feature `0.1.1`.
+        # Names the capability that requires the `0.1.1` feature, or is empty.
         self.needs_0_1_1 = needs_0_1_1
         # How often the broker has answered `overloaded`.
         self.refusals = 0
@@ -176,7 +171,7 @@ class Request:
         self.reply: Future[tuple[bytes, Session]] = get_running_loop().create_future()
 
     def fail(self, error: QwerqError) -> None:
-        """Tells whoever waits."""
+        """Fails the request with `error`."""
         if not self.reply.done():
             self.reply.set_exception(error)
 
@@ -227,9 +222,10 @@ class Request:
 
 
 def expect(frame: Frame, wanted: int) -> None:
-    """The broker answers each request in one way."""
+    """Raises `ProtocolError` unless the reply has the expected opcode."""
     if frame.opcode != wanted:
         raise ProtocolError(
             "malformed-message",
-            f"the broker answered {opcode.name_of(frame.opcode)} instead of {opcode.name_of(wanted)}",
+            f"the broker answered {opcode.name_of(frame.opcode)} instead of "
+            f"{opcode.name_of(wanted)}",
         )

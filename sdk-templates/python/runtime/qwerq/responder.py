@@ -1,4 +1,4 @@
-"""Answering calls: a handler for each, deadlines that end them. Nothing is stored."""
+"""Runs call handlers, with a concurrency limit and each caller's deadline."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ TOO_LATE = Error(2003, "timeout", "the caller has stopped waiting")
 
 
 class Request(Generic[T]):
-    """A call that a handler answers."""
+    """An incoming call, with the decoded request in `body`."""
 
     def __init__(
         self, queue: str, body: T, headers: Mapping[str, str], schema_version: int, until: float
@@ -46,21 +46,19 @@ class Request(Generic[T]):
         self.body = body
         self.headers = headers
         self.schema_version = schema_version
-        """The version of the contract that the request was accepted under; 0 on a queue without
-        one.
-        """
+        """The contract version that validated the payload, or 0 if the queue has no contract."""
         self.reply_headers: dict[str, str] = {}
-        """Headers of the reply."""
+        """Headers to send with the reply. The handler may add to them."""
         self._until = until
 
     @property
     def remaining(self) -> float:
-        """Seconds until the caller stops waiting. Then the handler is cancelled."""
+        """The seconds left until the caller's deadline, when the handler is cancelled."""
         return max(0.0, self._until - monotonic())
 
 
 def headers_of(headers: Mapping[str, str] | None) -> list[Header]:
-    """Headers as the wire has them."""
+    """Validates headers and converts them to protocol messages."""
     for name, value in (headers or {}).items():
         utf8(name, "the name of a header")
         utf8(value, f"the header `{name}`")
@@ -68,7 +66,7 @@ def headers_of(headers: Mapping[str, str] | None) -> list[Header]:
 
 
 class Responder:
-    """Serves the calls of one queue until it is stopped. It is opened again after every reconnect."""
+    """Serves a queue's calls, across reconnects, until stopped. Returned by `Service.serve`."""
 
     def __init__(
         self,
@@ -82,7 +80,7 @@ class Responder:
         message_type: str,
         handler: Callable[[Any], Any],
     ) -> None:
-        """For `Client.serve`."""
+        """Internal; use `Service.serve`."""
         self.number = number
         self.was_open = False
         self.needs_0_1_1 = ""
@@ -103,7 +101,7 @@ class Responder:
             lambda thread, _: self._abandoned.add(thread, "a call"),
         )
         self._call = awaited(handler, self._threads)
-        # What each handler finds in its context variables.
+        # The initial context variables of each handler call.
         self._context = copy_context()
         # Calls that wait until another one is over, and those that are being answered.
         self._line: deque[tuple[Session, Call, float]] = deque()
@@ -122,12 +120,13 @@ class Responder:
             connection.open(self)
 
     async def ready(self) -> None:
-        """Waits until the broker has agreed. Raises what it says otherwise."""
+        """Waits until the broker accepts the subscription, or raises the broker's error."""
         await asyncio.shield(self._ready)
 
     async def wait(self) -> None:
-        """Waits until serving has ended and all calls are answered. Raises what ended it, if it was
-        an error.
+        """Waits until serving has stopped and all calls are answered.
+
+        Raises the error that ended the subscription, if any.
         """
         await asyncio.shield(self._ended)
         while self._running:
@@ -136,8 +135,9 @@ class Responder:
 
     @watched
     async def stop(self) -> None:
-        """Stops serving. Calls that a handler works on are still answered, 25 s at most (`grace`);
-        others go to other responders.
+        """Stops serving, and waits up to `grace` (25 s by default) for running handlers.
+
+        Calls that have not started are passed to other responders.
         """
         heard = self.leave()
         if heard is not None:
@@ -149,8 +149,9 @@ class Responder:
         await self.wait()
 
     def leave(self) -> Future[None] | None:
-        """Takes no further calls; what it gives is done when the broker has heard it. Until then
-        some may come, and are answered.
+        """Unsubscribes, and returns a future for the broker's confirmation.
+
+        Calls that arrive before the confirmation are still answered.
         """
         work, session = self._connection.work, self._connection.session
         if work.receivers.pop(self.number, None) is None:
@@ -161,7 +162,7 @@ class Responder:
         self.ended(None)
         return None if session is None else session.unsubscribe(self)
 
-    # What the connection says: see `request.Receiver`.
+    # Callbacks from the connection; see `request.Receiver`.
 
     def consume(self) -> Consume:
         """See `request.Receiver`."""
@@ -300,8 +301,6 @@ class Responder:
 
 
 def give_back(session: Session, call: Call) -> None:
-    """No handler has begun it: another responder answers it. Its caller gets the error from a
-    broker that cannot do that.
-    """
-    error = Error(2005, "responder-lost", "the responder is leaving; call again")
+    """Returns an unstarted call for rerouting. An older broker fails the call instead."""
+    error = Error(2005, "responder-lost", "the responder is shutting down; call again")
     session.respond(CallResponse(call_id=call.call_id, error=error, not_started=True))

@@ -1,6 +1,4 @@
-"""The second kind of handler: what it returns leaves with the ack, as the message's result.
-`status` is the side that reads it.
-"""
+"""Sends a `process` handler's return value with its ack. `status` reads it back."""
 
 from __future__ import annotations
 
@@ -19,7 +17,7 @@ RESULT_BYTES_MAX = 64 << 10
 
 
 Around = Callable[[Callable[[Any], Awaitable[Any]]], Callable[[Any], Awaitable[Any]]]
-"""Makes a handler of another one."""
+"""A function that wraps a handler."""
 
 
 class ResultWriter(NamedTuple):
@@ -33,8 +31,9 @@ class ResultWriter(NamedTuple):
 def returning(
     call: Callable[[Message[Any]], Awaitable[Any]], writer: ResultWriter
 ) -> Callable[[Message[Any]], Awaitable[None]]:
-    """Makes a handler of the first kind. A result that cannot be sent makes a dead letter at once,
-    because a retry would do the work again.
+    """Wraps a handler so that its return value is sent with the ack.
+
+    A result that cannot be sent dead-letters the message, because a retry would repeat the work.
     """
 
     async def handle(message: Message[Any]) -> None:
@@ -49,7 +48,10 @@ def returning(
                 raise invalid(f"it has {len(result)} bytes; return at most {RESULT_BYTES_MAX}")
             message._returned(result, writer.contract)
         except (QwerqError, TypeError) as error:
-            reason = f"the result cannot be sent: {error.message if isinstance(error, QwerqError) else error}"
+            reason = (
+                "the result cannot be sent: "
+                f"{error.message if isinstance(error, QwerqError) else error}"
+            )
             message._refuse_result(reason)
             # For hooks and the log.
             raise Reject(reason) from None
@@ -60,14 +62,13 @@ def returning(
 def ignoring(
     call: Callable[[Any], Awaitable[Any]], queue: str, kind: type[Any]
 ) -> Callable[[Any], Awaitable[None]]:
-    """For a handler of the first kind on a queue with results of that class: the log says when it
-    returns one.
-    """
+    """Wraps an ordinary handler to warn if it returns a result, which would be dropped."""
 
     async def handle(argument: Any) -> None:
         if isinstance(await call(argument), kind):
             warn(
-                "a result is dropped, because only `process` sends what a handler returns; use that",
+                "a result is dropped, because only `process` sends a handler's return value; "
+                "register the handler with `process`",
                 queue=queue,
             )
 

@@ -1,9 +1,7 @@
-"""Keys of a client's own, for publishes that may have to go out twice: in a cluster the leader may
-be gone with the answer on its way.
+"""Client-generated keys that make publishes safe to resend after a leader change.
 
-The broker tells such keys from the users' and keeps them in another memory: a few for each client
-instead of one for each message. docs/protocol.md has their form. The caller's own idempotency keys
-are not this file's.
+Unlike user idempotency keys, they cost the broker memory per client rather than per message.
+docs/protocol.md specifies their format.
 """
 
 from __future__ import annotations
@@ -15,19 +13,16 @@ from typing import NamedTuple
 __all__ = ["RETRY_BUDGET", "RetryKey", "RetryKeys"]
 
 MARK = "\x01"
-"""What such a key begins with."""
+"""The prefix that distinguishes retry keys from user keys."""
 
 CLIENT_BYTES = 6
 """Random bytes that name a client, in eight characters."""
 
 NUMBERS_KEPT = 65_536
-"""The broker keeps so many of a client's latest numbers at most; what is older may be stored twice.
-"""
+"""The number of recent keys that the broker remembers per client. Older ones may duplicate."""
 
 RETRY_BUDGET = 120.0
-"""For so many seconds a publish whose connection was lost is retried. The broker remembers its key
-for longer.
-"""
+"""Seconds to keep resending after a disconnect. The broker remembers keys for longer."""
 
 
 class RetryKey(NamedTuple):
@@ -47,8 +42,10 @@ class RetryKeys:
         self._settled: deque[bool] = deque()
 
     def take(self) -> RetryKey:
-        """The next key. It says how far back the oldest publish is whose outcome is open, so that
-        the broker can forget those before it.
+        """Returns the next key.
+
+        It encodes the distance to the oldest pending publish, so that the broker can forget earlier
+        keys.
         """
         back = len(self._settled)
         number = self._first + back
@@ -56,20 +53,18 @@ class RetryKeys:
         return RetryKey(number, self._text(number, back))
 
     def ahead(self, count: int) -> str:
-        """While no outcome is open: the key that `take` gives after `skip(count)`. This changes
-        nothing, so any thread may ask.
-        """
+        """Returns the key that would follow `skip(count)`. Thread-safe while none is pending."""
         return self._text(self._first + count, 0)
 
     def skip(self, count: int) -> None:
-        """While no outcome is open: so many keys are used and settled."""
+        """Marks `count` keys as used and settled. No publish may be pending."""
         self._first += count
 
     def _text(self, number: int, back: int) -> str:
         return f"{MARK}{self._client}{number}.{back}"
 
     def settle(self, number: int) -> None:
-        """Its outcome is known: it will never be sent again."""
+        """Marks a publish as finished, so that it will never be resent."""
         self._settled[number - self._first] = True
         while self._settled and self._settled[0]:
             self._settled.popleft()

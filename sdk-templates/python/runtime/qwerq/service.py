@@ -1,6 +1,4 @@
-"""A queue that is called: requests and replies, typed under a contract or else bytes, from both
-sides.
-"""
+"""Request/reply (RPC): calling and serving a queue, with typed messages or raw bytes."""
 
 from __future__ import annotations
 
@@ -33,12 +31,18 @@ CALL_TIMEOUT = 30.0
 
 
 class Service(Generic[I, O]):
-    """A queue that is called with `I` and replies with `O`. It is a function:
-    `await quote(request)`.
+    """A callable handle for a request/reply queue with request type `I` and reply type `O`.
+
+    Example::
+
+        shout = client.service("shout")
+        responder = shout.serve(lambda request: request.body.upper())
+        await responder.ready()
+        assert await shout(b"hello", timeout=5) == b"HELLO"
     """
 
     def __init__(self, client: Client, queue: str | CallContract[Any, Any]) -> None:
-        """For `Client.service`."""
+        """Internal; use `Client.service`."""
         self._client = client
         if isinstance(queue, CallContract):
             request, reply = queue.message, queue.reply
@@ -67,10 +71,10 @@ class Service(Generic[I, O]):
         timeout: Duration = CALL_TIMEOUT,
         headers: Mapping[str, str] | None = None,
     ) -> O:
-        """Asks whoever serves the queue and returns the reply.
+        """Sends a request to a responder and returns its reply.
 
-        Raises UnavailableError (`no-responders`, `responder-lost`, `overloaded`, `timeout`), or
-        what the responder answered.
+        `timeout` defaults to 30 s. Raises `UnavailableError` (`no-responders`, `responder-lost`,
+        `overloaded` or `timeout`), or the error that the responder sent.
         """
         limit = seconds(timeout)
         call = Call(
@@ -102,10 +106,10 @@ class Service(Generic[I, O]):
     def serve(
         self, handler: Callable[[Request[I]], O | Awaitable[O]], *, concurrency: int | None = None
     ) -> Responder:
-        """Answers calls with what a function returns, up to 32 (`concurrency`) at once.
+        """Starts answering calls with the return value of `handler`.
 
-        A CallError that it raises reaches the caller as it is, any other error as `internal` with
-        its text.
+        `concurrency` defaults to 32. A `CallError` reaches the caller with its code and message.
+        Ordinary exceptions reach it as `internal`, with their text.
         """
         return Responder(
             self._client._connection,

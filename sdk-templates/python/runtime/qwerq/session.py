@@ -1,8 +1,7 @@
-"""One connection, from HELLO_ACK to its end: turns work into frames and frames into results.
+"""One connection after the handshake: turns pending work into frames, and frames into results.
 
-What outlives a connection (open subscriptions, work that was never sent) is in `request.Work`,
-which the next session takes over. Frames collect until the event loop has run what is ready, and
-leave in one write.
+Subscriptions and unsent work live in `request.Work`, which the next session takes over. Frames
+produced in one event loop iteration are sent in one write.
 """
 
 from __future__ import annotations
@@ -61,17 +60,13 @@ OUT_BYTES_MAX = 1 << 20
 """Bytes that may wait for the transport before publishes are left in their queues."""
 
 RESUBSCRIBE_PAUSE = 1.0
-"""How many seconds a subscription waits before it tries again what the broker could not do just
-then.
-"""
+"""Seconds before resubscribing after a retryable error."""
 
 DRAIN_LIMIT = 4.0
-"""How many seconds after GOAWAY what is in flight may take."""
+"""Seconds that in-flight work may take after GOAWAY."""
 
 ASK_AFTER = 1.0
-"""How many seconds a node of a cluster may be silent, while something is expected of it, before it
-is asked whether it is there.
-"""
+"""Seconds of unexpected silence after which a cluster node is probed."""
 
 REQUEST_ID_MAX = (1 << 32) - 1
 
@@ -80,17 +75,17 @@ SNOOZE_COUNTS = "snoozed, but this broker is older than 0.1.1 and counts an atte
 
 @dataclass(frozen=True)
 class Agreed:
-    """What HELLO_ACK settled."""
+    """The connection parameters negotiated in the handshake."""
 
     max_frame_bytes: int
     window_requests: float
-    """PUBLISH frames that may be unanswered."""
+    """The maximum number of unanswered PUBLISH frames."""
     window_bytes: float
-    """Their bytes."""
+    """The maximum total size of unanswered PUBLISH frames."""
     heartbeat: float
-    """After so many seconds without a word this side sends a heartbeat."""
+    """Idle seconds after which the client sends a heartbeat."""
     silence: float
-    """After so many seconds without a word from the broker it counts as dead."""
+    """Seconds of silence after which the broker is presumed dead."""
     session: str
     broker_version: str
     is_cluster: bool
@@ -111,7 +106,7 @@ class Exit:
     """`closed` by this side, `goaway`: sent away by the broker, or `lost`."""
     why: object = None
     leader: str = ""
-    """Whom the broker recommends."""
+    """The leader address that the broker suggested, if any."""
 
 
 class Session(asyncio.Protocol):
@@ -128,8 +123,7 @@ class Session(asyncio.Protocol):
         # Requests that the next connection sends again.
         self.again: list[Request] = []
         self.batches: list[tuple[PublishQueue, Batch]] = []
-        # Something was said that the broker has not confirmed: settlements, or what was lost with
-        # the connection.
+        # Whether a settlement is unconfirmed, or a request was lost with the connection.
         self.is_unconfirmed = False
         # PUBLISH frames without an answer, and their bytes.
         self.publishing = 0
@@ -137,7 +131,7 @@ class Session(asyncio.Protocol):
         # When the broker last answered something.
         self.answered_at = monotonic()
         self.began = self.answered_at
-        # When all that there was to say was last written.
+        # When pending output was last written.
         self.pumped_at = self.answered_at
         # Done when the session has ended, and when its socket is closed.
         self.ended: Future[Exit] = asyncio.get_running_loop().create_future()
@@ -148,8 +142,7 @@ class Session(asyncio.Protocol):
         self._transport = link.transport
         self._decoder = link.decoder
         self._sent: dict[int, Sent] = {}
-        # Subscriptions that the broker has been told to end: what it sent before it heard that
-        # still comes.
+        # Subscriptions with an UNSUBSCRIBE in flight, which may still receive frames.
         self._ending: dict[int, Receiver] = {}
         self._parted = asyncio.Event()
         self._later: list[tuple[float, Callable[[], object]]] = []
@@ -171,11 +164,11 @@ class Session(asyncio.Protocol):
 
     @property
     def is_over(self) -> bool:
-        """The connection is no more."""
+        """Whether the session has ended."""
         return self.ended.done()
 
     def start(self) -> None:
-        """Opens the subscriptions again, takes in what has been read already, and sends what waits."""
+        """Resubscribes, processes buffered input, and sends pending work."""
         for receiver in list(self.work.receivers.values()):
             self.open(receiver)
         if self.agreed.is_cluster:
@@ -184,7 +177,7 @@ class Session(asyncio.Protocol):
         self._arm()
         self.wake()
 
-    # What the transport says.
+    # Transport callbacks.
 
     def data_received(self, data: bytes) -> None:
         """Bytes have arrived."""
@@ -205,7 +198,7 @@ class Session(asyncio.Protocol):
             self.lose(ProtocolError("malformed-message", f"a frame does not decode: {error}"))
 
     def pause_writing(self) -> None:
-        """The transport has enough."""
+        """Pauses sending while the transport's buffer is full."""
         self._is_blocked = True
 
     def resume_writing(self) -> None:
@@ -218,12 +211,10 @@ class Session(asyncio.Protocol):
         self.gone.set()
         self.lose(exc or ConnectionResetError("the broker closed the connection"))
 
-    # What the client asks for.
+    # Operations for the client.
 
     def wake(self) -> None:
-        """There is work. It is done when the event loop has run what is ready, so that it shares a
-        write.
-        """
+        """Schedules a write for the next event loop iteration, so that frames are batched."""
         if not self._is_scheduled:
             self._is_scheduled = True
             self._loop.call_soon(self._pump)
@@ -266,7 +257,7 @@ class Session(asyncio.Protocol):
         self.wake()
 
     def respond(self, response: CallResponse) -> None:
-        """Answers a call. On another connection nobody knows it any more."""
+        """Sends a call's reply, unless the connection that it arrived on has ended."""
         if not self.is_over:
             payload = encode(response)
             if len(payload) > self.agreed.max_frame_bytes:
@@ -285,15 +276,13 @@ class Session(asyncio.Protocol):
             self.wake()
 
     def cancel(self, request: Request) -> None:
-        """Nobody waits for the request any more. What does not wait is answered by the time a
-        cancellation could arrive.
-        """
+        """Sends CANCEL for a long-running request. Others finish before it could arrive."""
         if request.id is not None and self._sent.get(request.id) is request and request.may_wait:
             self._put(encode_frame(opcode.CANCEL, None, encode(Cancel(request.id))))
             self.wake()
 
     def waiting(self) -> list[Request]:
-        """Requests that may wait for others than the broker."""
+        """Returns the in-flight requests that may wait for another client."""
         return [
             sent
             for sent in self._sent.values()
@@ -301,16 +290,12 @@ class Session(asyncio.Protocol):
         ]
 
     def after(self, seconds: float, act: Callable[[], object]) -> None:
-        """Does something after a pause, unless the connection is gone by then: then it is done at
-        once, for the next one.
-        """
+        """Runs `act` after a delay, or as soon as the session ends."""
         self._later.append((monotonic() + seconds, act))
         self.wake()
 
     async def confirm(self, limit: float) -> bool:
-        """Waits so many seconds at most until the broker has heard all that was said, and says
-        whether it has.
-        """
+        """Returns whether the broker confirms all sent frames within `limit` seconds."""
         heard: Future[None] = self._loop.create_future()
         heard.add_done_callback(lambda heard: heard.exception())
         self._say(Note(ACK, [heard]))
@@ -319,9 +304,7 @@ class Session(asyncio.Protocol):
         return heard.done() and heard.exception() is None
 
     def successors(self) -> list[str]:
-        """Who may lead instead, while this node does not answer. It is asked when it has said
-        nothing for a while.
-        """
+        """Probes a silent node, and returns the other nodes if the probe is unanswered."""
         is_expected = self._drain_until is None and (self._sent or self.work.receivers)
         if not is_expected or monotonic() < self._heard_at + ASK_AFTER:
             return []
@@ -331,14 +314,14 @@ class Session(asyncio.Protocol):
         return []
 
     def lose(self, why: object) -> None:
-        """The connection is of no use any more."""
+        """Aborts the connection and marks the session as lost."""
         self._finish(Exit("lost", why), self._transport.abort)
 
     # Lending the socket; see `loan`.
 
     @property
     def is_idle(self) -> bool:
-        """Nothing is to be said, nothing is expected, and no frame is half written or half read."""
+        """Whether there is no pending work, expected reply or partial frame."""
         work = self.work
         if (
             self._sent
@@ -364,7 +347,7 @@ class Session(asyncio.Protocol):
         )
 
     def plain_socket(self) -> int | None:
-        """The file descriptor, if frames go over it as they are."""
+        """Returns the socket's file descriptor, or None if it uses TLS or is closing."""
         socket = self._transport.get_extra_info("socket")
         is_plain = self._transport.get_extra_info("sslcontext") is None
         return (
@@ -411,7 +394,7 @@ class Session(asyncio.Protocol):
     # Writing.
 
     def _ask_who_is_there(self) -> None:
-        """Any frame is an answer, and this one also says where the others are."""
+        """Sends CLUSTER_STATUS as a liveness probe, which also discovers the other nodes."""
         self._question = self.next_id()
         self._put(encode_frame(opcode.CLUSTER_STATUS, self._question, b""))
         self.wake()
@@ -452,7 +435,7 @@ class Session(asyncio.Protocol):
             self.is_unconfirmed = self.is_unconfirmed or note.say.opcode != opcode.EXTEND_VISIBILITY
 
     def _may_send(self) -> bool:
-        """What the transport does not take yet waits where it can be cancelled."""
+        """Whether the transport has capacity. Until then, work stays queued and cancellable."""
         return (
             self._drain_until is None and not self._is_blocked and self._out_bytes < OUT_BYTES_MAX
         )
@@ -509,12 +492,12 @@ class Session(asyncio.Protocol):
             self._send(opcode.PUBLISH, payload, SentPublish(queue, batch))
 
     def _finish_closing(self) -> None:
-        """A closing client leaves when all that it had to say is answered, and confirmed."""
+        """Marks a closing session as done once everything is sent and confirmed."""
         waits = self.work.requests or self.work.publish_queues or self._later
         if self._is_done or self._sent or (waits and self._drain_until is None):
             return
         if self.is_unconfirmed:
-            # A confirmation of nothing comes when all that was said before has been heard.
+            # An empty confirmed ACK acts as a barrier for all earlier frames.
             self._say(Note(ACK, []))
         else:
             self._is_done = not waits
@@ -529,7 +512,7 @@ class Session(asyncio.Protocol):
                 self.work.is_closing or not (len(self.leases) or self.work.running.count)
             )
             if is_quiet or monotonic() >= self._drain_until:
-                # A broker that leaves is no failure of whoever works on a message.
+                # A broker shutdown must not use up the messages' attempts.
                 self.leases.give_back(counts=False)
                 for note in self.leases.take_notes():
                     self._say(note)
@@ -573,7 +556,7 @@ class Session(asyncio.Protocol):
             deliver = decode_deliver(frame.payload)
             receiver = self.work.receivers.get(deliver.subscription)
             if receiver is None:
-                # They crossed an UNSUBSCRIBE.
+                # These messages were in flight when UNSUBSCRIBE was sent.
                 self._release(frame.payload, deliver.messages)
             else:
                 receiver.delivered(self, frame.payload, deliver)
@@ -605,7 +588,7 @@ class Session(asyncio.Protocol):
         elif code == opcode.SUBSCRIPTION_ENDED:
             ended = decode(SubscriptionEnded, frame.payload)
             self._end_subscription(ended.subscription, ended.reason)
-        # Heartbeats need nothing, and opcodes that are newer than this client are nothing to it.
+        # Heartbeats and unknown opcodes are ignored.
 
     def _forget(self, id: int) -> Sent | None:
         self.answered_at = self._heard_at
@@ -613,7 +596,7 @@ class Session(asyncio.Protocol):
         return self._sent.pop(id, None)
 
     def orphaned(self, code: int, payload: bytes) -> None:
-        """A reply that nobody waits for any more. Messages go back uncounted."""
+        """Discards the reply to a cancelled request, releasing any fetched messages."""
         if code == opcode.FETCHED:
             self._release(payload, decode_fetched(payload).messages)
 
@@ -633,7 +616,7 @@ class Session(asyncio.Protocol):
     def _on_error(self, id: int | None, wire: WireError) -> None:
         error = from_wire(wire)
         if error.code == "not-leader" and wire.subscription is None:
-            # What was asked stays among what waits for an answer, as on a lost connection.
+            # Leave the request pending, so that it is treated as on a lost connection.
             self.depose(error.details)
         elif id is not None:
             sent = self._forget(id)
@@ -646,11 +629,9 @@ class Session(asyncio.Protocol):
         # Others are about frames that have no answer.
 
     def depose(self, details: Mapping[str, str]) -> None:
-        """The broker does not lead any more: whatever it had been asked may be done or not, and
-        another one is to be asked.
-        """
+        """Ends the session after a leader change. Pending requests have unknown outcomes."""
         self._finish(
-            Exit("goaway", "the broker does not lead any more", details.get("leader", "")),
+            Exit("goaway", "the broker is no longer the leader", details.get("leader", "")),
             self._transport.abort,
         )
 
@@ -670,24 +651,22 @@ class Session(asyncio.Protocol):
             receiver.ended(None if reason is None else from_wire(reason))
 
     def parted(self, receiver: Receiver) -> None:
-        """Nothing more comes for a subscription that was ended."""
+        """Records that an UNSUBSCRIBE has completed."""
         self._ending.pop(receiver.number, None)
         if not self._ending:
             self._parted.set()
 
     async def all_parted(self, limit: float) -> bool:
-        """Waits so many seconds at most until nothing more can come for subscriptions that were
-        ended, and says whether that is so.
-        """
+        """Returns whether all pending UNSUBSCRIBEs complete within `limit` seconds."""
         if self._ending and not self.is_over:
             self._parted.clear()
             await within(self._parted, limit)
         return not self._ending or self.is_over
 
-    # Time.
+    # Timers.
 
     def _arm(self) -> None:
-        """Sets the timer to the next thing that time demands."""
+        """Sets the timer to the earliest deadline."""
         if self.is_over:
             return
         due = min(self._said_at + self.agreed.heartbeat, self._heard_at + self.agreed.silence)
@@ -719,24 +698,26 @@ class Session(asyncio.Protocol):
         self._pump()
 
     def _warn_if_blocked(self, now: float) -> None:
-        """A heartbeat is due after half of the silence that the broker allows."""
+        """Warns if the heartbeat, due at half the broker's timeout, is well overdue."""
         quiet = now - self._said_at
         if quiet >= self.agreed.silence * 0.75:
             warn(
-                f"the event loop was blocked, and no heartbeat left for {quiet:.1f} s. After {self.agreed.silence:g} s the broker closes the "
-                "connection and delivers its messages again. Make a handler that blocks a plain `def`: it runs in a thread"
+                f"the event loop was blocked, and no heartbeat left for {quiet:.1f} s. After "
+                f"{self.agreed.silence:g} s the broker closes the "
+                "connection and delivers its messages again. Make a handler that blocks a plain "
+                "`def`: it runs in a thread"
             )
 
     def _say_what_is_due(self, now: float) -> None:
         self.leases.sweep(now)
         if now >= self._said_at + self.agreed.heartbeat and not self._out_bytes:
             if self._is_blocked:
-                # A transport that takes nothing is not helped by more.
+                # The write buffer is full, so a heartbeat would not help.
                 self._said_at = now
             else:
                 self._put(encode_frame(opcode.HEARTBEAT, None, b""))
 
-    # The end.
+    # Shutdown.
 
     def _finish(self, how: Exit, close: Callable[[], None]) -> None:
         self.take_back()
@@ -775,9 +756,7 @@ class _SentConsume:
         self._receiver.opened(ack)
 
     def refused(self, session: Session, error: QwerqError) -> None:
-        """One that was open tries again what the broker cannot do just now; else it ends with what
-        the broker says.
-        """
+        """Resubscribes after a retryable error, and otherwise ends the subscription."""
         receiver, receivers = self._receiver, session.work.receivers
         if receivers.get(receiver.number) is not receiver:
             return
@@ -813,7 +792,7 @@ class _SentUnsubscribe:
         self.lost(session)
 
     def refused(self, session: Session, error: QwerqError) -> None:
-        """It has ended already, or the broker does not mind."""
+        """Treats a refusal as success, since the subscription is gone either way."""
         self.lost(session)
 
     def lost(self, session: Session) -> None:

@@ -1,4 +1,4 @@
-"""What becomes of a message, in the words of tests."""
+"""The outcome of a handler call, for assertions in tests."""
 
 from __future__ import annotations
 
@@ -21,51 +21,47 @@ M = TypeVar("M", bound=MessageType)
 
 @dataclass(frozen=True)
 class Outcome:
-    """What the broker is told about a message."""
+    """Describes how a handler under test settled its message."""
 
     settlement: str
     """`acked`, `retried`, `snoozed`, `rejected` or `released`."""
     reason: str = ""
-    """Why, as it would stand in the dead letter."""
+    """The failure reason, as a dead letter would record it."""
     delay: float | None = None
-    """Of a retry or a snooze: seconds until the message comes again; None: the queue's
-    `retry_backoff`.
-    """
+    """The redelivery delay of a retry or snooze in seconds, or None for the queue's backoff."""
     stack: str = field(default="", compare=False, repr=False)
-    """Where the handler has failed."""
+    """The stack trace of the failed handler, or empty if there is none."""
     published: Sequence[Sent] = field(default=(), compare=False, repr=False)
-    """Of `testing.handle` and `handle_batch`: what was published while the handler ran."""
+    """The messages published during `testing.handle` or `testing.handle_batch`."""
     result: bytes | None = field(default=None, compare=False, repr=False)
-    """What a handler of `process` has returned; `body` decodes it."""
+    """The encoded result of a `process` handler. Use `body` to decode it."""
     progress: Sequence[Progress] = field(default=(), compare=False, repr=False)
-    """The reports that have left the handler. Of `testing.handle` and its like: all that it has
-    made.
-    """
+    """The handler's progress reports. They are throttled only with `StandIn.deliver`."""
 
     def body(self, kind: type[M]) -> M:
-        """The message that the result is. Raises ValueError if there is none."""
+        """Decodes the result as `kind`. Raises `ValueError` if there is no result."""
         if self.result is None:
             raise ValueError(f"there is no result: {self!r}")
         return decoder(kind)(self.result)
 
     @property
     def acked(self) -> bool:
-        """The message is done."""
+        """Whether the message was acknowledged."""
         return self.settlement == "acked"
 
     @property
     def retried(self) -> bool:
-        """The message comes again."""
+        """Whether the attempt failed, so that the message would be retried."""
         return self.settlement == "retried"
 
     @property
     def snoozed(self) -> bool:
-        """The message comes again, and that costs no attempt."""
+        """Whether the message was postponed without using up an attempt."""
         return self.settlement == "snoozed"
 
     @property
     def rejected(self) -> bool:
-        """The message goes to the dead letters."""
+        """Whether the message would be dead-lettered without further retries."""
         return self.settlement == "rejected"
 
 
@@ -80,7 +76,7 @@ _SETTLEMENTS = {
 def outcome_of(
     say: Say, published: Sequence[Sent] = (), progress: Sequence[Progress] = ()
 ) -> Outcome:
-    """What the client has said."""
+    """Converts a settlement to an `Outcome`."""
     if say.opcode == opcode.ACK and say.reason:
         # Its result could not be sent.
         say = Say(opcode.REJECT, say.reason)

@@ -1,8 +1,4 @@
-"""What the program works on at this moment: handlers that run, and messages that it has taken and
-not settled.
-
-A client that closes waits for it. Knows no connection, so that work goes on when one is lost.
-"""
+"""Counts running handlers and unsettled messages, across reconnects, for graceful shutdown."""
 
 from __future__ import annotations
 
@@ -13,7 +9,7 @@ __all__ = ["Running"]
 
 
 class Running:
-    """All work of one client."""
+    """A counter of one client's work in progress."""
 
     def __init__(self) -> None:
         self.count = 0
@@ -22,11 +18,11 @@ class Running:
         self._waiting: set[Future[None]] = set()
 
     def begin(self) -> None:
-        """One more."""
+        """Increments the count."""
         self.count += 1
 
     def end(self) -> None:
-        """One less."""
+        """Decrements the count, and wakes the waiters at zero."""
         self.count -= 1
         if self.count == 0 and self._waiting:
             for waiter in self._waiting:
@@ -34,7 +30,7 @@ class Running:
                     waiter.set_result(None)
 
     async def finished(self, limit: float | None = None) -> bool:
-        """Waits until nothing runs any more, so many seconds at most, and says whether that is so."""
+        """Returns whether the count reaches zero within `limit` seconds."""
         if self.count > 0:
             waiter: Future[None] = asyncio.get_running_loop().create_future()
             self._waiting.add(waiter)

@@ -22,9 +22,7 @@ from .event_loop import running_loop
 __all__ = ["exit_at_once", "exit_code", "is_in_signal_handler", "stop_on_signals"]
 
 SAME_SIGNAL = 1.0
-"""A SIGTERM so many seconds after the first signal is the same one: timeout(1) and some shells send
-it twice.
-"""
+"""Seconds during which a repeated SIGTERM is ignored: timeout(1) and some shells send two."""
 
 STOPPING = (signal.SIGTERM, signal.SIGINT)
 
@@ -33,13 +31,15 @@ _forking = threading.local()
 
 
 def stop_on_signals(stop: Callable[[], object]) -> Callable[[], None]:
-    """Calls `stop` at the first signal, between any two instructions of the main thread. Another
-    signal ends the program at once.
+    """Calls `stop` on the first signal, and exits immediately on the second.
 
-    What it returns takes the signals back.
+    `stop` may run between any two instructions of the main thread. Returns a function that restores
+    the previous handlers.
     """
     if threading.current_thread() is not threading.main_thread():
-        raise RuntimeError("only the main thread gets signals; have it call `close` of the client")
+        raise RuntimeError(
+            "only the main thread can handle signals; call the client's `close` from there"
+        )
     return _Listener(stop).forget
 
 
@@ -101,9 +101,7 @@ def _after_fork() -> None:
 
 
 def _in_child() -> None:
-    """The event loop of the parent would take the child's signals for its own, and the child would
-    ignore them.
-    """
+    """Resets signal handling in a forked child, whose signals would wake the parent's loop."""
     for listener in _listeners[::-1]:
         if listener._loop is not None:
             signal.set_wakeup_fd(-1)

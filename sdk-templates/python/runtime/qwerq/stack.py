@@ -1,6 +1,4 @@
-"""Where a handler has failed or hangs, as text for its dead letter. The frames of this package are
-left out.
-"""
+"""Formats stack traces of failed or hung handlers, omitting this package's frames."""
 
 from __future__ import annotations
 
@@ -18,13 +16,13 @@ from .threads import frames_in_thread
 __all__ = ["stack_of_error", "stack_of_task"]
 
 STACK_BYTES_MAX = 4096
-"""As much as the broker keeps of a stack."""
+"""The broker's size limit for this text, in bytes."""
 
 ERRORS_MAX = 6
-"""Of an error, its causes and the members of its groups, so many are shown."""
+"""The maximum number of exceptions shown, including causes and group members."""
 
 SOURCE_MAX = 160
-"""Characters of a line of code, and of the name of an error."""
+"""The maximum length of a source line or exception name, in characters."""
 
 _OWN = os.path.dirname(__file__) + os.sep
 
@@ -51,7 +49,7 @@ def stack_of_error(error: BaseException) -> str:
         for relation, one in errors
     ]
     parts = [(title, places) for title, places in parts if places]
-    # The short ones come first, and leave the room that they do not need to the others.
+    # Format short traces first, so that longer ones get their unused bytes.
     texts, room = [""] * len(parts), STACK_BYTES_MAX
     for done, at in enumerate(sorted(range(len(parts)), key=lambda at: len(parts[at][1]))):
         texts[at] = _text(*parts[at], room // (len(parts) - done) - 1)
@@ -60,7 +58,7 @@ def stack_of_error(error: BaseException) -> str:
 
 
 def stack_of_task(task: Task[None]) -> str:
-    """Where the handler in that task waits, or where its thread is."""
+    """Returns the current stack of a handler's task or thread."""
     frames: list[FrameType] = []
     awaited: Any = task.get_coro()
     while (frame := getattr(awaited, "cr_frame", None)) is not None:
@@ -75,7 +73,7 @@ def _foreign(places: Iterable[Place]) -> list[Place]:
 
 
 def _text(title: str, places: list[Place], room: int) -> str:
-    """As many of the innermost frames as fit into so many bytes."""
+    """Formats as many of the innermost frames as fit in `room` bytes."""
     head, gap = limited(f"{title} (most recent call last):"), "\n  ..."
     left = room - len(head.encode()) - len(gap)
     shown: list[str] = []

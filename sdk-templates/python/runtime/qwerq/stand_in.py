@@ -1,6 +1,4 @@
-"""What stands in for a broker in tests: in memory, without a socket. It keeps what is published,
-and delivers what a test gives it.
-"""
+"""An in-memory fake broker for tests."""
 
 from __future__ import annotations
 
@@ -39,7 +37,7 @@ from .worker import client_in_test
 __all__ = ["Sent", "StandIn", "current_stand_in"]
 
 current_stand_in: ContextVar[StandIn | None] = ContextVar("qwerq stand-in", default=None)
-"""The one whose `async with` the test is in."""
+"""The fake broker of the enclosing `async with` block."""
 
 
 @dataclass
@@ -53,8 +51,16 @@ class _Lent:
 
 
 class StandIn:
-    """`async with testing.StandIn() as broker`: `broker.client` is a client of it. So is
-    `worker.client` of a worker that does not run.
+    """An in-memory fake broker that records publishes and delivers messages on request.
+
+    Inside `async with`, its `client` is connected to it, and so is `worker.client` of any worker
+    that is not running.
+
+    Example::
+
+        async with testing.StandIn() as broker:
+            await broker.client.queue("emails").publish(b"hello")
+            assert broker.published[0].payload == b"hello"
     """
 
     client: Client
@@ -65,12 +71,14 @@ class StandIn:
         *,
         hooks: Sequence[Hooks] = (),
     ) -> None:
-        """`services` answer calls: by queue a function from the request's payload to the reply's.
-        `hooks` are the client's.
+        """Creates the fake broker.
+
+        `services` maps queue names to functions that take a request payload and return the reply
+        payload. `hooks` are installed on the client.
         """
         self._hooks = hooks
         self.published: list[Sent] = []
-        """What was published, in order."""
+        """The published messages, in order."""
         self._messages = Messages()
         self._services = dict(services or {})
         self._subscriptions: dict[str, int] = {}
@@ -114,17 +122,18 @@ class StandIn:
 
     @property
     def delayed(self) -> list[Sent]:
-        """The delayed messages that were neither replaced nor cancelled, in order. No time passes,
-        so only parts make one due.
+        """The pending delayed messages, in publish order.
+
+        Time does not advance, so a message becomes due only when all its parts have finished.
         """
         return self._messages.delayed
 
     def refuse(self, queue: str, code: str, message: str) -> None:
-        """Answers whoever publishes to the queue, or consumes it, with that error."""
+        """Makes publishing and subscribing to `queue` fail with this error."""
         self._refused[queue] = wire.Error(NUMBERS.get(code, 0), code, message)
 
     def allow(self, queue: str) -> None:
-        """Takes a `refuse` back."""
+        """Undoes `refuse` for `queue`."""
         self._refused.pop(queue, None)
 
     async def deliver(
@@ -138,11 +147,10 @@ class StandIn:
         priority: int = PRIORITY_DEFAULT,
         delay_key: str = "",
     ) -> Outcome:
-        """Gives a message, or a payload, to whoever consumes the queue, and tells what becomes of
-        it.
+        """Delivers a message or payload to the queue's consumer, and waits for the outcome.
 
-        One of `published` comes as it was published, also if it is delayed. Its `status` follows,
-        and a part counts for its set.
+        An entry of `published` is delivered with its original metadata, even if it is delayed. The
+        outcome then updates its status and, for a part, its fan-in set.
         """
         kept, id = None, os.urandom(16)
         if isinstance(message, Sent):
@@ -185,26 +193,30 @@ class StandIn:
         return await lent.outcome
 
     def progress(self, sent: Sent, percent: int, text: str = "") -> None:
-        """Acts as a handler of another service that works on one of `published`."""
+        """Simulates another service reporting progress on a published message."""
         kept = self._kept(sent.queue, sent.id)
         kept.state, kept.progress = "in-flight", Progress(percent, text)
 
     def ack(self, sent: Sent, result: Any = None) -> None:
-        """Acts as a handler that returns that result: a message, bytes or None."""
+        """Simulates another service acknowledging a published message.
+
+        `result` is a protobuf message, bytes or None.
+        """
         payload = (
             result if result is None or isinstance(result, bytes) else result.SerializeToString()
         )
         self._kept(sent.queue, sent.id).settle(Outcome("acked", result=payload))
 
     def reject(self, sent: Sent, reason: str) -> None:
-        """Acts as a handler that makes a dead letter of it."""
+        """Simulates another service rejecting a published message."""
         self._kept(sent.queue, sent.id).settle(Outcome("rejected", reason))
 
     def _kept(self, queue: str, id: MessageId) -> Kept:
         kept = self._messages.find(queue, id)
         if kept is None:
             raise ValueError(
-                f"queue {queue} has no message {id}: it was published elsewhere, replaced or cancelled"
+                f"queue {queue} has no message {id}: it was published elsewhere, replaced or "
+                "cancelled"
             )
         return kept
 
@@ -264,7 +276,7 @@ class StandIn:
             error = wire.Error(
                 1015,
                 "unsupported",
-                f"the stand-in for a broker does not know {opcode.name_of(frame.opcode)}",
+                f"the stand-in broker does not support {opcode.name_of(frame.opcode)}",
             )
             self._transport.say(opcode.ERROR, id, encode(error))
 
@@ -350,7 +362,7 @@ def _make_current(broker: StandIn | None) -> None:
 
 
 class _Transport(asyncio.Transport):
-    """A connection that ends in this program."""
+    """An in-memory transport between the client and the fake broker."""
 
     def __init__(self, hear: Callable[[Frame], None]) -> None:
         super().__init__()

@@ -1,6 +1,4 @@
-"""What the stand-in for a broker knows about published messages: duplicates, delays, parts, and
-where each one stands. Knows no frames.
-"""
+"""The fake broker's message store: deduplication, delays, fan-in and status."""
 
 from __future__ import annotations
 
@@ -26,7 +24,7 @@ M = TypeVar("M", bound=MessageType)
 
 @dataclass(frozen=True)
 class Sent:
-    """A message that was published."""
+    """A published message, as recorded by `StandIn`."""
 
     queue: str
     payload: bytes
@@ -34,25 +32,25 @@ class Sent:
     ordering_key: str
     idempotency_key: str
     delay: float | None
-    """In seconds."""
+    """The delivery delay in seconds, if any."""
     lane: str = ""
     priority: int = PRIORITY_DEFAULT
     delay_key: str = ""
     max_delay: float | None = None
-    """In seconds."""
+    """The `max_delay` option in seconds, if any."""
     unique_key: str = ""
     parts: Parts | None = None
     part: Part | None = None
     id: MessageId = field(default_factory=MessageId.random, compare=False)
 
     def body(self, kind: type[M]) -> M:
-        """The message that the payload is."""
+        """Decodes the payload as `kind`."""
         return decoder(kind)(self.payload)
 
 
 @dataclass(eq=False)
 class Kept:
-    """Where a message stands. Each queue has one group."""
+    """The state of a stored message. Each queue has a single group."""
 
     sent: Sent
     seq: int
@@ -67,7 +65,7 @@ class Kept:
     """By the index of a part that has ended: whether it was acknowledged."""
 
     def headers(self) -> dict[str, str]:
-        """Those that it is delivered with."""
+        """Returns the delivery headers, including any fan-in counts."""
         if self.sent.parts is None:
             return dict(self.sent.headers)
         count, acknowledged = self.sent.parts.count, sum(self.ends.values())
@@ -87,7 +85,7 @@ class Kept:
         )
 
     def settle(self, outcome: Outcome) -> None:
-        """An attempt has ended."""
+        """Applies an attempt's outcome to the message and its fan-in set."""
         self.progress, self.last = None, outcome
         self.state = _STATES[outcome.settlement]
         self.attempt += outcome.retried
@@ -115,7 +113,7 @@ _STATES = {
 
 
 class Messages:
-    """All that were published."""
+    """All messages published to the fake broker."""
 
     def __init__(self) -> None:
         self._all: list[Kept] = []
@@ -126,7 +124,7 @@ class Messages:
 
     @property
     def delayed(self) -> list[Sent]:
-        """Those that are not due, in order."""
+        """The messages that are not yet due, in publish order."""
         return [kept.sent for kept in self._all if kept.state == "delayed"]
 
     def find(self, queue: str, id: bytes) -> Kept | None:
@@ -135,15 +133,16 @@ class Messages:
         return None if kept is None or kept.state == "unknown" else kept
 
     def add(self, queue: str, item: wire.PublishItem) -> tuple[wire.PublishResult, Sent | None]:
-        """What the publisher is told, and the message unless it is a duplicate. Raises RefusedError
-        for options that no broker takes together.
+        """Stores a message, and returns its publish result and record (None for a duplicate).
+
+        Raises `RefusedError` for conflicting options.
         """
         sent = _sent(queue, item)
         is_delayed = bool(sent.delay) or (item.deliver_at_ms or 0) > time() * 1000
         if sent.max_delay is not None and (not sent.delay_key or sent.parts is not None):
-            raise invalid("a longest delay needs a delay key, and cannot go with parts")
+            raise invalid("max_delay needs a delay key, and cannot be combined with parts")
         if sent.unique_key and (is_delayed or sent.delay_key or sent.part is not None):
-            raise invalid("a unique key cannot go with a delay, a delay key or parts")
+            raise invalid("a unique key cannot be combined with a delay, a delay key or parts")
         if sent.parts is not None and (
             not sent.delay_key or (item.delay_ms is None and item.deliver_at_ms is None)
         ):
@@ -169,9 +168,7 @@ class Messages:
         ), sent
 
     def remove(self, queue: str, delay_key: str, id: bytes) -> bool:
-        """Takes out the delayed message of the queue that has this delay key or this id, and says
-        whether there was one.
-        """
+        """Removes a delayed message by delay key or ID, and returns whether it existed."""
         kept = self._holder(queue, delay_key) or self.find(queue, id)
         if kept is None or kept.state != "delayed":
             return False
@@ -179,7 +176,7 @@ class Messages:
         return True
 
     def status(self, question: wire.MessageStatus) -> wire.MessageStatusResponse:
-        """Every queue keeps its records. Raises RefusedError where a broker answers with one."""
+        """Answers MESSAGE_STATUS like a broker whose queues all keep their records."""
         kept, id, group = (
             self.find(question.queue, question.id),
             MessageId(question.id),
@@ -237,7 +234,7 @@ class Messages:
         )
 
     def _waiting_for(self, queue: str, part: Part) -> Kept | None:
-        """None: the message waits no longer."""
+        """Returns a part's fan-in message, or None if it has stopped waiting."""
         holder = self._holder(part.queue or queue, part.delay_key)
         if part.id is not None and (holder is None or holder.sent.id != part.id):
             return None

@@ -1,6 +1,4 @@
-"""Where a message stands, and waiting for its end. The client asks again and again, so the broker
-keeps nothing for those who wait.
-"""
+"""Message status, and waiting for completion by polling, which needs no state in the broker."""
 
 from __future__ import annotations
 
@@ -22,48 +20,53 @@ R_co = TypeVar("R_co", covariant=True)
 
 PAUSE_MIN = 0.01
 PAUSE_MAX = 1.0
-"""The first and the longest pause between two questions, in seconds."""
+"""The initial and maximum polling intervals, in seconds."""
 
 LAST_ANSWER = 0.25
-"""The last question, at the timeout, has so many seconds for its answer."""
+"""Seconds allowed after the timeout for the reply to the final poll."""
 
 
 @dataclass(frozen=True)
 class Status(Generic[R_co]):
-    """Where a message stands in one group. A broker that is newer than this client may send other
-    words.
-    """
+    """The status of a message in one consumer group. Newer brokers may add states and outcomes."""
 
     state: str
-    """`delayed`, `waiting`, `in-flight`, `retrying`, `snoozed`, `dead-letter`, `finished`, in a
-    stream `stored`, or `unknown`.
+    """The message's current state.
+
+    One of `delayed`, `waiting`, `in-flight`, `retrying`, `snoozed`, `dead-letter`, `finished`,
+    `stored` (streams only) or `unknown`.
     """
     outcome: str
-    """`acknowledged`, `dead-lettered`, `dropped` or `expired`; empty: it has not ended, or no
-    record says how.
+    """How the message finished: `acknowledged`, `dead-lettered`, `dropped` or `expired`.
+
+    Empty if it is unfinished or no record was kept.
     """
     group: str
-    """The group that this is about; empty: the queue has none."""
+    """The consumer group that this status applies to, or empty if the queue has none."""
     attempt: int
-    """The attempt that runs, or else the next one. After the end: how many it has had."""
+    """The number of the current or next attempt; once finished, the total number of attempts."""
     progress: Progress | None
-    """The last report of the handler that has the message now."""
+    """The latest progress report of the running handler, if any."""
     result: R_co | None
-    """What its handler has returned."""
+    """The decoded result that the handler returned, if any."""
     error: str
-    """The error that ended it, or else that of its last failed attempt; empty: none."""
+    """The final error, or else the error of the last failed attempt. Empty if there is none."""
     reason: str
-    """The reason of its dead letter; empty: it became none."""
+    """Why the message was dead-lettered, or empty if it was not."""
     withheld: bool
-    """The token has neither `call` nor `look`, so `result`, `error` and `reason` are left out."""
+    """Whether `result`, `error` and `reason` are hidden from this token.
+
+    Reading them requires the `call` or `look` permission.
+    """
     note: str
-    """A sentence for people. For `unknown` it says how far back the records reach, or how to switch
-    them on.
+    """A human-readable explanation.
+
+    For the state `unknown`, it explains how far back the records reach, or how to enable them.
     """
 
 
 def status_of(answer: MessageStatusResponse, decode: Callable[[bytes], R]) -> Status[R]:
-    """What the broker's answer says."""
+    """Converts the broker's response to a `Status`."""
     progress = None if answer.percent is None else Progress(answer.percent, answer.progress_text)
     result = None if answer.result is None else decode(answer.result)
     return Status(
@@ -86,9 +89,7 @@ async def finished(
     ask: Callable[[], Awaitable[Status[R]]],
     published: Callable[[], Awaitable[None]],
 ) -> R | None:
-    """Asks until the message is finished. The broker answers with an error when that cannot come.
-    `published` waits until it has arrived.
-    """
+    """Awaits `published`, then polls until the message finishes or the broker reports failure."""
     deadline = monotonic() + timeout
 
     async def poll() -> Status[R] | None:
@@ -115,7 +116,7 @@ async def finished(
 
 
 async def _within(work: Coroutine[Any, Any, R], limit: float) -> R | None:
-    """None: the time has passed. `asyncio.wait_for` can lose a cancellation before Python 3.12."""
+    """Returns None on timeout. `asyncio.wait_for` can lose a cancellation before Python 3.12."""
     task = asyncio.ensure_future(work)
     task.add_done_callback(lambda task: task.cancelled() or task.exception())
     try:

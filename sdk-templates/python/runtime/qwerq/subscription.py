@@ -48,60 +48,58 @@ PREFETCH_DEFAULT = 32
 PREFETCH_BYTES_DEFAULT = 16 << 20
 
 PREFETCH_MAX = 65_536
-"""The most that the broker grants."""
+"""The broker's upper limit for prefetch."""
 
 TURN = 0.001
-"""After so many seconds the event loop gets a turn before the next message: acks and renewals
-leave, and further messages arrive.
-"""
+"""Seconds after which a consumer yields to the event loop, so that I/O can proceed."""
 
 CAREFUL_COUNT = 32
-"""For so many messages after the start and after a redelivery, each ack is written before the next
-message is taken.
+"""The number of messages, after startup or a redelivery, whose acks are flushed one by one.
 
-One of them may crash the program, and then those before it must not come again.
+If one of them crashes the program, the earlier ones are then not redelivered.
 """
 
 
 @dataclass(frozen=True)
 class Offset:
-    """The message at that position, or the first after it."""
+    """A start position: the first message at or after `offset`."""
 
     offset: int
 
 
 StartAt = Literal["beginning", "end"] | Offset | datetime
-"""Where a new group, or a reader without one, begins: at the oldest message, at the next one, at an
-offset, or at a time.
-"""
+"""A start position: the oldest message, the next one published, an offset or a time."""
 
 
 class ConsumeOptions(TypedDict, total=False):
-    """How to consume."""
+    """Keyword options of `Queue.consume`, `Queue.handle` and the `Worker` decorators."""
 
     group: str | None
-    """The consumer group. None: `default` on a queue; no group, a reader of its own, on a stream.
+    """The consumer group.
+
+    Defaults to `default` on a queue. On a stream, the default is to read independently, without a
+    group.
     """
     prefetch: int | None
-    """Unsettled messages at most. Default: 32, or twice `concurrency` if that is more."""
+    """The maximum number of unsettled messages. Defaults to `max(32, 2 * concurrency)`."""
     prefetch_bytes: int | None
-    """Unsettled payload bytes at most. Default: 16 MiB."""
+    """The maximum total payload size of unsettled messages. Defaults to 16 MiB."""
     concurrency: int | None
-    """Messages worked on at once; only the oldest so many count an attempt when the connection is
-    lost. Default: 1.
+    """The number of messages processed at once. Defaults to 1.
+
+    After a disconnect, only the oldest `concurrency` messages use up an attempt.
     """
     visibility_timeout: Duration | None
-    """How long a lease lasts between renewals. Default: as the queue says."""
+    """How long a lease lasts without renewal. Defaults to the queue's setting."""
     start_at: StartAt | None
-    """Where a new group, or a reader without one, begins."""
+    """The start position of a new group or a groupless reader. An existing group ignores it."""
     tail: bool
-    """Follow what is published from now on, without a group and without leases."""
+    """Whether to watch new messages without consuming them, using no group and no leases."""
     reads: Sequence[str] | None
-    """The fields that the program reads, by paths such as `total_cents` or `lines.article`, each
-    with all that is below it.
+    """The field paths that the consumer reads, such as `total_cents` or `lines.article`.
 
-    Typed messages have no others. The broker tells who reads what a new version of the contract
-    changes. Default: everything.
+    A path includes its subfields; all other fields are unset in decoded messages. The broker uses
+    the paths to report which consumers a contract change affects. Defaults to all fields.
     """
 
 
@@ -109,11 +107,9 @@ _KNOWN = frozenset(ConsumeOptions.__annotations__)
 
 
 def checked(options: ConsumeOptions) -> ConsumeOptions:
-    """Refuses what is no option."""
+    """Rejects unknown options and invalid counts."""
     if not options.keys() <= _KNOWN:
-        raise TypeError(
-            f"no such option of a consumer: {', '.join(sorted(options.keys() - _KNOWN))}"
-        )
+        raise TypeError(f"unknown consumer option: {', '.join(sorted(options.keys() - _KNOWN))}")
     for name in ("prefetch", "prefetch_bytes", "concurrency"):
         value = options.get(name)
         if value is not None and (not isinstance(value, int) or value < (name == "concurrency")):
@@ -122,7 +118,7 @@ def checked(options: ConsumeOptions) -> ConsumeOptions:
 
 
 def wire_start_at(start: StartAt | None) -> WireStartAt | None:
-    """Where to begin, as the wire says it."""
+    """Converts a start position to its protocol form."""
     if start is None:
         return None
     if isinstance(start, datetime):
@@ -130,27 +126,29 @@ def wire_start_at(start: StartAt | None) -> WireStartAt | None:
     if isinstance(start, Offset):
         return WireStartAt(offset=start.offset)
     if start not in ("beginning", "end"):
-        raise invalid(f'start_at is "beginning", "end", Offset(n) or a datetime, not {start!r}')
+        raise invalid(
+            f'start_at must be "beginning", "end", Offset(n) or a datetime, not {start!r}'
+        )
     return WireStartAt(beginning=True) if start == "beginning" else WireStartAt(end=True)
 
 
 @dataclass(frozen=True)
 class Opened:
-    """What the broker has agreed to."""
+    """The subscription settings that the broker confirmed."""
 
     group: str
-    """The group that the subscription is in; empty for a reader without one."""
+    """The subscription's consumer group, or empty for a groupless reader."""
     group_existed: bool
-    """The group was there before, so `start_at` was ignored."""
+    """Whether the group already existed, in which case `start_at` was ignored."""
     visibility_timeout: float
     """How many seconds a lease lasts."""
 
 
 class Subscription(Generic[T]):
-    """An open subscription: `async for message in subscription`.
+    """An asynchronous iterator of messages, returned by `Queue.consume`.
 
-    It is opened again after every reconnect; messages of the lost connection that nobody has taken
-    yet vanish from it, since their leases have ended. Leaving the loop ends it as `drain` does.
+    It resubscribes after a reconnect, and discards prefetched messages whose leases ended with the
+    old connection. Leaving the `async for` loop has the same effect as `drain`.
     """
 
     def __init__(
@@ -164,14 +162,15 @@ class Subscription(Generic[T]):
         adaptive: bool = False,
         needs_0_1_1: str = "",
     ) -> None:
-        """For `Client.consume`. With `adaptive` the broker may hold back messages that no handler
-        is ready for.
+        """Internal; use `Queue.consume`.
+
+        With `adaptive`, the broker may hold back messages until a handler is ready.
         """
         self.number = number
         self.was_open = False
         self.needs_0_1_1 = needs_0_1_1
         self.group = options.get("group") or ""
-        """The group that it consumes in, as the broker says; empty for a reader without one."""
+        """The subscription's consumer group, or empty for a groupless reader."""
         self._connection = connection
         self._source = source
         self._contract = contract
@@ -212,11 +211,11 @@ class Subscription(Generic[T]):
 
     @property
     def queue(self) -> str:
-        """The queue that it consumes."""
+        """The name of the subscribed queue."""
         return self._source.queue
 
     async def ready(self) -> Opened:
-        """Waits until the broker has agreed for the first time. Raises what it says otherwise."""
+        """Waits until the broker accepts the subscription, or raises the broker's error."""
         return await asyncio.shield(self._ready)
 
     def __aiter__(self) -> _Loop[T]:
@@ -224,22 +223,23 @@ class Subscription(Generic[T]):
 
     @property
     def is_over(self) -> bool:
-        """No further messages arrive."""
+        """Whether the subscription has ended, so that no more messages will arrive."""
         return self._is_over
 
     @property
     def is_exhausted(self) -> bool:
-        """`next` has nothing more to return or to raise."""
+        """Whether `next` has no message or error left to report."""
         return self._is_over and self._error is None and not self._items
 
     async def next(self) -> Message[T] | None:
-        """The next message; None when the subscription has ended. Raises once what ended it, if
-        that was an error.
+        """Waits for the next message, or returns None if the subscription has ended.
+
+        If an error ended it, that error is raised once.
         """
         if self._items and monotonic() >= self._turn_due:
             if not self._has_turned:
-                # The event loop puts what its sockets and timers have behind this task, so that
-                # runs during the second pause.
+                # Yield twice: socket and timer callbacks are queued behind this task, so they run
+                # during the second yield.
                 await asyncio.sleep(0)
                 await asyncio.sleep(0)
             self._begin_turn()
@@ -274,11 +274,11 @@ class Subscription(Generic[T]):
             session.catch_up()
 
     def take_in_turn(self) -> Message[T] | None:
-        """A message that is there already, unless it is the event loop's turn."""
+        """Like `take`, but returns None when it is time to yield to the event loop."""
         return self.take() if monotonic() < self._turn_due else None
 
     def take(self) -> Message[T] | None:
-        """A message that is there already."""
+        """Returns a prefetched message without waiting, or None if there is none."""
         items = self._items
         while items and not self._is_halted:
             if self._careful or items[0].attempt > 1:
@@ -302,7 +302,7 @@ class Subscription(Generic[T]):
         return None
 
     def _report_begun(self, lease: Lease) -> None:
-        """It is written now, because the program may block."""
+        """Notifies the broker immediately, because the application may block next."""
         lease.grant.leases.report_begun(lease)
         if (session := self._connection.session) is not None:
             session.catch_up()
@@ -314,7 +314,7 @@ class Subscription(Generic[T]):
             session.catch_up()
 
     async def more(self, limit: float) -> bool:
-        """Waits so many seconds at most until further messages are there; False: it has ended."""
+        """Waits up to `limit` seconds for messages. Returns False if the subscription ended."""
         if (self._is_halted or not self._items) and not self._is_over:
             taker = self._new_taker()
             try:
@@ -331,8 +331,9 @@ class Subscription(Generic[T]):
 
     @watched
     async def drain(self) -> None:
-        """Ends the subscription. Messages that were handed out keep their leases until they are
-        settled; the others go back uncounted.
+        """Unsubscribes, but keeps the leases of yielded messages until they are settled.
+
+        Prefetched messages are released without using up an attempt.
         """
         left = self.leave()
         if left is not None:
@@ -340,9 +341,7 @@ class Subscription(Generic[T]):
 
     @watched
     async def close(self) -> None:
-        """Ends the subscription and all its leases: a message that was handed out and not settled
-        costs an attempt.
-        """
+        """Unsubscribes and ends all leases. Yielded but unsettled messages use up an attempt."""
         left = self.leave()
         session = self._connection.session
         if session is not None:
@@ -363,29 +362,29 @@ class Subscription(Generic[T]):
         await self.drain()
 
     def set_prefetch(self, messages: int, size: int = PREFETCH_BYTES_DEFAULT) -> None:
-        """Changes how much the subscription may hold; 0 messages pause it."""
+        """Sets the prefetch limits in messages and bytes. A limit of 0 messages pauses delivery."""
         self._prefetch, self._prefetch_bytes = messages, size
         if not self._is_over and self._connection.session is not None:
             self._connection.session.credit(self.number, messages, size)
 
     def leave(self) -> Future[None] | None:
-        """`drain` without waiting; what it gives is done when the broker has heard it."""
+        """Starts `drain`, and returns a future for the broker's confirmation if one is due."""
         work, session = self._connection.work, self._connection.session
         if self._is_over or work.receivers.pop(self.number, None) is None:
             return None
         self._end(None)
         if session is None:
             return None
-        # First, so that nothing of what is given back comes again.
+        # Unsubscribe first, so that released messages are not redelivered here.
         heard = session.unsubscribe(self)
         session.leases.give_back_untaken(self.number)
         return heard
 
     def _grant_more(self, *, about_to_wait: bool = False) -> None:
-        """A reader without leases settles nothing, so CREDIT says that there is room again.
+        """Sends CREDIT for a reader without leases, which has no acks to free capacity.
 
-        That is when half of the last one is used, or, when the reader is about to wait, any of it,
-        since the broker may be holding back a message that did not fit.
+        This happens once half the credit is used, or any of it if the reader is about to wait: the
+        broker may be holding back a message that did not fit.
         """
         if not self._is_leaseless or self._taken == 0 or self._prefetch == 0:
             return
@@ -398,7 +397,7 @@ class Subscription(Generic[T]):
             self._connection.session.credit(self.number, self._prefetch, self._prefetch_bytes)
             self._taken = self._taken_bytes = 0
 
-    # What the connection says: see `request.Receiver`.
+    # Callbacks from the connection; see `request.Receiver`.
 
     def consume(self) -> Consume:
         """See `request.Receiver`."""
@@ -464,7 +463,7 @@ class Subscription(Generic[T]):
         self._wake_takers(len(arrived))
 
     def _line_up(self, arrived: list[Message[T]]) -> None:
-        """A message passes waiting ones of a lower priority, but none with its ordering key."""
+        """Buffers messages by priority, preserving the order within each ordering key."""
         items = self._items
         last = items[-1].priority if items else PRIORITY_MAX
         for message in arrived:

@@ -1,8 +1,7 @@
-"""The client for programs without an event loop: scripts, Django, notebooks. Each call waits for
-its result.
+"""The blocking client, for programs without an event loop: scripts, Django, notebooks.
 
-It is the other client in a thread of its own, so all that is said there holds here. Any number of
-threads may share one. Only a lone caller that publishes stays in its own thread; see `loan`.
+It runs the asyncio client in a background thread and behaves the same way. As an optimization, a
+single publisher writes to the socket from its own thread; see `loan`.
 """
 
 from __future__ import annotations
@@ -57,8 +56,15 @@ Q = TypeVar("Q", bound="SyncQueues")
 
 
 class SyncClient:
-    """A connection to a broker: `with SyncClient("localhost:9876") as client`. The options are
-    those of `qwerq.connect`.
+    """A blocking, thread-safe connection to a broker.
+
+    It takes the same options as `qwerq.connect`. A forked child opens its own connection on first
+    use.
+
+    Example::
+
+        with qwerq.SyncClient("localhost:9876") as blocking:
+            blocking.queue("emails").publish(b"hello")
     """
 
     def __init__(
@@ -66,10 +72,10 @@ class SyncClient:
         address: str | Iterable[str] | Client = "localhost:9876",
         **options: Unpack[ConnectOptions],
     ) -> None:
-        """Connects. Raises what `qwerq.connect` raises.
+        """Connects to the broker, raising the same errors as `qwerq.connect`.
 
-        With a client instead of an address, such as `worker.client` in a plain handler, it uses
-        that connection and leaves it open.
+        Given a `Client` instead of an address, such as `worker.client` in a non-async handler, it
+        shares that connection and never closes it.
         """
         self._address = address if isinstance(address, (str, Client)) else list(address)
         self._options = options
@@ -80,7 +86,8 @@ class SyncClient:
         if isinstance(address, Client):
             if options:
                 raise TypeError(
-                    f"a client that is given has its options already; leave out {', '.join(sorted(options))}"
+                    "options cannot be set on an existing client; leave out "
+                    f"{', '.join(sorted(options))}"
                 )
             self._backgrounds[address._process] = Borrowed(address)
             return
@@ -92,9 +99,7 @@ class SyncClient:
         weakref.finalize(self, _drop, self._backgrounds).atexit = False
 
     def _background(self) -> Background:
-        """That of this process. Threads that come together after a fork each start one, and all
-        keep the first.
-        """
+        """Returns this process's background thread. If threads race to start it, one wins."""
         process = os.getpid()
         background = self._backgrounds.get(process)
         if background is None:
@@ -111,12 +116,12 @@ class SyncClient:
         return background
 
     def run(self, act: Callable[[Client], Awaitable[T]]) -> T:
-        """Runs something on the other client, and waits for its result."""
+        """Runs `act` with the underlying asyncio client, and blocks until it returns."""
         return self._background().run(act)
 
     @property
     def state(self) -> str:
-        """See `Client.state`."""
+        """The connection state: `connected`, `reconnecting` (requests wait) or `closed`."""
         background = self._backgrounds.get(os.getpid())
         if background is not None and background.client is not None:
             return background.client.state
@@ -124,7 +129,7 @@ class SyncClient:
 
     @property
     def admin(self) -> SyncAdmin:
-        """Queues, groups and positions."""
+        """Administration of queues and consumer groups."""
         return SyncAdmin(self)
 
     @overload
@@ -134,7 +139,7 @@ class SyncClient:
     @overload
     def queue(self, queue: Contract[M]) -> SyncQueue[M]: ...
     def queue(self, queue: str | Contract[Any]) -> SyncQueue[Any]:
-        """See `Client.queue`."""
+        """Returns a blocking queue handle; see `Client.queue`."""
         has_results = issubclass(type(queue), (str, ResultContract))
         return (
             cast("SyncQueue[Any]", SyncResultQueue(self, queue))
@@ -147,11 +152,11 @@ class SyncClient:
     @overload
     def service(self, queue: CallContract[M, R]) -> SyncService[M, R]: ...
     def service(self, queue: str | CallContract[Any, Any]) -> SyncService[Any, Any]:
-        """See `Client.service`."""
+        """Returns a blocking request/reply handle; see `Client.service`."""
         return SyncService(self, queue)
 
     def close_on_signals(self) -> Callable[[], None]:
-        """See `Client.close_on_signals`."""
+        """Closes the client gracefully on SIGTERM or Ctrl-C; see `Client.close_on_signals`."""
         return stop_on_signals(self._begin_close)
 
     def _begin_close(self) -> Background | None:
@@ -162,10 +167,11 @@ class SyncClient:
         return background
 
     def close(self) -> None:
-        """See `Client.close`.
+        """Shuts the client down gracefully; see `Client.close`.
 
-        A signal handler has interrupted the code that would settle a message. There this does not
-        wait while one is unsettled; the end of the `with` block or of the program does.
+        In a signal handler it returns immediately if a message is unsettled, because the
+        interrupted code must settle it. The wait then happens at the end of the `with` block, or at
+        exit.
         """
         background = self._begin_close()
         if background is not None and not (background.is_busy and is_in_signal_handler()):
@@ -188,7 +194,7 @@ async def _nothing(_: Client) -> None:
 
 
 def _drop(backgrounds: dict[int, Background]) -> None:
-    """Nothing refers to the client any more."""
+    """Closes the connection of a garbage collected client."""
     background = backgrounds.get(os.getpid())
     if background is not None:
         background.drop()
@@ -205,10 +211,10 @@ def _blocking(
 
 
 class SyncAdmin:
-    """The methods of `Admin`. Each waits for its result."""
+    """The blocking version of `Admin`."""
 
     def __init__(self, client: SyncClient) -> None:
-        """For `SyncClient.admin`."""
+        """Internal; use `SyncClient.admin`."""
         self._client = client
 
     create_queue = _blocking(Admin.create_queue)
@@ -222,10 +228,10 @@ class SyncAdmin:
 
 
 class SyncQueue(Generic[T]):
-    """A queue that carries messages of type `T`. See `Queue` for what each call does."""
+    """The blocking version of `Queue`, with the same options and errors."""
 
     def __init__(self, client: SyncClient, queue: str | Contract[Any]) -> None:
-        """For `SyncClient.queue`."""
+        """Internal; use `SyncClient.queue`."""
         self._client = client
         self._queue = queue
 
@@ -235,7 +241,7 @@ class SyncQueue(Generic[T]):
     def publish(
         self, message: T, *, timeout: Duration | None = None, **options: Unpack[PublishOptions]
     ) -> Published:
-        """Publishes one message and returns when it is durable."""
+        """Publishes a message and blocks until it is durable; see `Queue.publish`."""
         return self._client._background().publish(self._on, message, timeout, options)
 
     def publish_all(
@@ -245,8 +251,12 @@ class SyncQueue(Generic[T]):
         timeout: Duration | None = None,
         **options: Unpack[PublishOptions],
     ) -> list[Published]:
-        """Publishes many and returns when all are durable. Raises BatchError when some are refused."""
-        # What makes the messages may block, so it runs here.
+        """Publishes several messages and waits until all are durable.
+
+        If some fail, the others are still stored, and this raises `BatchError` with the result of
+        each message.
+        """
+        # The iterable may block, so consume it outside the event loop.
         messages = list(messages)
         return self._client._background().run(
             lambda client: self._on(client).publish_all(messages, timeout=timeout, **options),
@@ -260,7 +270,10 @@ class SyncQueue(Generic[T]):
         timeout: Duration | None = None,
         **options: Unpack[PublishOptions],
     ) -> list[Published | QwerqError]:
-        """Publishes many and gives one result for each."""
+        """Publishes several messages and returns a confirmation or error for each, in order.
+
+        Prefer `publish_all`, which raises on failure, unless you check every result.
+        """
         messages = list(messages)
         return self._client._background().run(
             lambda client: self._on(client).publish_batch(messages, timeout=timeout, **options),
@@ -270,7 +283,10 @@ class SyncQueue(Generic[T]):
     def publish_atomic(
         self, messages: Iterable[BatchItem[T]], **options: Unpack[PublishOptions]
     ) -> list[Published]:
-        """Publishes all or none."""
+        """Publishes several messages so that either all or none are stored.
+
+        They must fit in one frame. Raises the error of the message that caused the refusal.
+        """
         messages = list(messages)
         return self._client.run(lambda client: self._on(client).publish_atomic(messages, **options))
 
@@ -286,9 +302,7 @@ class SyncQueue(Generic[T]):
         timeout: Duration | None = None,
         **options: Unpack[PublishOptions],
     ) -> PublishedParts:
-        """Publishes `messages` as parts, and to `queue` a message that follows when all of them
-        have ended, or else at the deadline.
-        """
+        """Publishes parts and a fan-in message that waits for them; see `Queue.publish_parts`."""
         messages = list(messages)
         return self._client._background().run(
             lambda client: self._on(client).publish_parts(
@@ -305,7 +319,7 @@ class SyncQueue(Generic[T]):
         )
 
     def status(self, id: MessageId | UUID | str, *, group: str | None = None) -> Status[object]:
-        """Where the newest message with that id stands."""
+        """Returns the status of the newest message with this ID; see `Queue.status`."""
         return self._client.run(lambda client: self._on(client).status(id, group=group))
 
     def wait(
@@ -317,25 +331,25 @@ class SyncQueue(Generic[T]):
         )
 
     def cancel(self, delay_key: str) -> bool:
-        """Removes the delayed message with that delay key, and says whether there was one."""
+        """Cancels the delayed message that has `delay_key`, and returns whether it existed."""
         return self._client.run(lambda client: self._on(client).cancel(delay_key))
 
     def cancel_by_id(self, id: MessageId | UUID | str) -> bool:
-        """Removes the delayed message with that id, and says whether there was one."""
+        """Cancels the delayed message that has this ID, and returns whether it existed."""
         return self._client.run(lambda client: self._on(client).cancel_by_id(id))
 
     def consume(self, **options: Unpack[ConsumeOptions]) -> Iterator[Message[T]]:
-        """Yields messages until the client is closed. Settle each: `ack()`, `nack()`, `reject()` or
-        `release()`.
+        """Yields messages until the client is closed.
 
-        `ack_confirmed()`, `reject_confirmed()` and `extend()` return when the broker has answered.
+        Settle each with `ack`, `nack`, `reject` or `release`. `ack_confirmed`, `reject_confirmed`
+        and `extend` block until the broker replies.
         """
 
         async def begin(client: Client) -> AsyncIterator[Message[T]]:
             return aiter_of(self._on(client).consume(**options))
 
-        # One reference, which is given up in the client's own thread, as everything that the loop
-        # refers to.
+        # Hold the only reference in a list, so that the iterator is finalized in the event loop's
+        # thread.
         background = self._client._background()
         loop = [background.run(begin)]
         try:
@@ -358,7 +372,7 @@ class SyncQueue(Generic[T]):
         start_at: StartAt | None = None,
         reads: Sequence[str] | None = None,
     ) -> list[Message[T]]:
-        """Pulls up to `limit` messages, waiting so long for the first one."""
+        """Pulls up to `limit` messages, waiting up to `wait` for the first."""
         return self._client.run(
             lambda client: self._on(client).fetch(
                 limit,
@@ -371,7 +385,7 @@ class SyncQueue(Generic[T]):
         )
 
     def dead_letters(self, **chosen: Unpack[DeadLetterFilter]) -> list[DeadLetter[T]]:
-        """The queue's dead letters, oldest first."""
+        """Returns the matching dead letters, oldest first."""
 
         async def listed(client: Client) -> list[DeadLetter[T]]:
             return [letter async for letter in self._on(client).dead_letters(**chosen)]
@@ -379,7 +393,7 @@ class SyncQueue(Generic[T]):
         return self._client.run(listed)
 
     def redrive(self, **chosen: Unpack[DeadLetterFilter]) -> Redriven:
-        """Sends dead letters back to the group that each comes from."""
+        """Requeues matching dead letters for their original groups and resets their attempts."""
         return self._client.run(lambda client: self._on(client).redrive(**chosen))
 
 
@@ -389,13 +403,13 @@ class SyncResultQueue(SyncQueue[T], Generic[T, O]):
     if TYPE_CHECKING:
 
         def status(self, id: MessageId | UUID | str, *, group: str | None = None) -> Status[O]:
-            """Where the newest message with that id stands."""
+            """Like `Queue.status`, with a typed result."""
             ...
 
         def wait(
             self, id: MessageId | UUID | str, timeout: Duration, *, group: str | None = None
         ) -> O | None:
-            """Waits until the message is acknowledged, and returns its result if it has one."""
+            """Like `Queue.wait`, with a typed result."""
             ...
 
     def process(
@@ -405,8 +419,9 @@ class SyncResultQueue(SyncQueue[T], Generic[T, O]):
         timeout: Duration | None = None,
         **options: Unpack[ConsumeOptions],
     ) -> None:
-        """Gives each message to the function, in other threads, until the client is closed. What
-        the function returns is the message's result.
+        """Runs `handler` for each message in a thread pool, blocking until the client is closed.
+
+        Its return value is stored as the message's result.
         """
         try:
             self._client.run(
@@ -427,7 +442,7 @@ def aiter_of(iterable: Any) -> AsyncIterator[Any]:
 
 
 async def following(loop: AsyncIterator[T]) -> T | None:
-    """The next one; None: there is none."""
+    """Returns the next item, or None at the end."""
     try:
         return await loop.__anext__()
     except StopAsyncIteration:
@@ -435,10 +450,10 @@ async def following(loop: AsyncIterator[T]) -> T | None:
 
 
 class SyncService(Generic[I, O]):
-    """A queue that is called with `I` and replies with `O`: `quote(request)`."""
+    """The blocking version of `Service`, for making calls."""
 
     def __init__(self, client: SyncClient, queue: str | CallContract[Any, Any]) -> None:
-        """For `SyncClient.service`."""
+        """Internal; use `SyncClient.service`."""
         self._client = client
         self._queue = queue
 
@@ -452,7 +467,11 @@ class SyncService(Generic[I, O]):
         timeout: Duration = CALL_TIMEOUT,
         headers: Mapping[str, str] | None = None,
     ) -> O:
-        """Asks whoever serves the queue and returns the reply. See `Service`."""
+        """Sends a request to a responder and returns its reply.
+
+        `timeout` defaults to 30 s. Raises `UnavailableError` (`no-responders`, `responder-lost`,
+        `overloaded` or `timeout`), or the error that the responder sent.
+        """
         return self._client._background().run(
             lambda client: self._on(client)(request, timeout=timeout, headers=headers), timeout
         )
@@ -461,13 +480,11 @@ class SyncService(Generic[I, O]):
 
 
 class SyncQueues:
-    """What the blocking clients of generated code have in common: a typed member for each queue,
-    and one connection.
-    """
+    """A blocking connection whose generated subclass has a typed attribute for each queue."""
 
     def __init__(self, client: SyncClient) -> None:
         self.client = client
-        """The client without types, for queues by name."""
+        """The underlying client, for administration and for accessing queues by name."""
 
     @classmethod
     def connect(
@@ -475,9 +492,7 @@ class SyncQueues:
         address: str | Iterable[str] | Client = "localhost:9876",
         **options: Unpack[ConnectOptions],
     ) -> Q:
-        """Connects to the broker at `host:port`: `with connect(..) as q`. A plain handler gives
-        `worker.client` instead.
-        """
+        """Connects to a broker. In a non-async handler, pass `worker.client` as the address."""
         return cls(SyncClient(address, **options))
 
     def close(self) -> None:

@@ -1,15 +1,19 @@
-"""Handlers without a broker: hands a function what a broker would hand it, and says what it would
-say to the broker.
+"""Helpers for testing handlers without a broker.
 
-    outcome = await testing.handle(bill, Order(id="o-1"))
-    assert outcome.rejected and outcome.reason == "no customer"
+Payloads are encoded and decoded, hooks run, and exceptions settle messages as in a worker. Delays
+are reported in the outcome, not waited for. To call a handler directly, build its argument with
+`message`.
 
-The payload is encoded and decoded, hooks run, errors mean what they mean in a worker. No time
-passes: a delay is told, not waited for. A handler can also be called as any other function, with
-`testing.message(Order(id="o-1"))`.
+During a test, `worker.client` is connected to the enclosing `StandIn`, or to a temporary one.
+`outcome.published` lists the messages that the handler published.
 
-`worker.client` is the client of the `StandIn` around the test, or else of a new one.
-`outcome.published` has what the handler has published.
+Example::
+
+    async def send(message: qwerq.Message[bytes]) -> None:
+        raise qwerq.Reject("no recipient")
+
+    outcome = await testing.handle(send, b"hello")
+    assert outcome.rejected and outcome.reason == "no recipient"
 """
 
 from __future__ import annotations
@@ -59,8 +63,10 @@ def message(
     parts: PartCounts | None = None,
     kind: type[Any] | None = None,
 ) -> Message[T]:
-    """A message as a handler gets it. A body of bytes is a payload, which `kind` decodes, if it is
-    given: so that it may be a broken one.
+    """Builds a `Message` to pass to a handler.
+
+    A `bytes` body is used as the raw payload, and decoded as `kind` if that is given. Use this to
+    test malformed payloads.
     """
     if isinstance(body, bytes):
         payload, decode = body, raw if kind is None else decoder(kind)
@@ -90,7 +96,10 @@ async def handle(
     kind: type[T] | None = None,
     **about: Any,
 ) -> Outcome:
-    """Gives a handler one message. `about` is what `message` takes: `attempt=3`, `headers={..}`."""
+    """Runs a handler with one message and returns the outcome.
+
+    Further keyword arguments, such as `attempt=3`, are passed to `message`.
+    """
     made = _message(body, kind, **about)
     call = awaited(handler)
     [outcome] = await _settled(
@@ -107,8 +116,10 @@ async def process(
     hooks: Sequence[Hooks] = (),
     **about: Any,
 ) -> Outcome:
-    """As `handle`, for a handler that returns a result: `outcome.body(Report)`. With a contract a
-    result of another type is rejected.
+    """Like `handle`, for a handler that returns a result.
+
+    Decode the result with `Outcome.body`. With `contract`, a result of the wrong type rejects the
+    message.
     """
     made = _message(body, None if contract is None else contract.message, **about)
     call = returning(
@@ -135,7 +146,7 @@ async def handle_batch(
     hooks: Sequence[Hooks] = (),
     kind: type[T] | None = None,
 ) -> list[Outcome]:
-    """Gives a handler of batches several messages. One outcome each."""
+    """Runs a batch handler and returns one outcome per message."""
     made = [_message(body, kind) for body in bodies]
     return await _settled(made, hooks, lambda: attempt_batch(hooks, "test", made, awaited(handler)))
 
@@ -146,7 +157,7 @@ def _message(body: Any, kind: type[Any] | None, **about: Any) -> Message[Any]:
 
 @asynccontextmanager
 async def _broker(hooks: Sequence[Hooks] = ()) -> AsyncGenerator[StandIn]:
-    """The one around the test, or a new one."""
+    """Yields the enclosing `StandIn`, or a temporary one."""
     current = current_stand_in.get()
     if current is not None and current.client.state != "closed":
         yield current
@@ -169,11 +180,11 @@ class _Leases(Leases):
 async def _settled(
     messages: Sequence[Message[Any]], hooks: Sequence[Hooks], act: Callable[[], Any]
 ) -> list[Outcome]:
-    """Lends the messages to a handler, and reads what was said about them."""
+    """Leases the messages, runs `act`, and returns their outcomes."""
     said: dict[bytes, Say] = {}
 
     def hear() -> None:
-        """Agrees with everything, as a broker does."""
+        """Records and confirms pending settlements."""
         for note in leases.take_notes():
             if note.say.opcode != opcode.EXTEND_VISIBILITY:
                 said.update(dict.fromkeys(note.leases, note.say))
@@ -186,7 +197,7 @@ async def _settled(
     async with _broker(hooks) as broker:
         before = len(broker.published)
         await act()
-        # What the handler has submitted goes out.
+        # Let the handler's submitted messages be sent.
         await asyncio.sleep(0)
     hear()
     return [
@@ -202,7 +213,7 @@ async def call(
     headers: Mapping[str, str] | None = None,
     timeout: float = 30.0,
 ) -> Any:
-    """Gives a handler of calls a request, and returns its reply. Raises what it raises."""
+    """Runs a call handler with one request and returns its reply. Exceptions propagate."""
     async with _broker():
         return await awaited(handler)(
             Request("test", body, dict(headers or {}), 0, monotonic() + timeout)

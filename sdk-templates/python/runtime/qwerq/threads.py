@@ -153,8 +153,9 @@ def frames_in_thread(waiting: FrameType) -> list[FrameType]:
 
 
 def _result(function: Callable[[Any], Any], argument: Any) -> Result:
-    """What a function returns or raises. As a value an error reaches the event loop unchanged;
-    futures do not take each, such as StopIteration.
+    """Returns the function's result or exception as a value.
+
+    Futures cannot carry every exception, such as `StopIteration`.
     """
     process = os.getpid()
     try:

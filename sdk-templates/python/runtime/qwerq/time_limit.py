@@ -16,9 +16,7 @@ T = TypeVar("T")
 
 
 async def limited(work: Awaitable[T], limit: float) -> T:
-    """Waits for the work, so many seconds at most. Then it cancels the work, and raises
-    asyncio.TimeoutError.
-    """
+    """Awaits `work`, or cancels it and raises `asyncio.TimeoutError` after `limit` seconds."""
     task = asyncio.ensure_future(work)
     # After a cancellation nobody asks for its error.
     task.add_done_callback(lambda task: task.cancelled() or task.exception())
@@ -33,7 +31,7 @@ async def limited(work: Awaitable[T], limit: float) -> T:
 
 
 async def within(event: asyncio.Event, limit: float) -> bool:
-    """Waits for the event, so many seconds at most, and says whether it has happened."""
+    """Returns whether the event is set within `limit` seconds."""
     try:
         await limited(event.wait(), limit)
     except asyncio.TimeoutError:

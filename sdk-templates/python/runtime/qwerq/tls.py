@@ -1,4 +1,4 @@
-"""TLS: whom to trust, and what is wrong with a certificate in words."""
+"""TLS trust configuration, and readable certificate errors."""
 
 from __future__ import annotations
 
@@ -8,20 +8,19 @@ import ssl
 __all__ = ["Tls", "context_of", "explained"]
 
 Tls = ssl.SSLContext | bool | None
-"""A context of one's own; True: as the environment says."""
+"""A custom SSL context, or True to trust the CAs in `QWERQ_TLS_CA` or the system's."""
 
 CA_SETTING = "QWERQ_TLS_CA"
-"""Names the PEM file with the authorities that are trusted, unless the program says whom to trust.
-"""
+"""The environment variable with the path of a PEM file of trusted CAs."""
 
-# What OpenSSL calls X509_V_ERR_...
+# OpenSSL's X509_V_ERR_* codes.
 EXPIRED = {9, 10}
 NAME = {62, 63, 64}
 UNKNOWN = {2, 18, 19, 20, 21}
 
 
 def context_of(tls: Tls) -> ssl.SSLContext:
-    """The file of authorities is read each time, so a renewed one needs no restart."""
+    """Returns the SSL context. The CA file is reread each time, so renewal needs no restart."""
     if isinstance(tls, ssl.SSLContext):
         return tls
     file = os.environ.get(CA_SETTING)
@@ -32,7 +31,7 @@ def context_of(tls: Tls) -> ssl.SSLContext:
             data = opened.read()
     except OSError as error:
         raise OSError(f"{CA_SETTING}: {error.strerror}: {file}") from error
-    # The blocks are ASCII whatever the file was saved as, and only they count.
+    # PEM blocks are ASCII; dropping other bytes tolerates byte order marks and UTF-16.
     text = bytes(byte for byte in data if 0 < byte < 0x80).decode()
     try:
         return ssl.create_default_context(cadata=text)
@@ -43,16 +42,24 @@ def context_of(tls: Tls) -> ssl.SSLContext:
 
 
 def explained(error: OSError, host: str) -> str:
-    """Whose certificate is not trusted, why, and what to do."""
+    """Describes a TLS error and how to fix it."""
     if isinstance(error, ssl.SSLCertVerificationError):
         remedy = ""
         if error.verify_code in UNKNOWN:
-            remedy = f"; name the file with the certificate of the authority that signed it in {CA_SETTING}"
+            remedy = (
+                "; name the file with the certificate of the authority that signed it in "
+                f"{CA_SETTING}"
+            )
         elif error.verify_code in NAME:
-            remedy = "; connect to a name that it has, or give the one that you expect by `tls_server_name`"
+            remedy = (
+                "; connect to a name that it has, or set the expected name with `tls_server_name`"
+            )
         elif error.verify_code in EXPIRED:
             remedy = "; renew it where the broker runs, or correct the clock of this machine"
         return f"the certificate that {host} shows is refused: {error.verify_message}{remedy}"
     if isinstance(error, ssl.SSLError):
-        return f"it does not speak TLS ({error.reason}); start the broker with --tls-cert, or connect without qwerqs://"
+        return (
+            f"it does not speak TLS ({error.reason}); start the broker with --tls-cert, or "
+            "connect without qwerqs://"
+        )
     return str(error) or type(error).__name__

@@ -20,11 +20,12 @@ _IDLE = 0
 
 
 def execute(transaction: Any, statement: str, parameter: str) -> None:
-    """For psycopg, SQLAlchemy, Django, and a function."""
+    """Runs the statement through psycopg, SQLAlchemy, Django or a custom function."""
     given = _connection_of(transaction)
     if _is_async(given):
         raise TypeError(
-            f"this {type(given).__name__} is for asyncio; use `await outbox...` of the generated package, not that of its module `sync`"
+            f"this {type(given).__name__} is for asyncio; use `await outbox...` of the generated "
+            "package, not that of its module `sync`"
         )
     if hasattr(given, "flush"):
         # The session's own changes lock their rows first. So the messages of one key have the order
@@ -48,19 +49,21 @@ def execute(transaction: Any, statement: str, parameter: str) -> None:
     elif inspect.isawaitable(result := given(statement, parameter)):
         getattr(result, "close", lambda: None)()
         raise TypeError(
-            "the function is for asyncio; use `await outbox...` of the generated package, not that of its module `sync`"
+            "the function is for asyncio; use `await outbox...` of the generated package, not "
+            "that of its module `sync`"
         )
 
 
 async def execute_async(transaction: Any, statement: str, parameter: str) -> None:
-    """For asyncpg, psycopg, SQLAlchemy, and a function."""
+    """Runs the statement through asyncpg, psycopg, SQLAlchemy or a custom async function."""
     given = _connection_of(transaction)
     if inspect.isroutine(given):
         await given(statement, parameter)
     elif not _is_async(given):
         if any(hasattr(given, name) for name in ("flush", "exec_driver_sql", "cursor")):
             raise TypeError(
-                f"this {type(given).__name__} blocks; use `outbox` of the generated module `sync`, without `await`"
+                f"this {type(given).__name__} blocks; use `outbox` of the generated module "
+                "`sync`, without `await`"
             )
         raise _unknown(given)
     elif hasattr(given, "flush"):
@@ -82,9 +85,7 @@ async def execute_async(transaction: Any, statement: str, parameter: str) -> Non
 
 
 def _connection_of(given: Any) -> Any:
-    """The connection of a cursor, whose results stay as they are, or of psycopg's `Transaction`.
-    Anything else is itself.
-    """
+    """Unwraps a cursor or psycopg `Transaction` to its connection, keeping cursor results."""
     if any(hasattr(given, name) for name in ("getconn", "acquire", "raw_connection")):
         raise _commits_alone(
             "a pool", "take a connection from it, and pass that inside a transaction"
@@ -130,6 +131,7 @@ def _commits_alone(what: str, advice: str) -> RefusedError:
 
 def _unknown(given: Any) -> TypeError:
     return TypeError(
-        f"the outbox cannot use a {type(given).__name__}; pass a connection or session of psycopg, asyncpg, SQLAlchemy or Django first, "
+        f"the outbox cannot use a {type(given).__name__}; pass a connection or session of "
+        "psycopg, asyncpg, SQLAlchemy or Django first, "
         "or a function that takes the statement and its parameter"
     )

@@ -22,7 +22,7 @@ __all__ = ["Calls", "check_calls", "current_calls", "watched"]
 F = TypeVar("F", bound=Callable[..., Coroutine[Any, Any, Any]])
 
 KEPT_MIN = 64
-"""So many calls are listed before those that have begun leave the list."""
+"""The minimum list length at which started calls are pruned."""
 
 
 class Calls:
@@ -52,8 +52,10 @@ class Calls:
                 self._forgotten = returned.__qualname__
         if self._forgotten:
             raise RuntimeError(
-                f"the handler has called `{self._forgotten}` without `await`, so the call has done nothing. "
-                "Await it in an `async def`. In a plain `def` use the blocking client, `sync.connect(worker.client)`"
+                f"the handler has called `{self._forgotten}` without `await`, so the call has "
+                "done nothing. "
+                "Await it in an `async def`. In a plain `def` use the blocking client, "
+                "`sync.connect(worker.client)`"
             ) from None
 
     def _sort_out(self) -> None:
@@ -83,7 +85,7 @@ def check_calls() -> None:
 
 
 def watched(method: F) -> F:
-    """A decorator for each `async def` that a program can call."""
+    """Decorates a public async method to detect handlers that forget to await it."""
 
     @wraps(method)
     def call(*arguments: Any, **named: Any) -> Any:

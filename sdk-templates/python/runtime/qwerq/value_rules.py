@@ -30,9 +30,7 @@ _KINDS: dict[str, list[type[Any]]] = {}
 def check_value_rules(
     contract: Contract[Any], collect_violations: Callable[[Any], Sequence[Any]]
 ) -> None:
-    """For generated code: from now on, messages of the queue's type are refused if they break a
-    value rule.
-    """
+    """Enables client-side value rule checks for a contract. Called by generated code."""
     _CHECKS[contract.message] = collect_violations
     _KINDS.setdefault(contract.queue, []).append(contract.message)
 

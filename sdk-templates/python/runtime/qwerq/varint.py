@@ -1,4 +1,4 @@
-"""Numbers as protobuf writes them: seven bits a byte, the lowest first."""
+"""Protobuf varints: seven bits per byte, least significant first."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def write(value: int) -> bytes:
 
 
 def read(data: bytes, at: int) -> tuple[int, int]:
-    """The number that begins there, and where it ends. IndexError when the data ends before."""
+    """Returns the varint at `at` and the offset after it. Raises `IndexError` if truncated."""
     byte = data[at]
     at += 1
     if byte < 0x80:
@@ -39,4 +39,4 @@ def read(data: bytes, at: int) -> tuple[int, int]:
         value |= (byte & 0x7F) << shift
         shift += 7
         if shift > 63:
-            raise ValueError("a number of more than 10 bytes")
+            raise ValueError("a varint is longer than 10 bytes")

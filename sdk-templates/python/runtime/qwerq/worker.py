@@ -1,6 +1,4 @@
-"""A worker: handlers of queues and calls on one connection; runs until it is told to stop. Owns
-when things begin and end.
-"""
+"""The worker, which runs message and call handlers from startup to graceful shutdown."""
 
 from __future__ import annotations
 
@@ -45,20 +43,20 @@ client_in_test: ContextVar[Client | None] = ContextVar("qwerq client in a test",
 
 
 class CallHandler(NamedTuple):
-    """A function that answers the calls of a queue."""
+    """A request/reply queue paired with the function that answers its calls."""
 
     queue: str | CallContract[Any, Any]
     function: Callable[[Request[Any]], Any]
 
 
 CallHandlers = Sequence[CallHandler]
-"""What answers the calls of a whole service."""
+"""The handlers for all methods of a service; see `Worker.serve_all`."""
 
 
 def call_handler(
     queue: CallContract[M, R], function: Callable[[Request[M]], R | Awaitable[R]]
 ) -> CallHandler:
-    """For generated code."""
+    """Pairs a contract with a handler of matching types. Called by generated code."""
     return CallHandler(queue, function)
 
 
@@ -99,18 +97,20 @@ class _Processing(Protocol[I, O]):
 
 
 class Worker:
-    """Handlers on one connection.
+    """Runs message and call handlers over one connection.
 
-        worker = Worker("localhost:9876")
+    The worker reconnects and resubscribes automatically. It runs until it is stopped, or until a
+    subscription fails, in which case it raises that error.
 
-        @worker.handler(queues.ORDERS_CREATED, group="billing", concurrency=8)
-        async def bill(message: Message[Order]) -> None:
-            ...
+    Example::
+
+        worker = qwerq.Worker("localhost:9876")
+
+        @worker.handler("emails", group="mailer", concurrency=8)
+        async def send(message: qwerq.Message[bytes]) -> None:
+            print(message.body)
 
         worker.run()
-
-    A lost connection ends nothing: the client comes back, and so do subscriptions. A worker ends
-    when it is told to stop, or when a subscription ends with an error, which it then raises.
     """
 
     def __init__(
@@ -121,11 +121,12 @@ class Worker:
         on_ready: Callable[[], object] | None = None,
         **options: Unpack[ConnectOptions],
     ) -> None:
-        """`lifespan` is an async context manager around all handlers: for what they need, such as a
-        pool of connections.
+        """Configures the worker, which connects when `run` or `serve` is called.
 
-        `on_ready` is called when every subscription is open. A client that is given instead of an
-        address stays open when the worker ends.
+        `lifespan` returns an async context manager that stays entered while handlers run, for
+        resources such as a database pool. `on_ready` is called once every subscription is open. A
+        `Client` passed instead of an address is left open. See `ConnectOptions` for the other
+        options.
         """
         self._address = address
         self._options: ConnectOptions = {"wait": WAIT, **options}
@@ -134,28 +135,27 @@ class Worker:
         self._begins: list[Callable[[Client], Handling | Responder]] = []
         self._client: Client | None = None
         self._run: _Run | None = None
-        # It was told to stop, and has not ended since.
+        # Whether a stop was requested for the current or next run.
         self._is_told = False
         self._is_stopping = False
 
     @property
     def client(self) -> Client:
-        """The worker's connection, for handlers that publish or call. It is there while the worker
-        runs, and in `testing`.
+        """The worker's asyncio client, for handlers that publish or make calls.
 
-        Its calls need `await`. A plain function makes a blocking client of it:
-        `sync.connect(worker.client)`.
+        A non-async handler must wrap it: `sync.connect(worker.client)`. Raises `RuntimeError`
+        unless the worker is running or the handler runs under `qwerq.testing`.
         """
         client = self._client or client_in_test.get()
         if client is None:
-            raise RuntimeError("the worker does not run; its client is there from the lifespan on")
+            raise RuntimeError(
+                "the worker does not run; use `worker.client` in a handler or the lifespan"
+            )
         return client
 
     @property
     def is_stopping(self) -> bool:
-        """Whether the worker was told to stop. What runs is finished; a handler of long work may
-        return early instead.
-        """
+        """Whether shutdown has begun. A long-running handler can check this to finish early."""
         return self._is_stopping
 
     @overload
@@ -177,21 +177,24 @@ class Worker:
         timeout: Duration | None = None,
         **options: Unpack[ConsumeOptions],
     ) -> Callable[[Any], Any]:
-        """Gives each message of a queue to the function, `concurrency` (1) at once, and settles it
-        by how that ends.
+        """Returns a decorator that registers a function to handle a queue's messages.
 
-        | the function | the message |
+        `concurrency` defaults to 1, and there is no `timeout` by default. See `ConsumeOptions` for
+        the other options. Messages are settled automatically:
+
+        | the handler | the message |
         |---|---|
         | returns | is acknowledged |
-        | raises `Reject` | goes to the dead letters at once |
-        | raises `Retry(after=60)` | comes again after a minute |
-        | raises `Snooze(60)` | the same, and it costs no attempt |
-        | raises anything else | comes again after the queue's `retry_backoff`, until its `max_deliveries` |
-        | runs for longer than `timeout` | the same; the function is cancelled |
-        | is not called, since the payload does not decode | goes to the dead letters at once |
+        | raises `Reject` | is dead-lettered immediately |
+        | raises `Retry(after=60)` | is retried after a minute |
+        | raises `Snooze(60)` | is redelivered after a minute, without using up an attempt |
+        | raises anything else | is retried after `retry_backoff`, up to `max_deliveries` |
+        | exceeds `timeout` and is cancelled | is retried in the same way |
+        | is skipped because the payload does not decode | is dead-lettered immediately |
 
-        An `async def` runs in the event loop, a plain function in a thread. The function stays as
-        it is, so that it can be called and tested.
+        An `async def` runs in the event loop, and a plain `def` in a thread. The decorator returns
+        the function unchanged, so tests can call it. It raises `TypeError` for a generator
+        function.
         """
 
         def register(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
@@ -222,11 +225,11 @@ class Worker:
         timeout: Duration | None = None,
         **options: Unpack[ConsumeOptions],
     ) -> Any:
-        """As `handler`, and what the function returns is the message's result, for `wait` and
-        `status`. None is an ack without one.
+        """Like `handler`, but stores the return value for `Queue.wait` and `Queue.status`.
 
-        A result of another type, or one above 64 KiB, makes a dead letter at once, because a retry
-        would do the work again.
+        Returning None acknowledges without a result. A result of the wrong type or over 64 KiB
+        dead-letters the message, because a retry would repeat the work. Raises `TypeError` if the
+        contract has no result type.
         """
         result_writer(None if isinstance(queue, str) else queue)
 
@@ -268,10 +271,10 @@ class Worker:
         timeout: Duration | None = None,
         **options: Unpack[ConsumeOptions],
     ) -> Callable[[Any], Any]:
-        """As `handler`, with a list of up to `size` messages, or of those that came within `wait`
-        after the first.
+        """Like `handler`, but passes lists of up to `size` messages.
 
-        What becomes of the function becomes of all messages that it has not settled by itself.
+        A partial batch is handled once `wait` has passed since its first message. The handler's
+        outcome applies to every message that it has not settled itself.
         """
 
         def register(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
@@ -296,8 +299,9 @@ class Worker:
     def call_handler(
         self, queue: str | CallContract[Any, Any], *, concurrency: int | None = None
     ) -> Any:
-        """Answers the calls of a queue with what the function returns, up to 32 (`concurrency`) at
-        once.
+        """Returns a decorator that registers a function to answer a queue's calls.
+
+        Its return value is the reply. `concurrency` defaults to 32. See `Service.serve`.
         """
 
         def register(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
@@ -307,16 +311,19 @@ class Worker:
         return register
 
     def serve_all(self, handlers: CallHandlers, *, concurrency: int | None = None) -> None:
-        """Answers all calls of a service: `worker.serve_all(queues.pricing_handlers(Desk()))`."""
+        """Registers a whole service, as in `worker.serve_all(queues.pricing_handlers(Desk()))`."""
         for handler in handlers:
             checked_handler(handler.function)
             self._begins.append(partial(_serve, handler, concurrency))
 
     def run(self) -> None:
-        """Runs until SIGTERM or Ctrl-C, and returns when what runs is done and confirmed. Another
-        signal ends the program at once.
+        """Runs the worker in a new event loop until SIGTERM, Ctrl-C or `stop`.
 
-        In another thread than the main one, which gets no signals, it runs until `stop`.
+        Returns once running handlers have finished and their acks are confirmed. A second signal
+        exits the process immediately. Signals are handled only in the main thread.
+
+        Raises `ConnectError` if no broker answers within `wait` (30 s by default), or the error
+        that ended a subscription.
         """
         asyncio.run(self._run_until_signal())
 
@@ -331,8 +338,9 @@ class Worker:
             forget()
 
     def stop(self) -> None:
-        """Tells the worker to stop. May be called from any thread. One that does not run yet ends
-        as soon as it is to run.
+        """Requests a graceful shutdown, from any thread.
+
+        If the worker is not running yet, its next run returns immediately.
         """
         self._is_told = self._is_stopping = True
         if (run := self._run) is not None:
@@ -341,8 +349,10 @@ class Worker:
             call_soon(run.loop, run.stop)
 
     async def serve(self) -> None:
-        """Runs until `stop` is called, in an event loop that is there already; signals are the
-        program's. Then it can be called again.
+        """Runs the worker in the current event loop until `stop` is called.
+
+        Installs no signal handlers, and can be called again after it returns. Raises `RuntimeError`
+        if the worker has no handlers or is already running.
         """
         if not self._begins:
             raise RuntimeError("the worker has no handlers")
@@ -404,12 +414,14 @@ class Worker:
             if isinstance(result, Exception):
                 raise result
         if not self._is_told:
-            warn("the worker ends, because its client or one of its subscriptions was closed")
+            warn("the worker is stopping because its client or one of its subscriptions was closed")
 
 
 class _Run:
-    """One run of a worker. All of it is one task: what a lifespan has, such as a task group, must
-    be left where it was entered.
+    """One run of a worker.
+
+    It uses a single task, because a lifespan's resources, such as task groups, must exit in the
+    task that entered them.
     """
 
     def __init__(self, serve: Callable[[_Run], Coroutine[Any, Any, None]]) -> None:
@@ -421,7 +433,7 @@ class _Run:
         self._task = asyncio.ensure_future(serve(self))
 
     def stop(self) -> None:
-        """Lets what runs finish. What is not open yet may take long, so it is given up."""
+        """Starts a graceful shutdown, or cancels a startup that is still in progress."""
         if not self.is_open and not self.stopping.is_set():
             self._task.cancel()
         self.stopping.set()

@@ -30,7 +30,8 @@ class Marked(qwerq.Hooks):
 
         def done(result: qwerq.Published | qwerq.QwerqError) -> None:
             self.events.append(
-                f"after {self.name}: {result.code if isinstance(result, qwerq.QwerqError) else 'stored'}"
+                f"after {self.name}: "
+                f"{result.code if isinstance(result, qwerq.QwerqError) else 'stored'}"
             )
             raise RuntimeError("what happens afterwards changes nothing")
 

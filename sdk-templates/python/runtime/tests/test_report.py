@@ -66,8 +66,8 @@ def test_a_client_says_why_it_waits_for_its_first_connection(
         await until(
             "the client says why",
             lambda: (
-                f"waiting for a broker: connect-failed: cannot reach a broker (tried: 127.0.0.1:{port}"
-                in caplog.text
+                "waiting for a broker: connect-failed: "
+                f"cannot reach a broker (tried: 127.0.0.1:{port}" in caplog.text
             ),
         )
         connecting.cancel()

@@ -187,7 +187,8 @@ def test_a_child_whose_first_connection_fails_tries_again(tmp_path: Path) -> Non
     text = """
 import os, sys, qwerq
 from concurrent.futures import Future, ThreadPoolExecutor
-# The scripted broker has one connection at a time. A parent that connects again would take the child's.
+# The scripted broker has one connection at a time. A parent that connects again would take the
+# child's.
 client = qwerq.SyncClient(sys.argv[1], reconnect=qwerq.Reconnect(attempts=0))
 if os.fork() == 0:
     try:
@@ -209,7 +210,9 @@ assert os.wait()[1] == 0
 ENDS = {
     "no close": "work(qwerq.SyncClient(sys.argv[1]), lambda: True)",
     "child of a pool": """
-child = multiprocessing.get_context("fork").Process(target=lambda: work(qwerq.SyncClient(sys.argv[1]), lambda: True))
+child = multiprocessing.get_context("fork").Process(
+    target=lambda: work(qwerq.SyncClient(sys.argv[1]), lambda: True)
+)
 child.start()
 child.join()
 """,

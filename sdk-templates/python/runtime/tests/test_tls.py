@@ -102,7 +102,8 @@ def test_the_authorities_are_those_of_the_environment_or_of_the_program(
         async with greeting(context) as port:
             with pytest.raises(
                 qwerq.ConnectError,
-                match="name the file with the certificate of the authority that signed it in QWERQ_TLS_CA",
+                match="name the file with the certificate of the authority "
+                "that signed it in QWERQ_TLS_CA",
             ):
                 await qwerq.connect(f"qwerqs://localhost:{port}")
             async with qwerq.connect(

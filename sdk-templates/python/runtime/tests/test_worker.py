@@ -109,11 +109,11 @@ ODD_ERRORS: list[tuple[Callable[[], BaseException], testing.Outcome]] = [
         testing.Outcome("retried", "due", 0.0),
     ),
     (
-        lambda: qwerq.Retry("due", after="60"),
+        lambda: qwerq.Retry("due", after="60"),  # type: ignore[arg-type]
         testing.Outcome(
             "retried", "TypeError: a length of time is seconds or a timedelta, not str"
         ),
-    ),  # type: ignore[arg-type]
+    ),
     (lambda: changed("60"), testing.Outcome("retried", "busy")),
     (lambda: Silent(), testing.Outcome("retried", "Silent")),
     (lambda: Odd("odd"), testing.Outcome("retried", "Odd: odd")),
