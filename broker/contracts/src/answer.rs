@@ -1,4 +1,4 @@
-//! [`Answer`]: the second type of a contract, which a handler returns.
+//! [`Answer`]: a contract's reply or result type.
 //!
 //! Validation and compatibility treat both kinds alike. Only the fingerprint and the use differ: a
 //! reply makes a service.

@@ -1,5 +1,5 @@
-//! [`LaneField`]: the field that a queue's option `lane_by` names, and the lane that a payload has in it. `find_by` names such a
-//! field too.
+//! [`LaneField`] resolves a queue's `lane_by` or `find_by` field, and extracts its value from
+//! payloads.
 //!
 //! It scans the wire bytes itself, and does not validate them. It does not depend on queues.
 

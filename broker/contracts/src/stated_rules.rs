@@ -1,5 +1,4 @@
-//! The value rules of protovalidate as a contract's options state them: names and values, for
-//! comparing two contracts.
+//! Extracts the names and values of a contract's protovalidate rules, for comparing versions.
 //!
 //! It reads the options by the declarations that the contract imports, so it has no list of rules.
 //! It evaluates nothing, and does not know whether a rule makes sense. `compatibility/stricter.rs`

@@ -12,8 +12,7 @@ use crate::raw_fields::{RawFields, RawValue};
 use crate::values::difference::{Alike, Use, Versions};
 
 /// The error for programs that differ in themselves, and not only in the fields that they read.
-pub(crate) const OTHER_MEANING: &str =
-    "a name or a constant of the expression means something else";
+pub(crate) const OTHER_MEANING: &str = "a name or constant in the expression changes its meaning";
 
 impl Program {
     /// Checks that `new` gives the same result. The caller compares `this`, for the use that is

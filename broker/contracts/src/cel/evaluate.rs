@@ -198,7 +198,7 @@ impl<'a> Evaluator<'_, 'a> {
         )?;
         entries.sort_by(|(a, _), (b, _)| a.key().cmp(&b.key()));
         if entries.windows(2).any(|pair| pair[0].0.key() == pair[1].0.key()) {
-            return Err(EvaluationError::Failed("a map has a key twice"));
+            return Err(EvaluationError::Failed("a map has a duplicate key"));
         }
         Ok(Value::Map(Rc::new(entries)))
     }

@@ -1,5 +1,4 @@
-//! Values as text: `string(value)`, `"...".format([values])`, and the values in the messages of
-//! standard rules.
+//! Formats values for `string(value)`, `"...".format([values])` and the messages of standard rules.
 
 use super::{
     functions::WRONG_TYPE,
@@ -13,7 +12,7 @@ use crate::values::{
 };
 
 const BROKEN: EvaluationError =
-    EvaluationError::Failed("the text of `format` does not fit its values");
+    EvaluationError::Failed("the format string does not match its arguments");
 
 /// Most digits after the point.
 const PRECISION_MAX: usize = 100;

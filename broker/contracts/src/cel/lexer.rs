@@ -32,7 +32,7 @@ const FOREIGN: [(&str, &str); 9] = [
     ("=>", "write `>=`; a condition on a list is `list.exists(x, condition)`"),
     ("=<", "write `<=`"),
     (".?", "test the field with `has(a.b)`"),
-    ("?.", "write `.`: a message that is not set has its defaults"),
+    ("?.", "write `.`: an unset message reads as its default values"),
     ("[?", "test the key with `key in map`"),
 ];
 
@@ -79,7 +79,7 @@ fn token(rest: &str, first: char, at: usize) -> Compiled<(Token<'_>, usize)> {
     if first == '`' {
         let (name, _) = rest[1..]
             .split_once('`')
-            .ok_or_else(|| diagnostic(at, "the name in backticks does not end"))?;
+            .ok_or_else(|| diagnostic(at, "the name has no closing backtick"))?;
         return Ok((Token::Quoted(name), name.len() + 2));
     }
     // `a ?.5 : 1.0` is a conditional, not the operator `?.`.
@@ -98,9 +98,7 @@ fn token(rest: &str, first: char, at: usize) -> Compiled<(Token<'_>, usize)> {
         '“' | '”' | '„' | '‘' | '’' => {
             diagnostic(at, format!("`{first}` is a typographic quote")).suggest("write `\"`")
         }
-        _ => {
-            diagnostic(at, format!("the character `{}` has no meaning here", first.escape_debug()))
-        }
+        _ => diagnostic(at, format!("unexpected character `{}`", first.escape_debug())),
     })
 }
 
@@ -140,7 +138,7 @@ fn number(rest: &str, at: usize) -> Compiled<(Token<'_>, usize)> {
     let advice = super::time::parse_duration(text).map(|_| format!("write `duration(\"{text}\")`"));
     Ok((
         token.ok_or_else(|| {
-            diagnostic(at, format!("`{text}` is not a number of 64 bits")).maybe_suggest(advice)
+            diagnostic(at, format!("`{text}` is not a valid 64-bit number")).maybe_suggest(advice)
         })?,
         end,
     ))
@@ -156,7 +154,7 @@ fn string<'t>(rest: &str, prefix: &str, at: usize) -> Compiled<(Token<'t>, usize
         match rest.as_bytes().get(end) {
             Some(b'\\') if !is_raw => {
                 let broken = || {
-                    diagnostic(at + end, "this escape does not exist")
+                    diagnostic(at + end, "invalid escape sequence")
                         .suggest("write `\\\\` for a backslash, or `r\"...\"` for a pattern")
                 };
                 end += 1 + escape(&rest[end + 1..], is_bytes, &mut content).ok_or_else(broken)?;
@@ -166,7 +164,7 @@ fn string<'t>(rest: &str, prefix: &str, at: usize) -> Compiled<(Token<'t>, usize
                 end += 1;
             }
             _ => {
-                return Err(diagnostic(at, "the string does not end")
+                return Err(diagnostic(at, "the string has no closing quote")
                     .suggest(format!("close it with `{quote}`")));
             }
         }

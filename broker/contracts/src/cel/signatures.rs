@@ -1,4 +1,4 @@
-//! The functions that expressions can call, with the types that each takes and gives.
+//! The parameter and return types of the built-in functions.
 
 use super::types::Type;
 

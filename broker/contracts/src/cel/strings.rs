@@ -1,5 +1,5 @@
-//! The functions of strings: those of CEL itself, and those of its strings extension. Positions
-//! count characters, not bytes.
+//! CEL's standard string functions and its strings extension. Positions count characters, not
+//! bytes.
 
 use memchr::memmem;
 
@@ -9,8 +9,7 @@ use super::{
 };
 use crate::values::{Evaluated, EvaluationError, steps::Steps, value::Value};
 
-const OUT_OF_RANGE: EvaluationError =
-    EvaluationError::Failed("a string does not have the position");
+const OUT_OF_RANGE: EvaluationError = EvaluationError::Failed("a string index is out of range");
 
 pub(super) fn call<'a>(
     function: TextFunction,

@@ -1,5 +1,5 @@
-//! Timestamps and durations in expressions: their range, their text, and their parts. Both are
-//! numbers of nanoseconds.
+//! Range checks, parsing, formatting and accessors for CEL timestamps and durations. Both are
+//! stored as nanoseconds.
 
 use jiff::{Timestamp, tz::TimeZoneDatabase};
 

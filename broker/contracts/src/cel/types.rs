@@ -1,4 +1,4 @@
-//! The types of expressions, and which one a field has.
+//! CEL types, and the mapping from protobuf fields to them.
 
 use std::rc::Rc;
 

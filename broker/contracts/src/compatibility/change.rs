@@ -1,5 +1,5 @@
-//! One change between two versions: the rule, where, before and after, and at which level it breaks
-//! which side.
+//! One change between two versions: its rule, location, old and new form, and the compatibility
+//! level and direction that it breaks.
 
 use qwerq_core::options::{Direction, Level};
 

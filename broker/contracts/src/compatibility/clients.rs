@@ -1,5 +1,5 @@
-//! Which clients a change breaks, in words: breaks `billing` 1.4 (reads `total_cents`, last seen 2
-//! h ago); `search` does not read it.
+//! Describes which clients a change breaks. For example: breaks `billing` 1.4 (reads `total_cents`,
+//! last seen 2 h ago); `search` does not read it.
 
 use qwerq_proto::wire;
 

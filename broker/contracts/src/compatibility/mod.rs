@@ -1,4 +1,5 @@
-//! Compatibility: what differs between two versions of a contract, and whom it breaks.
+//! Compares two versions of a contract, and determines which readers and writers each change
+//! breaks.
 //!
 //! Pure functions over linked descriptor sets. `walk` pairs the types that the two contracts reach.
 //! `message`, `field`, `oneof` and `enumeration` compare a pair, and `stricter` compares its value

@@ -1,4 +1,4 @@
-//! What a client reads of a contract, and which changes it notices.
+//! The fields that a client reads, and the changes that affect them.
 //!
 //! A client declares field paths, and a path includes all fields below it. Changes are named by
 //! their declaration, so the paths are resolved through the types of the client's contract version.

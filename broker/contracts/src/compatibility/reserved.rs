@@ -1,5 +1,4 @@
-//! Sets of numbers as ranges: what is reserved, what is open to extensions, and what one version
-//! lacks of the other's.
+//! Range sets for comparing reserved numbers and extension ranges between versions.
 
 use std::fmt;
 

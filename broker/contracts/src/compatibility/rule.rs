@@ -1,4 +1,4 @@
-//! The rules of compatibility: one stable id each, what it is about, and what to do instead.
+//! The compatibility rules, each with a stable ID, a description and a suggested fix.
 //!
 //! docs/compatibility.md has a section for every id; broker/contracts/tests/compatibility compares
 //! the two.
@@ -40,31 +40,31 @@ macro_rules! rules {
 
 rules! {
     FieldNumberNotReserved = "field-number-not-reserved",
-        "A field was removed and its number is free for another meaning.",
+        "A field was removed without reserving its number.",
         "reserve the number and the name of the removed field";
     FieldNameNotReserved = "field-name-not-reserved",
-        "A field was removed and its name is free for another meaning in JSON.",
+        "A field was removed without reserving its name, which JSON uses.",
         "reserve the name of the removed field too";
     FieldRemoved = "field-removed",
         "A field was removed; code that uses it no longer compiles.",
         "keep the field and mark it `deprecated`";
     FieldRenumbered = "field-renumbered",
-        "A field has another number.",
+        "A field's number changed.",
         "keep the number; for another meaning add a field with a new name and number";
     FieldRenamed = "field-renamed",
         "A field has another name.",
         "keep the name, or add a field and deprecate this one";
     JsonNameChanged = "json-name-changed",
-        "A field has another name in JSON.",
+        "A field's JSON name changed.",
         "keep the `json_name`";
     FieldTypeIncompatible = "field-type-incompatible",
-        "A field has a type that reads other bytes.",
+        "A field changed to a type with an incompatible wire encoding.",
         "add a field of the new type under a new number and deprecate this one";
     FieldJsonIncompatible = "field-json-incompatible",
-        "A field has a type that is the same on the wire and another in JSON.",
+        "A field changed to a type that is compatible on the wire but not in JSON.",
         "add a field of the new type under a new number and deprecate this one";
     FieldTypeChanged = "field-type-changed",
-        "A field has another type in generated code.",
+        "A field's type changed in generated code.",
         "keep the type, or add a field of the new type";
     FieldCardinalityChanged = "field-cardinality-changed",
         "A field became repeated or singular.",
@@ -73,7 +73,7 @@ rules! {
         "A field gained or lost the difference between unset and default.",
         "leave `optional` as it is";
     RequiredAdded = "required-added",
-        "A field is required that was not.",
+        "A required field was added, or a field became required.",
         "make it optional and check it where it is used";
     RequiredRemoved = "required-removed",
         "A field is no longer required, and old readers refuse messages without it.",
@@ -85,46 +85,46 @@ rules! {
         "Fields that excluded each other can now be set together.",
         "keep the field in its oneof";
     OneofChanged = "oneof-changed",
-        "A field is in another oneof in generated code.",
+        "A field's oneof changed in generated code.",
         "keep the oneof and its name";
     DefaultChanged = "default-changed",
-        "An unset field means another value.",
+        "A field's default value changed.",
         "keep the default";
     MessageTypeReplaced = "message-type-replaced",
-        "A message type of another name and shape took the place.",
+        "A message type was replaced by one with a different name and structure.",
         "keep the type and change it by its own rules, or add a field of the new type";
     TypeRenamed = "type-renamed",
-        "A type has another full name in generated code.",
+        "A type's full name changed in generated code.",
         "keep name and package";
     JsonFormChanged = "json-form-changed",
         "A well-known type with a JSON form of its own was replaced, or replaces another type.",
         "add a field of the new type under a new number and deprecate this one";
     EnumValueNumberNotReserved = "enum-value-number-not-reserved",
-        "An enum value was removed and its number is free for another meaning.",
+        "An enum value was removed without reserving its number.",
         "reserve the number and the name of the removed value";
     EnumValueNameNotReserved = "enum-value-name-not-reserved",
-        "An enum value was removed and its name is free for another meaning in JSON.",
+        "An enum value was removed without reserving its name, which JSON uses.",
         "reserve the name of the removed value too";
     EnumValueRemoved = "enum-value-removed",
         "An enum value was removed; code that uses it no longer compiles.",
         "keep the value and mark it `deprecated`";
     EnumValueRenumbered = "enum-value-renumbered",
-        "An enum value has another number.",
+        "An enum value's number changed.",
         "keep the number; for another meaning add a value";
     EnumValueRenamed = "enum-value-renamed",
-        "The number of an enum value has another name, which is what JSON writes.",
+        "An enum value was renamed, which changes its JSON form.",
         "keep the name; with `allow_alias` a new name may come after it";
     EnumOpennessChanged = "enum-openness-changed",
-        "An enum that keeps unknown numbers no longer does, or the other way round.",
+        "An enum changed between open (keeps unknown numbers) and closed.",
         "keep the file's syntax, or the enum's `enum_type` feature";
     ReservedNumberReleased = "reserved-number-released",
-        "A number that was reserved is so no longer.",
+        "A number is no longer reserved.",
         "keep the reservation and use another number";
     ReservedNameReleased = "reserved-name-released",
-        "A name that was reserved is so no longer.",
+        "A name is no longer reserved.",
         "keep the reservation and use another name";
     ExtensionRangeRemoved = "extension-range-removed",
-        "Numbers that others may extend the message with are gone.",
+        "An extension range was removed or narrowed.",
         "keep the extension range";
     MessageSetChanged = "message-set-changed",
         "The message became a message set, or is one no longer.",
@@ -136,16 +136,16 @@ rules! {
         "The contract has no result type any more, so those who wait for a result cannot read it.",
         "register with the result type: --result TYPE";
     JsTypeChanged = "jstype-changed",
-        "A 64-bit field has another type in generated TypeScript.",
+        "A 64-bit field's type changed in generated TypeScript.",
         "keep `jstype` as it is";
     StringBecameBytes = "string-became-bytes",
         "Warning: readers of the old version refuse a value that is not UTF-8.",
         "write UTF-8 until no old reader is left";
     IntegerNarrowed = "integer-narrowed",
-        "Warning: one side cuts values that only the other can hold.",
-        "stay in the smaller range until the other side is gone";
+        "Warning: the version with the narrower type truncates large values.",
+        "stay within the smaller range until no client uses the narrower type";
     ClosedEnumValueAdded = "closed-enum-value-added",
-        "Warning: readers of the old version take the new value of a closed enum for unset.",
+        "Warning: old readers treat the new value of a closed enum as unset.",
         "bring the readers up to date before anybody writes the value";
     ValueRuleStricter = "value-rule-stricter",
         "A value rule is new or stricter, so it can refuse what publishers send today.",

@@ -1,5 +1,4 @@
-//! What a change of a field's type does: which types read each other's bytes, and which write the
-//! same JSON.
+//! Classifies changes of a field's type by wire and JSON compatibility.
 //!
 //! Source: the table of docs/compatibility.md. Message and enum types by name are not decided here.
 

@@ -1,5 +1,5 @@
-//! What a candidate version would break in each existing version, with source locations, and which
-//! breaks a queue's rule refuses.
+//! Reports a candidate's breaking changes against each existing version, with source locations, and
+//! decides which of them the queue's compatibility rule forbids.
 //!
 //! A verdict is computed off the shard's thread, because large contracts are slow. The shard then
 //! queries it for the current versions.

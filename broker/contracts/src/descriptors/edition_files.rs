@@ -1,5 +1,4 @@
-//! Files of which some are written in an edition, linked with a `descriptor.proto` that declares
-//! all features.
+//! Links file sets that use editions against a `descriptor.proto` that declares all features.
 //!
 //! The .proto compiler uses it to check the rules of editions (`rules/editions`), and to encode
 //! options as protoc does. `proto_text` uses it to find the options that protoc has stripped from a

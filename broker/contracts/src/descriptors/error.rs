@@ -1,5 +1,5 @@
-//! Why a descriptor set cannot become a contract. Every error names the file or symbol and what to
-//! do next.
+//! Errors from compiling a descriptor set into a contract. Each names the file or symbol and
+//! suggests a fix.
 
 use qwerq_proto::error::ErrorCode;
 
@@ -112,7 +112,7 @@ pub enum SchemaError {
         suggestions: Vec<String>,
     },
     /// The descriptor library that serves JSON refuses the set.
-    #[error("the descriptor set does not hold together: {reason}")]
+    #[error("the descriptor set is inconsistent: {reason}")]
     Rejected {
         /// What the library says.
         reason: String,

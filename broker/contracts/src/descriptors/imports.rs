@@ -1,4 +1,4 @@
-//! Which files a file sees through `import public`, and which of them it needs.
+//! Determines which files are visible through `import public`, and which imports are used.
 //!
 //! `prost-reflect` follows public imports in exponential time, and loops forever on a cycle. So
 //! they are removed before it sees a file, and replaced by direct imports of the files that are

@@ -332,9 +332,10 @@ impl<'a> Size<'a> {
             ),
         ];
         match limits.into_iter().find(|(size, max, _)| size > max) {
-            Some((size, max, what)) => {
-                Err((format!("up to here the contract has {size} {what}"), max.to_string()))
-            }
+            Some((size, max, what)) => Err((
+                format!("including this file, the contract has {size} {what}"),
+                max.to_string(),
+            )),
             None => Ok(()),
         }
     }
@@ -358,7 +359,7 @@ pub(super) fn check_depth(text: &[u8]) -> Result<(), (String, String)> {
         }
         if depth > OPTION_DEPTH_MAX {
             return Err((
-                "the value of an option nests deeper than can be read".to_owned(),
+                "an option value is nested too deeply".to_owned(),
                 format!("{OPTION_DEPTH_MAX} levels"),
             ));
         }

@@ -237,7 +237,7 @@ impl<'a> Linker<'a> {
             return Err(self.invalid(
                 collected.file,
                 &collected.full_name,
-                "an enum has at least one value",
+                "an enum must have at least one value",
             ));
         }
         let values = descriptor
@@ -307,11 +307,12 @@ impl<'a> Linker<'a> {
                 return Err(self.invalid(
                     site.file,
                     &site.symbol,
-                    "the message has two fields of this name",
+                    "the message has two fields with this name",
                 ));
             }
             if !numbers.insert(linked.number) {
-                let reason = format!("the message has two fields of the number {}", linked.number);
+                let reason =
+                    format!("the message has two fields with the number {}", linked.number);
                 return Err(self.invalid(site.file, &site.symbol, &reason));
             }
             if let Some(oneof) = linked.oneof {
@@ -329,7 +330,7 @@ impl<'a> Linker<'a> {
                     return Err(self.invalid(
                         site.file,
                         &site.symbol,
-                        "a member of a oneof is optional",
+                        "a member of a oneof cannot be required or repeated",
                     ));
                 }
             }
@@ -378,7 +379,7 @@ impl<'a> Linker<'a> {
         }
         if !extended.numbers.insert(linked.number) {
             let reason = format!(
-                "`{}` already has a field of the number {}",
+                "`{}` already has a field with the number {}",
                 extendee.full_name, linked.number
             );
             return Err(self.invalid(site.file, &site.symbol, &reason));
@@ -387,7 +388,7 @@ impl<'a> Linker<'a> {
             return Err(self.invalid(
                 site.file,
                 &site.symbol,
-                "an extension is optional or repeated",
+                "an extension must be optional or repeated",
             ));
         }
         extendee.extensions.push(Field { extension: true, ..linked });
@@ -402,7 +403,8 @@ impl<'a> Linker<'a> {
     ) -> Result<Field, SchemaError> {
         self.check_name(site.file, &site.symbol, &field.name)?;
         if !(1..=site.number_max).contains(&field.number) {
-            let reason = format!("the number {} is not in 1 to {}", field.number, site.number_max);
+            let reason =
+                format!("the number {} must be between 1 and {}", field.number, site.number_max);
             return Err(self.invalid(site.file, &site.symbol, &reason));
         }
         let options = joined(&field.options);
@@ -496,8 +498,10 @@ impl<'a> Linker<'a> {
                 (10, SymbolKind::Message(index)) => FieldType::Group(index),
                 (0 | 14, SymbolKind::Enum(index)) => FieldType::Enum(index),
                 _ => {
-                    let reason =
-                        format!("`{}` is not of the kind that the field says", field.type_name);
+                    let reason = format!(
+                        "`{}` does not match the field's declared kind (message or enum)",
+                        field.type_name
+                    );
                     return Err(self.invalid(site.file, &site.symbol, &reason));
                 }
             },
@@ -533,7 +537,12 @@ impl<'a> Linker<'a> {
         if is_identifier(name) {
             return Ok(());
         }
-        Err(self.invalid(file, symbol, "a name is a letter or `_`, then letters, digits and `_`"))
+        Err(self.invalid(
+            file,
+            symbol,
+            "a name must start with a letter or `_`, followed by \
+            letters, digits and `_`",
+        ))
     }
 
     fn invalid(&self, file: u32, symbol: &str, reason: &str) -> SchemaError {
@@ -639,7 +648,7 @@ fn check_maps(schema: &LinkedFiles) -> Result<(), SchemaError> {
                 return Err(invalid(
                     message,
                     &message.full_name,
-                    "a map entry has a scalar key and a value",
+                    "a map entry must have a scalar key and a value",
                 ));
             }
         }
@@ -652,7 +661,7 @@ fn check_maps(schema: &LinkedFiles) -> Result<(), SchemaError> {
                 return Err(invalid(
                     message,
                     &symbol,
-                    "a map field is a repeated field of its entries",
+                    "a field of a map entry type must be repeated",
                 ));
             }
         }

@@ -1,5 +1,5 @@
-//! Descriptors as `prost-reflect` has them, for JSON and for options. It knows no editions, so it
-//! gets the lowered form.
+//! Builds the `prost-reflect` pool used for JSON and options. That library does not support
+//! editions, so it receives lowered files.
 
 use std::panic;
 
@@ -46,7 +46,7 @@ fn pool(raw_files: &[Bytes], with_places: bool) -> Result<DescriptorPool, PoolEr
     // `prost-reflect` panics on some descriptors. This is a safety net, not normal control flow.
     match panic::catch_unwind(|| DescriptorPool::decode(set.as_slice())) {
         Ok(decoded) => decoded.map_err(|error| PoolError::Refused(error.to_string())),
-        Err(_) => Err(PoolError::Refused("the descriptor library gave up on it".to_owned())),
+        Err(_) => Err(PoolError::Refused("the descriptor library failed to process it".to_owned())),
     }
 }
 

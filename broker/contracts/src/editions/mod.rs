@@ -1,5 +1,4 @@
-//! Protobuf's syntaxes and editions: their numbers, what each means by default, and the features
-//! that override it.
+//! Protobuf syntaxes and editions: their numbers, default features and overrides.
 //!
 //! The numbers are those of `google/protobuf/descriptor.proto` of protobuf 35. All code that reads
 //! descriptors uses this module, except the macros of the crate `qwerq`, which have a small reader

@@ -1,4 +1,4 @@
-//! The forms of names that edition 2024 demands, unless `features.enforce_naming_style` is
+//! The naming styles that edition 2024 requires, unless `features.enforce_naming_style` is
 //! `STYLE_LEGACY`.
 
 /// How one kind of definition is named.

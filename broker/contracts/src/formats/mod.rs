@@ -1,5 +1,4 @@
-//! The formats of text that protovalidate knows, as its validate.proto defines them. Each check
-//! reads its text a few times at most.
+//! Protovalidate's string formats, as defined in validate.proto. Each check takes linear time.
 
 pub(crate) mod address;
 pub(crate) mod uri;

@@ -1,5 +1,4 @@
-//! JSON to a payload, written straight to the wire: fields in the order of their numbers, entries
-//! of maps in the order of their keys.
+//! Converts JSON directly to wire bytes, ordering fields by number and map entries by key.
 //!
 //! `null` stands for a field that is not there, except where it is a value of its own.
 
@@ -33,7 +32,9 @@ pub(super) fn message(
     depth: usize,
 ) -> Result<Vec<u8>, JsonError> {
     if depth > DEPTH_MAX {
-        return Err(JsonError::new(format!("more than {DEPTH_MAX} messages inside each other")));
+        return Err(JsonError::new(format!(
+            "messages are nested more than {DEPTH_MAX} levels deep"
+        )));
     }
     match WellKnown::of(descriptor) {
         None => regular(
@@ -98,7 +99,7 @@ fn regular<'a>(
             && let Some(other) = oneofs.insert(oneof.clone(), key)
         {
             return Err(JsonError::new(format!(
-                "`{other}` is given too, and of the oneof `{oneof}` only one may be"
+                "`{other}` is also set, but the oneof `{oneof}` allows only one field"
             ))
             .under(key));
         }
@@ -313,8 +314,9 @@ pub(super) fn any_type(
 /// that the field exists.
 fn inner(descriptor: &MessageDescriptor, number: u32) -> Result<MessageDescriptor, JsonError> {
     let kind = descriptor.get_field(number).map(|field| field.kind());
-    kind.and_then(|kind| kind.as_message().cloned())
-        .ok_or_else(|| JsonError::new(format!("{} is not what it was", descriptor.full_name())))
+    kind.and_then(|kind| kind.as_message().cloned()).ok_or_else(|| {
+        JsonError::new(format!("{} differs from its standard definition", descriptor.full_name()))
+    })
 }
 
 fn structure(
@@ -376,9 +378,9 @@ fn value(descriptor: &MessageDescriptor, json: &Json, depth: usize) -> Result<Ve
 }
 
 fn wrapper(descriptor: &MessageDescriptor, json: &Json) -> Result<Vec<u8>, JsonError> {
-    let field = descriptor
-        .get_field(1)
-        .ok_or_else(|| JsonError::new(format!("{} is not what it was", descriptor.full_name())))?;
+    let field = descriptor.get_field(1).ok_or_else(|| {
+        JsonError::new(format!("{} differs from its standard definition", descriptor.full_name()))
+    })?;
     // It holds a scalar, so how deep it is does not matter.
     Ok(single(&Field::of(&field), json, 0)?.unwrap_or_default())
 }

@@ -1,5 +1,4 @@
-//! A payload to JSON: fields in the order of their numbers, entries of maps in the order of their
-//! keys.
+//! Converts a payload to JSON, ordering fields by number and map entries by key.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -34,7 +33,9 @@ pub(super) fn payload(
 /// A message, which is the `depth`th from the root.
 fn message(message: &DynamicMessage, depth: usize) -> Result<Json, JsonError> {
     if depth > DEPTH_MAX {
-        return Err(JsonError::new(format!("more than {DEPTH_MAX} messages inside each other")));
+        return Err(JsonError::new(format!(
+            "messages are nested more than {DEPTH_MAX} levels deep"
+        )));
     }
     match WellKnown::of(&message.descriptor()) {
         None => Ok(Json::Object(entries(message, depth)?)),

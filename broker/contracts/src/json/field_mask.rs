@@ -15,7 +15,9 @@ pub(super) fn camel_case(path: &str) -> Result<String, JsonError> {
                 camel.extend(letter.to_uppercase());
                 after_underscore = false;
             }
-            _ if after_underscore => return refused("behind `_` there is no lower-case letter"),
+            _ if after_underscore => {
+                return refused("a `_` is not followed by a lower-case letter");
+            }
             '_' => after_underscore = true,
             letter => camel.push(letter),
         }

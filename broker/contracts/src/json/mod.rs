@@ -1,5 +1,5 @@
-//! Messages as JSON: protobuf's JSON mapping, both ways, for whoever has no generated code (REST,
-//! dashboard, command line).
+//! Protobuf's JSON mapping in both directions, for callers without generated code: REST, the
+//! dashboard and the command line.
 //!
 //! It does not validate payloads (`registry` does), so the output of `decode` may lack a required
 //! field. `tests/json` compares it with Python's implementation; docs/json.md says where the two

@@ -1,4 +1,4 @@
-//! Numbers, text, bytes and enums: from JSON to the bytes of a value, and from a value to JSON.
+//! Converts numbers, strings, bytes and enums to and from JSON.
 //!
 //! What JSON has no literal for is text: integers of 64 bits, NaN and the infinities, bytes as
 //! base64. Reading is more generous than writing: numbers may be text, integers may be written like
@@ -35,7 +35,7 @@ pub(super) fn put(kind: &Kind, json: &Json, out: &mut Vec<u8>) -> Result<bool, J
             Ok(value.to_bits() == 0)
         }
         Kind::Float => {
-            let value = single(float(json, "a number of 32 bits")?, json)?;
+            let value = single(float(json, "a 32-bit number")?, json)?;
             out.extend_from_slice(&value.to_le_bytes());
             Ok(value.to_bits() == 0)
         }
@@ -225,7 +225,7 @@ fn single(value: f64, json: &Json) -> Result<f32, JsonError> {
     )]
     let single = value as f32;
     match single.is_infinite() && value.is_finite() {
-        true => Err(expected("a number of 32 bits", json)),
+        true => Err(expected("a 32-bit number", json)),
         false => Ok(single),
     }
 }

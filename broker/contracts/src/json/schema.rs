@@ -1,5 +1,4 @@
-//! JSON Schema (draft 7) of protobuf's JSON: what a message of a contract looks like, for documents
-//! and tools.
+//! Generates a JSON Schema (draft 7) for the JSON form of a contract's messages.
 //!
 //! It describes what comes out and what may go in. It does not replace `decode`, which is exact:
 //! names as in the .proto file go in too, and what JSON Schema cannot say, such as one field of a

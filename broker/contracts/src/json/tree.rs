@@ -1,5 +1,4 @@
-//! A JSON text as a tree that keeps what the mapping has to see: the order of keys, and keys that
-//! are given twice.
+//! A JSON tree that preserves key order and duplicate keys, which the mapping must detect.
 
 use std::fmt;
 
@@ -124,7 +123,7 @@ impl Level {
         match self.0 < DEPTH_MAX {
             true => Ok(Level(self.0 + 1)),
             false => Err(E::custom(format!(
-                "more than {DEPTH_MAX} arrays and objects inside each other"
+                "arrays and objects are nested more than {DEPTH_MAX} levels deep"
             ))),
         }
     }

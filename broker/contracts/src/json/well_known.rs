@@ -1,4 +1,4 @@
-//! The messages of `google.protobuf` that have a JSON form of their own.
+//! The well-known types that have a special JSON representation.
 
 use prost_reflect::{Kind, MessageDescriptor};
 

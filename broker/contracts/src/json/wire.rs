@@ -1,5 +1,4 @@
-//! Writes a message's fields in the order of their numbers, whatever order they came in, so that
-//! one JSON object has one payload.
+//! Writes fields in number order, so that the payload does not depend on the order of JSON keys.
 
 use std::collections::BTreeMap;
 

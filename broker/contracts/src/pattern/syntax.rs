@@ -39,7 +39,7 @@ pub(super) fn parse(pattern: &str, steps: &mut Steps) -> Result<Hir, String> {
         |error| match error {
             regex_syntax::Error::Parse(error) => error.kind().to_string(),
             regex_syntax::Error::Translate(error) => error.kind().to_string(),
-            _ => "it is no regular expression".to_owned(),
+            _ => "it is not a valid regular expression".to_owned(),
         },
     )
 }

@@ -1,5 +1,4 @@
-//! Values of options as .proto text writes them: literals, names of enum values, and messages in
-//! text format.
+//! Prints option values in .proto syntax: literals, enum value names and text-format messages.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! The features of editions that text must have so that it compiles to the same descriptors again.
+//! Determines the feature options that printed source needs to compile to the same descriptors.
 //!
 //! protoc strips `RETENTION_SOURCE` features from a descriptor set, but keeps the `features`
 //! message that held them. Where names or imports need such a feature, it is restored in the text,

@@ -215,7 +215,7 @@ impl Writer<'_> {
                             .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
                     {
                         writer.unwritable = Some(format!(
-                            "a method of `{name}` has the name {:?}, which is no identifier",
+                            "a method of `{name}` has the name {:?}, which is not an identifier",
                             method.name()
                         ));
                     }
@@ -336,7 +336,7 @@ impl Writer<'_> {
             if let Some(name) =
                 names.iter().find(|name| self.syntax.is_edition() && !is_identifier(name))
             {
-                self.unwritable = Some(format!("the reserved name {name:?} is no identifier"));
+                self.unwritable = Some(format!("the reserved name {name:?} is not an identifier"));
             }
             // Editions write reserved names as identifiers, not as strings.
             let written = |name: &String| {

@@ -1,5 +1,5 @@
-//! The types inside of a message or file that are still to be written: entries of maps and groups
-//! are written with their field, the others in their order.
+//! Tracks the nested types that remain to be printed. Map entries and groups are printed with their
+//! field, and other types in declaration order.
 
 use std::collections::HashMap;
 

@@ -1,6 +1,6 @@
-//! What a queue's option `rules` makes of a payload. The value rules of the active version hold for
-//! every client, whichever version it was generated from: otherwise a new rule would not reach the
-//! publishers that exist already.
+//! Applies a queue's `rules` option to a payload. The active version's value rules apply to every
+//! client, whichever version it was generated from. Otherwise a new rule would not affect existing
+//! publishers.
 
 use std::sync::Arc;
 

@@ -434,7 +434,7 @@ impl ExactWalk<'_> {
         };
         let tag = match self.short_varint(at, end) {
             Ok(tag) => tag,
-            Err(VarintError::Cut) => return Err(broken("has a tag that is cut")),
+            Err(VarintError::Cut) => return Err(broken("has a truncated tag")),
             Err(VarintError::Long) => {
                 return Err(broken("has a tag over five bytes or above 2^32-1"));
             }
@@ -703,8 +703,10 @@ fn below(levels: u32, tag_at: usize) -> Result<u32, WireError> {
 fn end_group(tag: Tag, tag_at: usize, group: Option<Group>) -> Result<(), WireError> {
     let what = match group {
         Some(group) if group.number == tag.number => return Ok(()),
-        Some(group) => format!("has the group {} ended by the number {}", group.number, tag.number),
-        None => format!("has an end of group {} without its start", tag.number),
+        Some(group) => {
+            format!("closes group {} with an end tag for number {}", group.number, tag.number)
+        }
+        None => format!("has an end tag for group {} without a start tag", tag.number),
     };
     Err(WireError { kind: ViolationKind::Group, offset: tag_at, what })
 }

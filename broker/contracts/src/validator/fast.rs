@@ -1,4 +1,5 @@
-//! The validator's fast walk: wire bytes against tables, no allocation, no path, no offset.
+//! The validator's fast path. It checks wire bytes against the tables without allocating or
+//! tracking paths and offsets.
 //!
 //! It only decides whether a payload is certainly valid. A violation, or a message part without its
 //! required fields, makes the caller fall back to the slow `exact.rs`.

@@ -1,4 +1,4 @@
-//! What breaks a contract: the kind, the field path, the byte offset, and a sentence for people.
+//! A contract violation: its kind, field path, byte offset and human-readable message.
 
 use std::fmt;
 
@@ -68,12 +68,12 @@ macro_rules! kinds {
 }
 
 kinds! {
-    Tag = "tag", "A tag is cut, over five bytes, above 2^32-1, has field number 0 or wire type 6 \
-        or 7.";
+    Tag = "tag", "A tag is truncated, over five bytes, above 2^32-1, has field number 0 or wire \
+        type 6 or 7.";
     Varint = "varint", "A varint value is over ten bytes.";
     Length = "length", "A length is over five bytes or above 2^31-1.";
     Truncated = "truncated", "A value or length ends past its container.";
-    Group = "group", "A group is not ended, or ended without a start or by another number.";
+    Group = "group", "A group's start and end tags do not match.";
     WireType = "wire-type", "A known field has a wire type that its declaration does not allow.";
     Utf8 = "utf8", "A string is not UTF-8.";
     Required = "required", "A required field is missing.";

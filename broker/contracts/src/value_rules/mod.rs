@@ -1,5 +1,4 @@
-//! The value rules of a contract: the options of protovalidate, compiled, and the verdict on a
-//! payload.
+//! Compiles a contract's protovalidate rules and checks payloads against them.
 //!
 //! `compile` reads the options into the `model`; `standard` has the tests of the standard rules.
 //! `fast` checks the wire format and the rules in one walk. If it cannot accept a payload, the

@@ -1,5 +1,5 @@
-//! What the standard rules test. Numbers, times and counts all become one kind of number, so a few
-//! tests serve all types.
+//! The predicates behind the standard rules. Numbers, times and counts share one numeric
+//! representation, so a few predicates cover all types.
 
 use std::sync::Arc;
 

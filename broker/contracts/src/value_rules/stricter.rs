@@ -168,7 +168,7 @@ impl<'r> RuleComparison<'r> {
         let reached = new.inner.filter(|_| was_skipped).map(|inner| new_tables.message_name(inner));
         found.or_else(|| {
             reached.map(|name| {
-                Stricter::Reading(format!("the rules of {name} now hold for this field"))
+                Stricter::Reading(format!("the rules of {name} now apply to this field"))
             })
         })
     }

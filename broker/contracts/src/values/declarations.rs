@@ -1,5 +1,5 @@
-//! What a reader of values needs to know of a contract's types, and the validator does not:
-//! presence, defaults, the names in enums.
+//! Type information needed to read values but not to validate them: presence, defaults and enum
+//! value names.
 //!
 //! It has the indices of the validator's tables. All that it holds is part of the fingerprint, so
 //! it is shared with them.

@@ -1,4 +1,4 @@
-//! Whether a field of a new version reads the payloads of an old version as the old field did.
+//! Checks that a field yields the same values from old payloads under a new contract version.
 //!
 //! It compares all that `reader` and `convert` take from a declaration. It knows no expression and
 //! no rule: `cel/equivalence.rs` and `value_rules/stricter.rs` say which fields matter.
@@ -152,7 +152,7 @@ impl<'t> Versions<'t> {
         }
         match (old.kind, new.kind) {
             _ if is_closed(self.new, new) && !is_closed(self.old, old) => Err(format!(
-                "the enum of field `{}` is closed now, and a number without a name is no value",
+                "the enum of field `{}` is closed now, so unknown numbers read as unset",
                 self.name(fields)
             )),
             (FieldKind::Enum, FieldKind::Enum) => self

@@ -18,7 +18,7 @@ pub(crate) mod value;
 #[non_exhaustive]
 pub enum EvaluationError {
     /// The steps that a payload of this size gets are used up.
-    #[error("it takes more steps than a message of this size gets")]
+    #[error("it takes more steps than are allowed for a message of this size")]
     TooManySteps,
     /// The bytes are not a message of the contract's type.
     #[error("the payload is not a message of the contract's type")]

@@ -1,5 +1,4 @@
-//! The occurrences in a message, sorted by field. With them, reading many fields does not take a
-//! search through the message for each.
+//! Indexes a message's field occurrences, so that reading many fields does not rescan the message.
 
 use super::{
     Evaluated,

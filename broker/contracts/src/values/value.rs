@@ -1,4 +1,4 @@
-//! The values of expressions, and when two are equal or in order.
+//! CEL values, with their equality and ordering.
 //!
 //! Texts and messages borrow from the payload or from the expression, so a comparison of two fields
 //! allocates nothing.

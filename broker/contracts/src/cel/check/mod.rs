@@ -161,7 +161,7 @@ impl Checker<'_> {
             Purpose::Filter(_) => (typed.kind.fits(&Type::Bool), "a filter must be true or false"),
             Purpose::Rule { .. } => (
                 typed.kind.fits(&Type::Bool) || typed.kind == Type::String,
-                "a rule must give a bool or a string",
+                "a rule must evaluate to a bool or a string",
             ),
         };
         if fits {

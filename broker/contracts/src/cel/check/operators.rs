@@ -64,7 +64,7 @@ impl Checker<'_> {
         {
             return Err(diagnostic(
                 at,
-                format!("values of the type {} have no order", self.name_of(&unordered.kind)),
+                format!("values of the type {} cannot be ordered", self.name_of(&unordered.kind)),
             ));
         }
         Ok(Typed::new(Node::Compare(comparison, left.node.into(), right.node.into()), Type::Bool))
@@ -210,7 +210,7 @@ impl Checker<'_> {
                     .then(|| "write a dot before the name of a field".to_owned());
                 return Err(diagnostic(
                     at,
-                    format!("a value of the type {} has no index", self.name_of(other)),
+                    format!("a value of the type {} cannot be indexed", self.name_of(other)),
                 )
                 .maybe_suggest(advice));
             }
@@ -245,7 +245,7 @@ impl Checker<'_> {
         let right = widened(right, &left.kind);
         let Some(kind) = result_of(operation, left.kind.plain(), right.kind.plain()) else {
             let message = format!(
-                "`{symbol}` does not take {} and {}",
+                "`{symbol}` cannot be applied to {} and {}",
                 self.name_of(&left.kind),
                 self.name_of(&right.kind)
             );
@@ -265,7 +265,7 @@ impl Checker<'_> {
         if !matches!(operand.kind.plain(), Type::Int | Type::Double | Type::Duration | Type::Dyn) {
             return Err(diagnostic(
                 at,
-                format!("a value of the type {} cannot be negative", self.name_of(&operand.kind)),
+                format!("a value of the type {} cannot be negated", self.name_of(&operand.kind)),
             ));
         }
         let is_constant = operand.is_constant();
@@ -298,7 +298,7 @@ impl Checker<'_> {
             && otherwise.kind != Type::Null
         {
             let message = format!(
-                "the two results have the types {} and {}",
+                "the two branches have different types, {} and {}",
                 self.name_of(&then.kind),
                 self.name_of(&otherwise.kind)
             );

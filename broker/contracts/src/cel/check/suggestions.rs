@@ -197,7 +197,7 @@ impl Checker<'_> {
                 Some(format!("compare it with a duration, as in `{shown} > duration(\"90s\")`"))
             }
             (_, "value") => {
-                Some("a wrapper stands for its value, so leave out `.value`".to_owned())
+                Some("wrapper types are unwrapped automatically, so leave out `.value`".to_owned())
             }
             _ => None,
         };

@@ -1,5 +1,4 @@
-//! Rules of enums: reserved names and numbers, aliases, the first value, and names that code would
-//! make equal.
+//! Checks enums: reservations, aliases, the first value, and name collisions in generated code.
 
 use std::collections::{HashMap, HashSet};
 
@@ -42,7 +41,7 @@ pub(super) fn aliases(found: &mut Findings, enumeration: &EnumDescriptor, option
     let alias = (0..).zip(&enumeration.value).find(|(_, value)| !numbers.insert(value.number));
     match (alias, varint(options, ALLOW_ALIAS)) {
         (None, Some(0)) => {
-            found.add(&[part::ENUM_OPTIONS], "`allow_alias = false` says nothing; remove it")
+            found.add(&[part::ENUM_OPTIONS], "`allow_alias = false` has no effect; remove it")
         }
         (None, Some(_)) => found
             .add(&[part::ENUM_OPTIONS], "no two values have the same number; remove `allow_alias`"),

@@ -1,4 +1,4 @@
-//! Rules of extensions, and of the declarations that a message may demand of them.
+//! Checks extensions and extension declarations.
 
 use std::collections::HashSet;
 
@@ -50,14 +50,14 @@ pub(super) fn declarations(found: &mut Findings, message: &MessageDescriptor) {
         let mut tell = |what: String| found.add(&[part::EXTENSION_RANGE, at, 3], what);
         if options.verification == Some(1) && !options.declaration.is_empty() {
             tell(
-                "extensions that are declared are verified; remove `verification = UNVERIFIED`"
+                "declared extensions are always verified; remove `verification = UNVERIFIED`"
                     .to_owned(),
             );
         }
         for declaration in options.declaration {
             let number = declaration.number;
             if !(range.start..range.end).contains(&number) {
-                tell(format!("the declaration of number {number} is not for this range"));
+                tell(format!("the declared number {number} is outside this extension range"));
             }
             if !numbers.insert(number) {
                 tell(format!("the number {number} is declared twice"));
@@ -71,15 +71,15 @@ pub(super) fn declarations(found: &mut Findings, message: &MessageDescriptor) {
                     };
                     if !is_full(&name) {
                         tell(format!(
-                            "the declaration of number {number} has a full name, which begins \
+                            "the declaration of number {number} needs a full name that begins \
                              with a dot: `.{}`",
                             name.trim_start_matches('.')
                         ));
                     }
                     if !is_full(&kind) && FieldType::named(&kind).is_none() {
                         tell(format!(
-                            "the declaration of number {number} has a scalar type, or a full name \
-                             that begins with a dot"
+                            "the declaration of number {number} needs a scalar type, or a full \
+                             name that begins with a dot"
                         ));
                     }
                     if !names.insert(name.clone()) {
@@ -113,7 +113,7 @@ pub(super) fn extension(
     if written.json_name.as_ref().is_some_and(|name| *name != default_json_name(&written.name)) {
         found.add(
             &[part::JSON_NAME],
-            "an extension has no `json_name`; in JSON it is called by its full name in brackets",
+            "an extension cannot have `json_name`; JSON uses its full name in brackets",
         );
     }
     if flag(&linked.options, fields::UNVERIFIED_LAZY) {
@@ -125,7 +125,7 @@ pub(super) fn extension(
         found.add(
             &[part::FIELD_TYPE],
             format!(
-                "`{}` has `message_set_wire_format`, so its extensions are optional messages",
+                "`{}` has `message_set_wire_format`, so its extensions must be optional messages",
                 extendee.full_name
             ),
         );
@@ -149,7 +149,8 @@ fn declared(found: &mut Findings, schema: &LinkedFiles, extendee: &Message, exte
             found.add(
                 &[part::FIELD_NUMBER],
                 format!(
-                    "`{}` takes only extensions that it declares, and not the number {number}",
+                    "`{}` accepts only declared extensions, and does not declare the number \
+                     {number}",
                     extendee.full_name
                 ),
             );

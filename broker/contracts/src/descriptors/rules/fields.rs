@@ -62,7 +62,7 @@ pub(super) fn field(
     {
         found.add(
             &[part::FIELD_TYPE],
-            "the entries of a map have no name in a .proto; write the field as `map<KEY, VALUE>`",
+            "a map entry type cannot be referenced by name; write the field as `map<KEY, VALUE>`",
         );
     }
     let value = match field.kind {
@@ -73,7 +73,7 @@ pub(super) fn field(
     };
     if let Some(enumeration) = closed(field.kind).or_else(|| value.and_then(closed)) {
         let what = format!(
-            "`{around}` is a message of proto3, and the enum `{}` is of proto2; write the enum in \
+            "the proto3 message `{around}` cannot use the proto2 enum `{}`; write the enum in \
              proto3 too",
             enumeration.full_name
         );
@@ -83,8 +83,7 @@ pub(super) fn field(
         && schema.enumeration(index).values.first().is_some_and(|first| first.number != 0)
     {
         let what = format!(
-            "the values of a map are of an enum whose first value has the number 0, and `{}` \
-             begins otherwise",
+            "the enum `{}` is used as a map value, so its first value must have the number 0",
             schema.enumeration(index).full_name
         );
         found.add(&[part::FIELD_TYPE], what);
@@ -135,7 +134,7 @@ pub(super) fn message_set(
     if !message.field.is_empty() {
         found.add(
             &[part::FIELD, 0],
-            "a message with `message_set_wire_format` has extensions only, and no fields",
+            "a message with `message_set_wire_format` can have only extensions, not fields",
         );
     }
 }

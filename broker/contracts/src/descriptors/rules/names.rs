@@ -1,4 +1,4 @@
-//! Names of fields: those that are reserved, and those that fields have in JSON.
+//! Checks reserved field names and JSON names.
 
 use std::collections::{HashMap, HashSet, hash_map::Entry};
 
@@ -61,14 +61,11 @@ pub(super) fn in_json(
         let Some(name) = custom(at) else { continue };
         let place = [part::FIELD, to_i32(at), part::JSON_NAME];
         if name.contains('\0') {
-            found.add(&place, "a name in JSON has no zero character");
+            found.add(&place, "a JSON name cannot contain a NUL character");
         } else if name.starts_with('[') && name.ends_with(']') {
             found.add(
                 &place,
-                format!(
-                    "the name `{name}` would be that of an extension in JSON; \
-                leave out the brackets"
-                ),
+                format!("the JSON name `{name}` looks like an extension; leave out the brackets"),
             );
         }
     }

@@ -1,4 +1,4 @@
-//! Rules of all options: what they can be set on, and which need an edition.
+//! Checks the targets of options, and that features are used only with editions.
 
 use std::collections::HashMap;
 
@@ -85,10 +85,7 @@ pub(super) fn check(
         {
             found.add(
                 place,
-                format!(
-                    "the option `{}` says in `targets` that it cannot be set here",
-                    target.name
-                ),
+                format!("the `targets` of the option `{}` do not allow it here", target.name),
             );
         }
     }

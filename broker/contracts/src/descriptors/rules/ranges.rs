@@ -37,7 +37,7 @@ pub(super) fn of_message(found: &mut Findings, message: &MessageDescriptor, synt
     if syntax == Syntax::Proto3 && !message.extension_range.is_empty() {
         found.add(
             &[part::EXTENSION_RANGE, 0],
-            "a message of proto3 cannot be open to extensions; use proto2, or a field of type \
+            "a proto3 message cannot have extension ranges; use proto2, or a field of type \
              google.protobuf.Any",
         );
     }
@@ -73,7 +73,7 @@ fn check(found: &mut Findings, mut ranges: Vec<Range>) {
             found.add(
                 &range.path,
                 format!(
-                    "a range goes from the lower number to the higher one: `{} to {}`",
+                    "a range must go from the lower number to the higher one: `{} to {}`",
                     range.last, range.first
                 ),
             );
@@ -91,10 +91,7 @@ fn check(found: &mut Findings, mut ranges: Vec<Range>) {
                 } else {
                     (range, before)
                 };
-            found.add(
-                &later.path,
-                format!("`{}` has numbers in common with `{}`", later.shown(), earlier.shown()),
-            );
+            found.add(&later.path, format!("`{}` overlaps `{}`", later.shown(), earlier.shown()));
         }
         if highest.is_none_or(|before| range.last > before.last) {
             highest = Some(range);

@@ -1,4 +1,4 @@
-//! Which features fit which field.
+//! Checks that the features set on a field apply to that kind of field.
 
 use super::super::{breach::Findings, part};
 use crate::descriptors::schema::{Field, FieldType, Label, LinkedFiles, Message};

@@ -1,4 +1,4 @@
-//! Where an option or a feature can be set, and in which editions. Its declaration says both.
+//! Checks options and features against their declared targets and supported editions.
 
 use super::super::{breach::Findings, options::number};
 use crate::descriptors::edition_files::{DEPTH_MAX, EditionFiles, Support};

@@ -1,5 +1,4 @@
-//! Which types of other files a file can use: not those that are local, and not those of
-//! `import option`.
+//! Rejects references to types that are local to another file or imported with `import option`.
 
 use std::collections::HashSet;
 
