@@ -1,14 +1,15 @@
 //! QWER-Q, the one binary: the broker, and everything that an operator or a shell script does with
 //! one.
 //!
-//! - `commands/` has one file a command: `queue create` is `commands/queue/create.rs`, `publish` is
+//! - `commands/` has a file per command: `queue create` is `commands/queue/create.rs`, `publish` is
 //!   `commands/publish/mod.rs`.
-//! - `common/` is the crate `qwerq-cli-support`, which has what the commands share: input, output,
+//! - `cli/support` (the crate `qwerq-cli-support`) has what the commands share: input, output,
 //!   connections and failures.
-//! - `bench/`, `demo/` and `outbox/` are the crates of those three commands.
+//! - `cli/bench`, `cli/demo` and `cli/outbox` are the crates of those three commands.
 //!
-//! [`run`] parses, runs one command, and turns its end into an exit code. `main.rs` only calls it:
-//! a library is compiled beside the broker, a program after it.
+//! [`run`] parses the arguments, runs one command, and returns its exit code. `main.rs` only calls
+//! it, because Cargo can compile a library in parallel with the broker, but a binary only
+//! afterwards.
 
 // `output` keeps text from clients from acting on the terminal, and `println!` would bypass it.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -23,7 +24,7 @@ use qwerq_cli_support::{broker, failure, input, output};
 use broker::suggestion;
 use commands::{Arguments, command_line};
 
-/// Does what the command line asks for; the code is that of the process.
+/// Parses the command line, runs the command, and returns the process exit code.
 #[must_use]
 pub fn run() -> ExitCode {
     let parsed = command_line().try_get_matches().and_then(|matches| {

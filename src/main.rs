@@ -1,4 +1,4 @@
-//! The program `qwer-q`. All that it does stands in `lib.rs`, except what depends on how it is
+//! The `qwer-q` binary. Everything is in `lib.rs`, except code that depends on how the binary is
 //! linked.
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]

@@ -1,4 +1,4 @@
-//! `qwer-q audit`: who has changed what, from where, and what came of it.
+//! `qwer-q audit`: prints the audit log.
 
 use std::time::SystemTime;
 
@@ -14,7 +14,7 @@ use crate::input::{setting, time};
 use crate::output::Output;
 use crate::output::table::{Table, Way};
 
-/// What `--help` says below the flags.
+/// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "\
 The newest records come first. Refusals are counted by minute, address and reason.
 
@@ -33,7 +33,7 @@ pub(crate) struct AuditArgs {
     /// Only records since this time: 2026-12-01T08:00:00Z, or 1d for the last day
     #[arg(long, value_name = "T", value_parser = time::parse_past)]
     since: Option<SystemTime>,
-    /// Show at most this number, the newest ones
+    /// Maximum number of records to show, newest first
     #[arg(short = 'n', long = "count", value_name = "N", value_parser = setting::count::<usize>)]
     count: Option<usize>,
     /// Print one JSON object per line
@@ -84,7 +84,7 @@ async fn audit(args: AuditArgs) -> Result<(), Failure> {
     output.flush()
 }
 
-/// A record for people.
+/// Formats a record as a table row.
 fn row(record: &AuditRecord) -> Vec<String> {
     let changes =
         record.values.iter().map(|value| match (value.before.as_str(), value.after.as_str()) {

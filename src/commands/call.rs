@@ -1,7 +1,7 @@
 //! `qwer-q call`: one request, and its reply on stdout.
 //!
-//! Text goes in and comes out as the contract says (`broker/contract.rs`), the reply by the version
-//! that accepted it.
+//! The request and reply are converted between JSON and protobuf with the queue's contract
+//! (`broker/contract.rs`). The reply is decoded with the version that accepted it.
 
 use std::io;
 use std::path::PathBuf;
@@ -20,9 +20,9 @@ use crate::input::queue_arg::QueueAndBodyArgs;
 use crate::input::text;
 use crate::output::Output;
 
-/// What `--help` says below the flags.
-pub(super) const EXAMPLES: &str = "\
-If no program answers requests of this queue, the command fails at once. If the reply does not come in time, it fails with `timeout`. Nothing is stored.
+/// Text that `--help` prints after the flags.
+pub(super) const EXAMPLES: &str = "The command fails immediately if no responder is serving the \
+    queue. If the reply does not arrive in time, it fails with `timeout`. Nothing is stored.
 
 Examples:
   qwer-q call pricing.get_quote '{\"article\": \"A-1\"}' --timeout 5s
@@ -33,13 +33,13 @@ Examples:
 pub(crate) struct CallArgs {
     #[command(flatten)]
     target: QueueAndBodyArgs,
-    /// The request: JSON if the queue has a contract, else plain text [default: all of stdin]
+    /// The request: JSON if the queue has a contract, otherwise plain text [default: all of stdin]
     #[arg(long, value_name = "TEXT", group = "source", value_parser = text::argument)]
     body: Option<String>,
-    /// The request: bytes in hexadecimal, sent as they are; '' is zero bytes
+    /// The request: bytes in hexadecimal, sent unchanged; '' is an empty payload
     #[arg(long, value_name = "HEX", group = "source", value_parser = parse_hex)]
     hex: Option<Bytes>,
-    /// The request: a file's bytes, sent as they are
+    /// The request: a file's bytes, sent unchanged
     #[arg(long, value_name = "FILE", group = "source")]
     raw: Option<PathBuf>,
     /// Header of the request; can be repeated
@@ -60,7 +60,7 @@ pub(crate) fn run(args: CallArgs) -> Result<(), Failure> {
 }
 
 async fn call(args: CallArgs) -> Result<(), Failure> {
-    // What is wrong with the request's source is said before a broker is looked for.
+    // Report input errors before connecting to a broker.
     let source = source(&args)?;
     let client = args.broker.connect().await?;
     let payload = match source {
@@ -140,7 +140,7 @@ async fn print(client: &Client, args: &CallArgs, replied: &Replied) -> Result<()
     output.flush()
 }
 
-/// 0 would be the broker's default, which is not what it says.
+/// Rejects 0, which the broker would interpret as its default timeout.
 fn positive(text: &str) -> Result<Duration, String> {
     let timeout = duration::parse(text)?;
     if timeout.is_zero() {

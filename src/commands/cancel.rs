@@ -10,9 +10,9 @@ use crate::input::message_option::parse_delay_key;
 use crate::input::queue_arg::QueueArg;
 use crate::output::Output;
 
-/// What `--help` says below the flags.
-pub(super) const EXAMPLES: &str = "\
-Exit codes: 0 the message is removed, and nobody gets it; 1 there is no such delayed message, or the broker refused
+/// Text that `--help` prints after the flags.
+pub(super) const EXAMPLES: &str = "Exit codes: 0 the message was removed before delivery; 1 there \
+    is no such delayed message, or the broker refused
 
 Examples:
   qwer-q cancel reminders --delay-key order-17

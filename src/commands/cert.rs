@@ -1,5 +1,5 @@
-//! `qwer-q cert`: an authority of one's own, and certificates that it signs, for those who have
-//! none. Whoever has cert-manager or Let's Encrypt does not need it: `serve` takes their files.
+//! `qwer-q cert`: creates a private CA and signs certificates with it. This is optional: `serve`
+//! also accepts files from cert-manager or Let's Encrypt.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -19,10 +19,11 @@ use rcgen::{
 use crate::failure::Failure;
 use crate::output::Output;
 
-/// What `--help` says below the flags.
-pub(super) const EXAMPLES: &str = "\
-The first run creates an authority, ca.pem and ca.key. Later runs use it to sign. Give ca.pem to clients, and ca.key to nobody.
-Each certificate is also valid for localhost. To renew one, run the command again: a running broker reads the new files.
+/// Text that `--help` prints after the flags.
+pub(super) const EXAMPLES: &str = "The first run creates a CA (ca.pem and ca.key), which later \
+    runs reuse. Distribute ca.pem to clients, and keep ca.key secret.
+Each certificate is also valid for localhost. To renew one, run the command again: a running \
+    broker reloads the files.
 
 Examples:
   qwer-q cert --host broker.internal
@@ -33,8 +34,7 @@ Examples:
 /// The name of every authority that this command makes; what it signs names it.
 const AUTHORITY: &str = "QWER-Q private authority";
 
-/// What every certificate is for besides the hosts that were named: the command line beside the
-/// broker.
+/// Loopback names added to every certificate, so that the CLI works on the broker's host.
 const HERE: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// How long the authority is valid. Whoever replaces it must give all clients the new one.
@@ -45,10 +45,10 @@ const CLOCKS_DIFFER: Duration = Duration::from_secs(60 * 60);
 
 #[derive(Debug, Args)]
 pub(crate) struct CertArgs {
-    /// Names and addresses by which clients and other nodes reach the broker
+    /// Host names and IP addresses that clients and other nodes use to reach the broker
     #[arg(long, value_name = "HOST[,HOST...]", required = true, value_delimiter = ',', value_parser = host)]
     host: Vec<String>,
-    /// Folder for the files, created if it does not exist
+    /// Directory for the files, created if it does not exist
     #[arg(long, value_name = "DIR", default_value = ".")]
     out: PathBuf,
     /// How long the certificate is valid; Apple's systems refuse more than 825 days
@@ -60,8 +60,8 @@ pub(crate) fn run(args: CertArgs) -> Result<(), Failure> {
     // Some file systems take `CA.pem` for the same file.
     if args.host[0].eq_ignore_ascii_case("ca") {
         let failure = Failure::usage(
-            "the files have the name of the first host, and ca.pem and ca.key are those of the \
-             authority",
+            "the output files are named after the first host, but ca.pem and ca.key are reserved \
+             for the CA",
         );
         return Err(failure.next_step("put another name first, such as --host localhost,ca"));
     }
@@ -111,15 +111,15 @@ fn authority(folder: &Path, output: &mut Output) -> Result<Issuer<'static, KeyPa
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     if certificate.exists() || key.exists() {
         let other = |why: String| {
-            Failure::failed(format!("the authority in {} cannot sign: {why}", folder.display()))
-                .next_step(
-                    "give another folder with --out, or sign with the tool that made the authority",
-                )
+            Failure::failed(format!("the CA in {} cannot sign: {why}", folder.display())).next_step(
+                "choose another directory with --out, or sign with the tool that created the \
+                     CA",
+            )
         };
         let identity =
             Identity::read(&certificate, &key).map_err(|error| other(error.to_string()))?;
         if identity.facts.as_ref().is_none_or(|facts| facts.subject.as_deref() != Some(AUTHORITY)) {
-            return Err(other(format!("`qwer-q cert` did not make {}", certificate.display())));
+            return Err(other(format!("`qwer-q cert` did not create {}", certificate.display())));
         }
         if let Some(lapse) = identity.lapse() {
             return Err(other(format!("it {lapse}")));
@@ -148,7 +148,7 @@ fn new_pair() -> Result<KeyPair, Failure> {
 }
 
 fn made_badly(error: &rcgen::Error) -> Failure {
-    Failure::failed(format!("cannot make a certificate: {error}"))
+    Failure::failed(format!("cannot create a certificate: {error}"))
 }
 
 fn named(name: &str) -> DistinguishedName {
@@ -208,7 +208,7 @@ fn host(text: &str) -> Result<String, String> {
 }
 
 fn validity(text: &str) -> Result<Duration, String> {
-    /// Later years have five digits, which certificates cannot say.
+    /// Later years have five digits, which certificates cannot represent.
     const LONGEST: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
     match duration::parse(text)? {
         Duration::ZERO => Err("it must be longer than 0".to_owned()),

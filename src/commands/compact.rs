@@ -1,5 +1,5 @@
-//! `qwer-q compact`: gives the unused room of a stopped broker back to the disk, and writes the
-//! oldest format that holds the data.
+//! `qwer-q compact`: reclaims the unused disk space of a stopped broker, and writes the oldest
+//! format that holds the data.
 
 use std::path::PathBuf;
 
@@ -11,9 +11,9 @@ use qwerq_core::Format;
 use crate::failure::Failure;
 use crate::output::{Output, progress};
 
-/// What `--help` says below the flags.
-pub(super) const EXAMPLES: &str = "\
-The disk needs room for a copy of the data. A kill at any moment loses nothing.
+/// Text that `--help` prints after the flags.
+pub(super) const EXAMPLES: &str = "Requires enough free disk space for a copy of the data. The \
+    command can be killed at any point without data loss.
 
 Examples:
   qwer-q compact --data-dir /var/lib/qwerq

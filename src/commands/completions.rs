@@ -1,5 +1,4 @@
-//! `qwer-q completions SHELL`: what a shell needs to complete commands and flags, made from the
-//! command line itself.
+//! `qwer-q completions SHELL`: generates a completion script from the clap definitions.
 
 use clap::{Args, CommandFactory};
 use clap_complete::Shell;
@@ -8,7 +7,7 @@ use crate::commands::Arguments;
 use crate::failure::Failure;
 use crate::output::Output;
 
-/// What `--help` says below the flags.
+/// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "\
 Examples:
   qwer-q completions bash > ~/.local/share/bash-completion/completions/qwer-q
@@ -17,7 +16,7 @@ Examples:
 
 #[derive(Debug, Args)]
 pub(crate) struct CompletionsArgs {
-    /// Shell that reads the completions
+    /// Shell to generate completions for
     #[arg(value_name = "SHELL")]
     shell: Shell,
 }

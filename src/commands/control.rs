@@ -1,7 +1,7 @@
-//! What `pause`, `resume` and `update` share for queues, groups and lanes: the flag `--for`, the
-//! request, and how pauses are shown.
+//! Code shared by `pause`, `resume` and `update` for queues, groups and lanes: the flag `--for`,
+//! the request, and how pauses are shown.
 //!
-//! It is no command. Each noun has a `pause.rs` that says what is meant.
+//! The commands themselves are in the `queue`, `group` and `lane` modules.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::output::say;
 
 #[derive(Debug, Args)]
 pub(super) struct ForArgs {
-    /// Resume after this time; without it the pause lasts until `resume`
+    /// Resume automatically after this duration; otherwise the pause lasts until `resume`
     #[arg(long = "for", value_name = "DURATION", value_parser = length)]
     pub(super) length: Option<Duration>,
 }
@@ -25,20 +25,20 @@ pub(super) struct ForArgs {
 fn length(text: &str) -> Result<Duration, String> {
     match duration::parse(text)? {
         Duration::ZERO => {
-            Err("it must be longer than 0; leave --for out to pause until `resume`".to_owned())
+            Err("it must be longer than 0; omit --for to pause until `resume`".to_owned())
         }
         length => Ok(length),
     }
 }
 
-/// What a command does.
+/// The change that a command requests.
 pub(super) enum Change {
     Pause(ForArgs),
     Resume,
     Update(Box<wire::OptionChanges>),
 }
 
-/// Changes a queue, one of its groups, or a lane, and says what holds now.
+/// Changes a queue, one of its groups, or a lane, and prints the resulting state.
 pub(super) async fn run(
     broker: &BrokerArgs,
     queue: &str,

@@ -1,5 +1,4 @@
-//! `qwer-q doctor`: what is damaged in a data directory, while no broker uses it, and how to go on
-//! without it.
+//! `qwer-q doctor`: finds and repairs damage in the data directory of a stopped broker.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -11,7 +10,7 @@ use qwerq_broker::timestamp::format_ms;
 use crate::failure::Failure;
 use crate::output::Output;
 
-/// What `--help` says below the flags.
+/// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "\
 Examples:
   qwer-q doctor --data-dir /var/lib/qwerq
@@ -29,8 +28,8 @@ pub(crate) struct DoctorArgs {
     /// The broker's data directory; the broker must be stopped
     #[arg(long, value_name = "DIR", default_value = "./qwerq-data", env = "QWERQ_DATA_DIR")]
     data_dir: PathBuf,
-    /// Write everything that can be read to new files, and move the old ones aside. Then the broker
-    /// starts
+    /// Copy all readable data to new files and move the old files aside, so that the broker can
+    /// start
     #[arg(long)]
     repair: bool,
     /// Print one JSON object: queues, messages, findings, set_aside

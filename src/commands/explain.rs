@@ -1,5 +1,5 @@
-//! `qwer-q explain`: why a message, an ordering key or a consumer group does not move. The broker
-//! finds the words; this prints them.
+//! `qwer-q explain`: prints the broker's explanation of why a message, ordering key or consumer
+//! group is waiting.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +12,9 @@ use crate::failure::Failure;
 use crate::input::queue_arg::{QueueAndGroupArgs, group_help};
 use crate::output::Output;
 
-/// What `--help` says below the flags.
-pub(super) const EXAMPLES: &str = "\
-The first line gives the cause, and the last line the command that helps. Without --id, --seq and --key the answer is about the groups.
+/// Text that `--help` prints after the flags.
+pub(super) const EXAMPLES: &str = "The first line shows the cause, and the last line suggests a \
+    fix. Without --id, --seq or --key, the command explains the queue's consumer groups.
 
 Examples:
   qwer-q explain orders
@@ -26,13 +26,13 @@ Examples:
 pub(crate) struct ExplainArgs {
     #[command(flatten)]
     target: QueueAndGroupArgs,
-    /// Ask about the message with that id
+    /// Explain the message with this id
     #[arg(long, value_name = "ID", conflicts_with_all = ["seq", "key"])]
     id: Option<MessageId>,
-    /// Ask about the message at that position
+    /// Explain the message at this position
     #[arg(long, value_name = "POSITION", conflicts_with = "key")]
     seq: Option<u64>,
-    /// Ask about an ordering key: what its next message waits for
+    /// Explain why the next message with this ordering key is waiting
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
     /// Print one JSON object per explanation

@@ -22,10 +22,10 @@ use crate::output::{Output, note};
 /// Characters of a payload or a result that the timeline shows.
 const PAYLOAD_CHARS: usize = 120;
 
-/// What `--help` says below the flags.
-pub(super) const EXAMPLES: &str = "\
-It matches the id of a message, and the field that its queue names in --find-by, or else its ordering key. It finds finished messages in \
-the queues that have --keep-finished. Times are in UTC. If it finds nothing, the exit code is 1.
+/// Text that `--help` prints after the flags.
+pub(super) const EXAMPLES: &str = "Searches by message id, and by the queue's --find-by field or, \
+    if there is none, the ordering key. Finished messages are found only in queues with \
+    --keep-finished. Times are in UTC. If nothing matches, the exit code is 1.
 
 Examples:
   qwer-q find 4711
@@ -34,13 +34,13 @@ Examples:
 
 #[derive(Debug, Args)]
 pub(crate) struct FindArgs {
-    /// The id of a message, the whole value of a field, or an ordering key
+    /// A message id, an exact field value, or an ordering key
     #[arg(value_name = "VALUE", allow_negative_numbers = true, value_parser = parse_value)]
     value: String,
-    /// Look only in this queue [default: all that the token may look at]
+    /// Look only in this queue [default: all that the token can view]
     #[arg(short, long, value_name = "QUEUE", value_parser = broker::valid_name)]
     queue: Option<String>,
-    /// At most this number of messages from each queue, the newest ones
+    /// Maximum number of messages per queue, newest first
     #[arg(short = 'n', long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     count: u32,
     /// Print one JSON object per message and group
@@ -137,7 +137,7 @@ fn not_found(value: &str, queues: &[QueueInfo], notes: Vec<String>) -> Failure {
     let place = match queues {
         [] => {
             return Failure::failed(
-                "message-not-found: the broker has no queue, or the token may look at none",
+                "message-not-found: the broker has no queue that the token can view",
             );
         }
         [only] => format!("queue {}", only.name),

@@ -1,8 +1,8 @@
 //! `qwer-q health`: one GET of /readyz or /healthz, for HEALTHCHECK lines and scripts.
 //!
-//! It needs no token, and takes any certificate: both are always open. Without an address it finds
-//! the broker that was started with the same variables, as that of a container, or else the one
-//! that the other commands use.
+//! Both endpoints are public, so the command sends no token and accepts any certificate. Without an
+//! address, it uses the variables that configure `serve`, as in a container, and falls back to the
+//! broker that other commands use.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -13,9 +13,9 @@ use crate::broker::{address, http};
 use crate::failure::Failure;
 use crate::output::say;
 
-/// What `--help` says below the flags.
-pub(super) const EXAMPLES: &str = "\
-Exit codes: 0 ready (with --live: it answers), 1 not ready or no answer, 2 wrong usage
+/// Text that `--help` prints after the flags.
+pub(super) const EXAMPLES: &str = "Exit codes: 0 ready (with --live: it answers), 1 not ready or \
+    no answer, 2 usage error
 
 Examples:
   qwer-q health
@@ -25,18 +25,18 @@ Examples:
 In a Dockerfile:
   HEALTHCHECK CMD [\"qwer-q\", \"health\"]";
 
-/// What stands in front of an address that is asked by TLS. Without it the broker says whether it
-/// wants that.
+/// Address prefix that selects TLS. Without it, the broker's response indicates whether TLS is
+/// needed.
 const TLS_SCHEME: &str = "https://";
 
 #[derive(Debug, Args)]
 pub(crate) struct HealthArgs {
-    /// Host and port of the broker's HTTP [default: the host of QWERQ_BIND, QWERQ_BROKER or
+    /// Host and port of the broker's HTTP server [default: the host of QWERQ_BIND, QWERQ_BROKER or
     /// 127.0.0.1, and QWERQ_METRICS_PORT or 9877]
     #[arg(long, value_name = "HOST:PORT", env = "QWERQ_HEALTH_ADDRESS", hide_env_values = true, value_parser = given)]
     address: Option<String>,
-    /// Only check that the broker answers, even while it starts or copies data. Use it where a
-    /// failed check ends the container, as in Docker Swarm
+    /// Only check that the broker responds, even during startup or while copying data. Use this
+    /// where a failed check kills the container, as in Docker Swarm
     #[arg(long)]
     live: bool,
 }
@@ -51,7 +51,7 @@ pub(crate) fn run(args: HealthArgs) -> Result<(), Failure> {
                 .map_err(Failure::failed)?
         }
     };
-    // Of a cluster's nodes one that is ready is enough, as for every command.
+    // As for other commands, one ready node is enough.
     let mut outcome = Ok(());
     for address in addresses {
         outcome = ask(&address, args.live);
@@ -87,7 +87,7 @@ fn given(text: &str) -> Result<String, String> {
         None => ("", text.strip_prefix("http://").unwrap_or(text)),
     };
     if rest.contains("://") {
-        return Err("this is not an address of HTTP; write HOST:PORT".to_owned());
+        return Err("this is not an HTTP address; write HOST:PORT".to_owned());
     }
     // A password may have a slash in it.
     address::without_secret(rest.split('?').next().unwrap_or_default())?;

@@ -10,7 +10,7 @@ use crate::commands::Arguments;
 use crate::failure::Failure;
 use crate::output::Output;
 
-/// What `--help` says below the flags.
+/// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "\
 Examples:
   qwer-q man | man -l -
@@ -22,7 +22,7 @@ pub(crate) struct ManArgs {
     /// Command to print the page of, such as `queue create` [default: qwer-q itself]
     #[arg(value_name = "COMMAND", conflicts_with = "out")]
     command: Vec<String>,
-    /// Write the pages of all commands into this folder instead
+    /// Write the pages of all commands into this directory instead
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 }
@@ -62,7 +62,7 @@ fn page(command: &Command) -> Result<Vec<u8>, Failure> {
         .source(concat!("qwer-q ", env!("CARGO_PKG_VERSION")))
         .manual("QWER-Q");
     man.render(&mut page).map_err(|error| {
-        Failure::failed(format!("the page of {} cannot be made: {error}", command.get_name()))
+        Failure::failed(format!("cannot render the man page of {}: {error}", command.get_name()))
     })?;
     Ok(page)
 }

@@ -1,8 +1,8 @@
 //! The command line: every command, one file each. `queue create` is in `queue/create.rs`,
-//! `publish` in `publish.rs`.
+//! `publish` in `publish/mod.rs`.
 //!
-//! The file of a command has its flags, its examples and what it does. The module of a noun such as
-//! `queue` lists its verbs. A file or folder beside them is what only that command needs.
+//! A command's file contains its flags, examples and implementation. A parent module such as
+//! `queue` lists its subcommands and holds their private support code.
 
 mod apply;
 mod audit;
@@ -46,10 +46,10 @@ use crate::failure::Failure;
 
 pub(crate) use help::command_line;
 
-const EXIT_CODES: &str = "\
-`qwer-q COMMAND --help` shows the flags and examples of a command.
+const EXIT_CODES: &str = "`qwer-q COMMAND --help` shows the flags and examples of a command.
 
-Exit codes: 0 done, 1 failed or refused, 2 wrong usage, 3 cannot reach the broker; `status --check`, `outbox status --check` and `apply --dry-run` add 4, `gen verify` 4 and 5
+Exit codes: 0 done, 1 failed or refused, 2 usage error, 3 cannot reach the broker; `status \
+    --check`, `outbox status --check` and `apply --dry-run` add 4, `gen verify` 4 and 5
 
 Examples:
   qwer-q serve
@@ -66,28 +66,28 @@ pub(crate) struct Arguments {
     pub(crate) command: Command,
 }
 
-/// What to do.
+/// The top-level subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run the broker
     #[command(after_help = serve::EXAMPLES)]
     Serve(serve::ServeArgs),
-    /// Run a broker with a small shop at work, to look around
+    /// Run a demo broker with traffic from a sample shop
     #[command(after_help = qwerq_demo::EXAMPLES)]
     Demo(qwerq_demo::DemoArgs),
     /// Make a broker's queues and contracts match qwerq.toml
     #[command(after_help = apply::EXAMPLES)]
     Apply(apply::ApplyArgs),
-    /// Write qwerq.toml and the .proto files from a broker
+    /// Export a broker's setup as qwerq.toml and .proto files
     #[command(after_help = export::EXAMPLES)]
     Export(export::ExportArgs),
     /// List, create, change, show, pause, purge and delete queues
     #[command(after_help = queue::EXAMPLES)]
     Queue(queue::QueueArgs),
-    /// Show, check and roll back contracts; `schema` is the same
+    /// Show, check and roll back contracts (alias: `schema`)
     #[command(visible_alias = "schema", after_help = contract::EXAMPLES)]
     Contract(contract::ContractArgs),
-    /// Publish messages: JSON lines from stdin, a text, or bytes
+    /// Publish messages: JSON lines from stdin, text, or bytes
     #[command(after_help = publish::EXAMPLES)]
     Publish(publish::PublishArgs),
     /// Consume messages, and print each as a line of JSON
@@ -108,25 +108,25 @@ pub(crate) enum Command {
     /// List messages by state; show, retry, reject or drop one
     #[command(after_help = message::EXAMPLES)]
     Message(message::MessageArgs),
-    /// List dead letters, send them back, or remove them
+    /// List, redrive and purge dead letters
     #[command(after_help = dlq::EXAMPLES)]
     Dlq(dlq::DlqArgs),
-    /// Publish a message at set times
+    /// Publish messages on a cron schedule or at an interval
     #[command(after_help = schedule::EXAMPLES)]
     Schedule(schedule::ScheduleArgs),
-    /// Publish messages when a transaction of PostgreSQL commits
+    /// Publish messages when a PostgreSQL transaction commits
     #[command(after_help = qwerq_outbox::EXAMPLES)]
     Outbox(qwerq_outbox::OutboxArgs),
     /// Send a request to a queue and print the reply
     #[command(after_help = call::EXAMPLES)]
     Call(call::CallArgs),
-    /// Show what is wrong, since when, why, and the command that helps
+    /// Show current problems, their causes, and how to fix them
     #[command(after_help = status::EXAMPLES)]
     Status(status::StatusArgs),
     /// Explain why a message, an ordering key or a group is waiting
     #[command(after_help = explain::EXAMPLES)]
     Explain(explain::ExplainArgs),
-    /// Show what happened to a message, in all queues and every state
+    /// Find a message in any queue or state and show its history
     #[command(after_help = find::EXAMPLES)]
     Find(find::FindArgs),
     /// Show, add and remove nodes, and choose the leader
@@ -135,34 +135,34 @@ pub(crate) enum Command {
     /// Create, list, rotate and revoke access tokens
     #[command(after_help = token::EXAMPLES)]
     Token(token::TokenArgs),
-    /// List who changed what, from where, and who was refused
+    /// Show the audit log of changes and denied requests
     #[command(after_help = audit::EXAMPLES)]
     Audit(audit::AuditArgs),
     /// Generate typed clients from contracts
     #[command(after_help = r#gen::EXAMPLES)]
     Gen(r#gen::GenArgs),
-    /// Create certificates for brokers, and their authority
+    /// Create TLS certificates for brokers, and a CA to sign them
     #[command(after_help = cert::EXAMPLES)]
     Cert(cert::CertArgs),
-    /// Measure a broker, and compare it with its machine
+    /// Benchmark a broker against the limits of its machine
     #[command(after_help = qwerq_bench::EXAMPLES)]
     Bench(qwerq_bench::BenchArgs),
     /// Check whether a broker is ready
     #[command(after_help = health::EXAMPLES)]
     Health(health::HealthArgs),
-    /// Write all data of a running broker or cluster to a file
+    /// Back up a running broker or cluster to a file
     #[command(after_help = backup::EXAMPLES)]
     Backup(backup::BackupArgs),
-    /// Check a backup, or make a data directory of it
+    /// Verify a backup, or restore it into a data directory
     #[command(after_help = restore::EXAMPLES)]
     Restore(restore::RestoreArgs),
     /// Find and repair damage in the data of a stopped broker
     #[command(after_help = doctor::EXAMPLES)]
     Doctor(doctor::DoctorArgs),
-    /// Shrink a stopped broker's data, and write its oldest format
+    /// Compact a stopped broker's data into the oldest usable format
     #[command(after_help = compact::EXAMPLES)]
     Compact(compact::CompactArgs),
-    /// Print the completions of commands and flags for a shell
+    /// Print a shell completion script
     #[command(after_help = completions::EXAMPLES)]
     Completions(completions::CompletionsArgs),
     /// Print the man page of a command

@@ -16,7 +16,7 @@ use crate::output::search::SearchReport;
 /// Messages of one request.
 const PAGE: u64 = 256;
 
-/// What `--help` says below the flags.
+/// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "\
 To move messages to another queue or broker, use `qwer-q queue dump` and `qwer-q queue load`.
 
@@ -33,7 +33,7 @@ Examples:
 pub(crate) struct PeekArgs {
     #[command(flatten)]
     queue: QueueArg,
-    /// Show at most this number of messages
+    /// Show at most this many messages
     #[arg(short = 'n', long = "count", value_name = "N", default_value = "10", value_parser = setting::count::<u64>)]
     count: u64,
     /// Begin at this position
@@ -42,7 +42,7 @@ pub(crate) struct PeekArgs {
     /// Show only messages whose payload matches this CEL expression
     #[arg(long = "where", value_name = "EXPRESSION", conflicts_with_all = ["delayed", "delay_key"], value_parser = filter::parse)]
     filter: Option<String>,
-    /// Show the delayed messages instead, in the order in which they fall due
+    /// Show delayed messages instead, ordered by due time
     #[arg(long, conflicts_with = "from_seq")]
     delayed: bool,
     /// Show only the delayed message with this delay key

@@ -1,7 +1,7 @@
-//! What `group create`, `group update` and `queue update` share: the counts of the messages that a
-//! change takes from groups.
+//! Counts the messages that groups would lose through `group create`, `group update` or
+//! `queue update`.
 //!
-//! It is no command. The commands never ask, because scripts use them.
+//! These commands never prompt, because scripts use them.
 
 use std::time::SystemTime;
 

@@ -17,9 +17,9 @@ use super::backup::summary;
 use crate::failure::Failure;
 use crate::output::{self, Output};
 
-/// What `--help` says below the flags.
-pub(super) const EXAMPLES: &str = "\
-The result is the data of a broker that runs alone. A cluster can begin with it.
+/// Text that `--help` prints after the flags.
+pub(super) const EXAMPLES: &str = "Restores the data directory of a standalone broker, which can \
+    also bootstrap a new cluster.
 
 Examples:
   qwer-q restore --from shop.qwerq --check
@@ -31,14 +31,14 @@ pub(crate) struct RestoreArgs {
     /// The file that `qwer-q backup` wrote, or - for stdin
     #[arg(long, value_name = "FILE")]
     from: PathBuf,
-    /// The data directory to fill; it must not have a broker's data
+    /// Data directory to restore into; must not already contain broker data
     #[arg(long, value_name = "DIR", default_value = "./qwerq-data", env = "QWERQ_DATA_DIR")]
     data_dir: PathBuf,
-    /// What becomes of the times of schedules since the backup, which the old broker may have
-    /// published
+    /// How to handle scheduled runs that fell due after the backup, which the old broker may
+    /// already have published
     #[arg(long, value_name = "HOW", default_value = "catch-up")]
     schedules: SchedulesArg,
-    /// Only read the whole file, and say what it holds
+    /// Verify the whole file and summarize its contents, without restoring it
     #[arg(long)]
     check: bool,
     /// Print one JSON object: the manifest, disk_bytes, due_schedules, tokens, expiring, damaged
@@ -48,11 +48,11 @@ pub(crate) struct RestoreArgs {
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum SchedulesArg {
-    /// They count as missed, and are published again
+    /// Treat these runs as missed and publish them again
     CatchUp,
-    /// All schedules are paused, and `schedule resume` drops these times
+    /// Pause all schedules; `schedule resume` then skips these runs
     Pause,
-    /// They are dropped, and the schedules go on with their next time
+    /// Skip these runs and continue with each schedule's next run
     FromNow,
 }
 
@@ -122,11 +122,11 @@ pub(crate) fn run(args: RestoreArgs) -> Result<(), Failure> {
 /// no cluster could begin with them.
 fn dead_letter_damaged(data_dir: &Path) {
     match doctor::repair(data_dir) {
-        // The backup has the same data. If the folder stays, it only takes room.
+        // The backup has the same data. If the folder stays, it only takes disk space.
         Ok(report) => drop(report.set_aside.map(fs::remove_dir_all)),
         Err(error) => output::note(format!(
             "warning: the damaged messages are not dead letters yet: {error}. Run `qwer-q doctor \
-             --repair` before you begin a cluster"
+             --repair` before you bootstrap a cluster"
         )),
     }
 }
@@ -223,7 +223,7 @@ fn failure(error: RestoreError, name: &str) -> Failure {
         RestoreError::NoRoom { .. }
         | RestoreError::Store(StoreError::Full { .. } | StoreError::NewJournal(_)) => {
             Failure::failed(error.to_string()).next_step(
-                "make room on the disk, or choose another --data-dir, and run the command again",
+                "free up disk space, or choose another --data-dir, and run the command again",
             )
         }
         error => Failure::failed(error.to_string()),

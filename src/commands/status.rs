@@ -1,5 +1,5 @@
-//! `qwer-q status`: what is wrong, since when, why, and what helps. The broker finds the troubles
-//! and the words; this prints them.
+//! `qwer-q status`: prints the problems that the broker has diagnosed, with their causes and
+//! suggested fixes.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -17,9 +17,9 @@ use crate::input::interruption::Interruption;
 use crate::input::queue_arg::OptionalQueueArg;
 use crate::output::{self, Output};
 
-/// What `--help` says below the flags.
-pub(super) const EXAMPLES: &str = "\
-The worst trouble comes first, with its age and the commands that help. With a queue, only the troubles of that queue are shown.
+/// Text that `--help` prints after the flags.
+pub(super) const EXAMPLES: &str = "Problems are listed by severity, each with its age and \
+    suggested commands. With a queue, only that queue's problems are shown.
 
 Examples:
   qwer-q status
@@ -40,13 +40,13 @@ const CLEAR: &[u8] = b"\x1b[H\x1b[2J";
 pub(crate) struct StatusArgs {
     #[command(flatten)]
     queue: OptionalQueueArg,
-    /// Exit with 4 if there is trouble
+    /// Exit with 4 if there are problems
     #[arg(long, conflicts_with = "watch")]
     check: bool,
-    /// Show the status again every 2 seconds, until Ctrl-C
+    /// Refresh every 2 seconds, until Ctrl-C
     #[arg(long)]
     watch: bool,
-    /// Show at most this number of troubles, up to 1000
+    /// Show at most this many problems, up to 1000
     #[arg(short = 'n', long = "count", value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     count: u32,
     /// Print one JSON object; with --watch, one line each time
@@ -64,8 +64,8 @@ pub(crate) fn run(args: StatusArgs) -> Result<(), Failure> {
             print(&args, &status)?;
             if status.queues == 0 && status.total == 0 && args.broker.has_token() {
                 output::note(
-                    "no queue was checked; a token needs the right `look` for each queue that \
-                     `status` checks",
+                    "no queue was checked; a token needs the `look` permission for each queue \
+                     that `status` checks",
                 );
             }
             return if args.check && status.total > 0 { Err(Failure::trouble()) } else { Ok(()) };
@@ -121,7 +121,7 @@ async fn ask(args: &StatusArgs, kept: &mut Option<Client>) -> Result<StatusRespo
         .unwrap_or_else(|_| Err(args.broker.unreachable("the broker does not answer")))
 }
 
-/// What any node says about a cluster that has no leader.
+/// Fetches the status from any node, for a cluster without a leader.
 async fn without_leader(args: &StatusArgs) -> Option<StatusResponse> {
     args.broker
         .builder()

@@ -1,5 +1,5 @@
-//! A log and nothing else: messages come over TCP, are appended to a file and synced, and are
-//! counted back to the sender.
+//! A minimal log server used as a baseline: it receives messages over TCP, appends and syncs them,
+//! and replies with a count.
 //!
 //! It has no queues, ids, contracts or frames, so it is the most that a broker with the same commit
 //! could reach here.
@@ -18,7 +18,7 @@ const COUNT_BYTES: usize = 4;
 /// Most bytes that are appended at once.
 const APPENDED_BYTES_MAX: usize = 4 << 20;
 
-/// What a run gave.
+/// The results of one run.
 pub(crate) struct Appended {
     pub(crate) messages: u64,
     /// Appends, each with its sync.
@@ -90,7 +90,7 @@ fn send(
     }
 }
 
-/// Appends whatever has arrived until the sender goes; returns how often.
+/// Appends incoming data until the sender disconnects, and returns the number of appends.
 fn append_all(mut stream: &TcpStream, mut log: Probe, payload_bytes: usize) -> io::Result<u64> {
     stream.set_nodelay(true)?;
     let mut buffer = vec![0; APPENDED_BYTES_MAX.max(payload_bytes)];

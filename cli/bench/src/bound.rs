@@ -1,5 +1,5 @@
-//! `--check FILE`: stated bounds on figures, as multiples of other figures of the same run, so that
-//! they hold on slow machines too.
+//! `--check FILE`: thresholds for measurements, expressed as multiples of other measurements from
+//! the same run, so that they hold on slow machines too.
 //!
 //! docs/bench-check.toml is such a file.
 
@@ -36,21 +36,24 @@ impl Bounds {
         let shown = path.display();
         let text = qwerq_cli_support::input::text::file(path)
             .map_err(|error| Failure::usage(format!("cannot read the bounds {shown}: {error}")))?;
-        Bounds::parse(&text)
-            .map_err(|why| Failure::usage(format!("the bounds {shown} do not read")).excerpt(why))
+        Bounds::parse(&text).map_err(|why| {
+            Failure::usage(format!("the bounds file {shown} is invalid")).excerpt(why)
+        })
     }
 
     fn parse(text: &str) -> Result<Bounds, String> {
         let bounds: Bounds = toml::from_str(text).map_err(|error| error.to_string())?;
         match bounds.bounds.iter().find(|bound| bound.at_least.is_some() == bound.at_most.is_some())
         {
-            Some(bound) => Err(format!("{}: give one of at_least and at_most", bound.figure)),
+            Some(bound) => {
+                Err(format!("{}: set exactly one of at_least and at_most", bound.figure))
+            }
             None => Ok(bounds),
         }
     }
 
-    /// Every bound as a sentence, and whether all hold. A figure that was not measured breaks its
-    /// bound if `all_measured`.
+    /// Every bound as a sentence, and whether all hold. A measurement that was not measured breaks
+    /// its bound if `all_measured`.
     pub(crate) fn check(&self, figures: &Figures, all_measured: bool) -> (Vec<String>, bool) {
         let mut sentences = Vec::new();
         let mut hold = true;

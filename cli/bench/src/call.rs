@@ -17,7 +17,7 @@ const WINDOW_MAX: usize = 1_000;
 /// How long a call may take before the run fails.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a run gave.
+/// The results of one run.
 pub(crate) struct Calls {
     /// From asking to the reply, one call in flight.
     pub(crate) latency: Latency,
@@ -54,7 +54,7 @@ pub(crate) async fn run(
             let payload = call.payload.clone();
             call.reply(Message::new(payload))?;
         }
-        Err(Failure::failed("serving ended before the run did"))
+        Err(Failure::failed("the responder stopped before the run finished"))
     };
     let asking = async {
         let latency = one_at_a_time(&calling, &queue, &load, sample).await?;

@@ -1,5 +1,5 @@
-//! Three nodes on this machine beside a broker alone: the throughput of the one as a multiple of
-//! the other's, in alternating pairs, and how long publishes stop when the leader is killed.
+//! Compares the throughput of three local nodes with a single broker in alternating pairs, and
+//! measures failover time when the leader is killed.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ const PAIRS: usize = 5;
 /// How long publishes go on before the leader is killed, and after.
 const AROUND_A_KILL: Duration = Duration::from_secs(4);
 
-/// What a run gave.
+/// The results of one run.
 pub(crate) struct Cluster {
     /// Messages a second, published to three nodes.
     pub(crate) publish: f64,
@@ -27,7 +27,7 @@ pub(crate) struct Cluster {
     pub(crate) gap: Duration,
 }
 
-/// Measures a cluster of three beside a broker alone.
+/// Measures a cluster of three against a single broker.
 pub(crate) async fn run(
     launch: &Launch,
     load: &Load,

@@ -13,14 +13,14 @@ use crate::target::Target;
 use crate::{call, lanes, publish, round_trip, single, stalls};
 use qwerq_cli_support::failure::Failure;
 
-/// Pairs of a scenario that takes long, unless `--pairs` says otherwise.
+/// Default number of pairs for slow scenarios.
 const SLOW_PAIRS: usize = 3;
 
-/// The name, the value and the unit of each figure of one run.
+/// The name, the value and the unit of each measurement of one run.
 type Values = Vec<(String, f64, &'static str)>;
 
-/// Runs `scenario` with this binary and with `old`. For each figure it adds the medians of both,
-/// and the median of the ratios.
+/// Runs `scenario` with this binary and with `old`. For each measurement it adds the medians of
+/// both, and the median of the ratios.
 pub(crate) async fn run(
     bench: &Bench,
     scenario: Scenario,

@@ -1,8 +1,8 @@
-//! Contracts: what a large one costs beside its compiler, and what many small ones cost.
+//! Measures the cost of one large contract relative to compiling it, and of many small contracts.
 //!
-//! The large one is the largest closure of the public schemas that is one product, if
-//! `cargo xtask corpus` has downloaded it, else one of about the same size that is made here.
-//! Everything is measured from outside: the compiler is the client's, the rest is a request.
+//! The large contract is the largest single-product import closure in the public schema corpus, if
+//! `cargo xtask corpus` has downloaded it, or else a synthetic one of similar size. Compilation
+//! runs in the client, and everything else is timed as a request.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -42,7 +42,7 @@ pub(crate) const MANY: usize = 10_000;
 /// Fields of a small contract.
 const FIELDS: usize = 6;
 
-/// What a large contract costs.
+/// Measurements for one large contract.
 pub(crate) struct Large {
     /// Its text to descriptors, on the client.
     pub(crate) compile: Duration,
@@ -52,7 +52,7 @@ pub(crate) struct Large {
     pub(crate) check: Duration,
 }
 
-/// What many contracts cost.
+/// Measurements for many small contracts.
 pub(crate) struct Many {
     pub(crate) per_second: f64,
     pub(crate) anonymous: u64,
@@ -67,8 +67,8 @@ pub(crate) async fn large(launch: &Launch) -> Result<Large, Failure> {
         Some(corpus) => (corpus.join(FILE), vec![corpus], MESSAGE),
         None => {
             output::note(format!(
-                "{CORPUS} is not here (`cargo xtask corpus` downloads it): the large contract is \
-                 one that is made up"
+                "{CORPUS} is missing (`cargo xtask corpus` downloads it): using a synthetic large \
+                 contract"
             ));
             made = made_up().map_err(|error| {
                 Failure::failed(format!("cannot write the large contract: {error}"))
@@ -121,7 +121,7 @@ pub(crate) async fn many(launch: &Launch) -> Result<Many, Failure> {
     client.close().await?;
     if back.descriptor_set != last.descriptor_set {
         return Err(Failure::failed(format!(
-            "{} came back as another contract after a kill and a restart",
+            "{} has a different contract after a kill and a restart",
             last.queue
         )));
     }

@@ -1,13 +1,14 @@
-//! Which core a thread runs on, so that broker and bench do not share one.
+//! Pins threads to cores, so that the broker and the benchmark do not share one.
 //!
-//! A thread's choice is inherited by the threads and processes that it starts afterwards.
+//! A thread's affinity is inherited by the threads and processes that it starts afterwards.
 
 /// The cores that the broker and the bench have for themselves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cores {
     /// One each.
     Apart { broker: usize, bench: usize },
-    /// The process may use one core only, or the system does not say: nothing is pinned.
+    /// The process may use one core only, or the system does not report affinity: nothing is
+    /// pinned.
     Shared,
 }
 
@@ -52,13 +53,13 @@ fn allowed() -> Vec<usize> {
     )
 }
 
-/// Other systems do not say: nothing is pinned there.
+/// Other systems do not report affinity: nothing is pinned there.
 #[cfg(not(target_os = "linux"))]
 fn allowed() -> Vec<usize> {
     Vec::new()
 }
 
-/// A refusal leaves the thread where it is: the figures are noisier then, not wrong.
+/// Pins the thread to `core`. Failure is ignored, because it only makes results noisier.
 #[cfg(target_os = "linux")]
 fn pin(core: usize) {
     use rustix::thread::{CpuSet, sched_setaffinity};

@@ -1,5 +1,5 @@
-//! Fair turns: how long the messages of one lane wait while another lane has a large backlog and
-//! keeps all workers busy.
+//! Measures fairness: how long the messages of one lane wait while another lane has a large backlog
+//! and keeps all workers busy.
 //!
 //! The workers are those of the Rust client, with no option set. `lanes.rs` makes the backlog.
 
@@ -29,7 +29,8 @@ const SMALL_LANE: &str = "small";
 /// How long the bench waits for a delivery.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Where workers say that they begin with a message, and whether it is one of [`SMALL_LANE`].
+/// Channel on which workers report that they started a message, and whether it is one of
+/// [`SMALL_LANE`].
 type Begins = mpsc::UnboundedSender<(Instant, bool)>;
 
 #[qwerq::consumer("qwerq-bench-lanes")]
@@ -40,7 +41,7 @@ async fn work(_message: Raw, ctx: Ctx, State(begins): State<Begins>) -> Result<(
     Ok(())
 }
 
-/// The times from the publish to the start of its handler, for so many messages beside a backlog.
+/// Measures the time from publish to handler start while another lane has a backlog.
 pub(crate) async fn run(
     launch: &Launch,
     sample: &Sample,
@@ -64,7 +65,7 @@ pub(crate) async fn run(
         match timeout(PATIENCE, begun.recv()).await {
             Ok(Some((at, is_small))) if is_small == small_lane => return Ok(at),
             Ok(Some(_)) => {}
-            _ => return Err(Failure::failed("the workers have got no message for a minute")),
+            _ => return Err(Failure::failed("the workers received no message for a minute")),
         }
     };
     next_of(false).await?;

@@ -1,7 +1,6 @@
-//! Figures: what was measured, and what it stands beside. The report for people and the lines for
-//! programs.
+//! Measurements and their baselines, formatted as a text report or JSON lines.
 //!
-//! A figure's name is stable: bounds in a `--check` file refer to it.
+//! A measurement's name is stable: bounds in a `--check` file refer to it.
 
 use std::collections::BTreeMap;
 
@@ -12,18 +11,18 @@ use qwerq_cli_support::failure::Failure;
 use qwerq_cli_support::output::Output;
 use qwerq_cli_support::output::table::{Table, Way};
 
-/// What was measured under one name.
+/// The samples of one measurement.
 #[derive(Debug, Clone)]
 struct Measured {
     name: String,
     /// One value a measurement.
     values: Vec<f64>,
     unit: &'static str,
-    /// Names of the figures that it stands beside.
+    /// Names of the baselines that this measurement is compared with.
     beside: Vec<String>,
 }
 
-/// A figure as it is reported.
+/// A measurement as it is reported.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 struct Figure<'a> {
     /// Such as `publish.contract.per_s`.
@@ -31,11 +30,11 @@ struct Figure<'a> {
     /// The median, if it was measured more than once.
     value: f64,
     unit: &'static str,
-    /// `value` as a multiple of other figures of the same run.
+    /// `value` as a multiple of other measurements of the same run.
     ratios: BTreeMap<&'a str, f64>,
 }
 
-/// All figures of a run, in the order in which they were first measured.
+/// All measurements of a run, in the order in which they were first measured.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Figures {
     all: Vec<Measured>,

@@ -1,5 +1,4 @@
-//! What a broker holds besides messages: the memory of queues, of connections and of consumers that
-//! have nothing to do.
+//! Measures the memory used by queues, connections and idle consumers.
 
 use qwerq::{ConsumeOptions, QueueOptions};
 
@@ -28,7 +27,7 @@ pub(crate) async fn run(launch: &Launch) -> Result<Holding, Failure> {
     let broker = BrokerProcess::start(&Launch { durability: "none".to_owned(), ..launch.clone() })?;
     let target = Target::of(&broker);
     let mut clients = vec![target.connect(1).await?];
-    // What a first request makes once is not the queues'.
+    // Exclude one-time allocations of the first request from the measurement.
     clients[0].create_queue("first", QueueOptions::default()).await?;
 
     let before = broker.memory_bytes("RssAnon")?;

@@ -1,8 +1,8 @@
 //! The broker under test inside this process, on a disk whose syncs take longer: `serve` has no
 //! switch for that.
 //!
-//! It has a runtime of its own on the broker's core. When the value goes it is stopped, and its
-//! directory is removed.
+//! It has a runtime of its own on the broker's core. On drop, it is stopped, and its directory is
+//! removed.
 
 use std::sync::mpsc;
 use std::thread::JoinHandle;
@@ -46,7 +46,7 @@ impl InsideBroker {
             }
             Err(mpsc::RecvError) => Err(match thread.join() {
                 Ok(Err(failure)) => failure,
-                _ => Failure::failed("the broker ended before it was ready"),
+                _ => Failure::failed("the broker exited before it was ready"),
             }),
         }
     }
@@ -68,9 +68,8 @@ fn run(
     ready: mpsc::Sender<Addresses>,
     stopped: oneshot::Receiver<()>,
 ) -> Result<(), Failure> {
-    let failed = |error: &dyn std::fmt::Display| {
-        Failure::failed(format!("the broker does not run: {error}"))
-    };
+    let failed =
+        |error: &dyn std::fmt::Display| Failure::failed(format!("the broker failed: {error}"));
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -79,7 +78,7 @@ fn run(
         // Whoever waited for it may have given up.
         let _ = ready.send(addresses);
     };
-    // A sender that has gone says stop as well.
+    // A dropped sender also stops the broker.
     let stop = async { drop(stopped.await) };
     let served: Result<(), ServeError> =
         runtime.block_on(qwerq_broker::serve(config, front_ends, on_ready, stop));
@@ -90,7 +89,7 @@ fn run(
 impl Drop for InsideBroker {
     fn drop(&mut self) {
         drop(self.stop.take());
-        // What it measured is known; how it ended changes nothing.
+        // The measurements are complete, so the thread's result is irrelevant.
         let _ = self.thread.take().map(JoinHandle::join);
     }
 }

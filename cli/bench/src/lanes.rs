@@ -1,7 +1,7 @@
-//! What lanes cost: the rate at which a backlog is worked off, its memory, and the time from a kill
-//! to the first delivery.
+//! Measures the overhead of lanes: the rate at which a backlog is drained, its memory, and the time
+//! from a kill to the first delivery.
 //!
-//! Each backlog has a broker of its own, and stands beside one without lanes. `fairness.rs`
+//! Each backlog has a broker of its own, and is compared with one without lanes. `fairness.rs`
 //! measures what lanes are for.
 
 use std::time::{Duration, Instant};
@@ -33,9 +33,9 @@ const WINDOW: usize = 4_096;
 pub(crate) enum Layout {
     /// There are none.
     Plain,
-    /// So many lanes, of which each message has the next.
+    /// Messages rotate through this many lanes.
     Mixed(u64),
-    /// One lane after the other, each with so many messages.
+    /// One lane after the other, each with the given number of messages.
     Sorted(u64),
 }
 
@@ -109,7 +109,7 @@ pub(crate) async fn rates(
 pub(crate) struct Restart {
     /// From the kill on.
     pub(crate) first_delivery: Duration,
-    /// `RssAnon` after that delivery. `None`: the system does not say.
+    /// `RssAnon` after that delivery. `None` if the system does not report it.
     pub(crate) anonymous_bytes: Option<u64>,
 }
 

@@ -38,7 +38,7 @@ impl Latency {
         self.nanoseconds.len()
     }
 
-    /// The latency that so many percent stay within, in microseconds.
+    /// Returns the latency at `percentile`, in microseconds.
     pub(crate) fn percentile_us(&self, percentile: f64) -> f64 {
         let nanoseconds = self.nanoseconds.value_at_percentile(percentile);
         Duration::from_nanos(nanoseconds).as_secs_f64() * 1e6

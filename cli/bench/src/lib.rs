@@ -1,8 +1,8 @@
-//! `qwer-q bench`: a broker beside the machine that it runs on.
+//! `qwer-q bench`: benchmarks a broker against the machine that it runs on.
 //!
-//! This file has the flags and the order of things. What the machine can do is in `machine.rs`,
-//! what is measured in `scenario.rs`, how it is reported in `figure.rs`, what is demanded in
-//! `bound.rs`. It measures what users get: through the crate `qwerq`.
+//! This file defines the flags and drives the run. `machine.rs` measures the baselines,
+//! `scenario.rs` defines the scenarios, `figure.rs` reports results, and `bound.rs` checks
+//! thresholds. Load goes through the public `qwerq` client.
 
 // `output` keeps text from clients from acting on the terminal, and `println!` would bypass it.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -62,13 +62,14 @@ use process::Launch;
 use scenario::{Bench, Scenario};
 use target::Target;
 
-/// How long each of the machine's own figures is measured.
+/// How long each machine baseline is measured.
 const MACHINE_TIME: Duration = Duration::from_millis(400);
 
-/// What `--help` says below the flags.
-pub const EXAMPLES: &str = "\
-Without --broker the command starts a broker of the same binary on a temporary directory. The broker runs on one core, the bench on another.
-Every figure is compared with the machine's own: appends with fdatasync, and a TCP ping-pong.
+/// Text that `--help` prints after the flags.
+pub const EXAMPLES: &str = "Without --broker the command starts a broker of the same binary on a \
+    temporary directory. The broker runs on one core, the bench on another.
+Every measurement is compared with a machine baseline: appends with fdatasync, and a TCP \
+    ping-pong.
 
 Examples:
   qwer-q bench
@@ -78,20 +79,20 @@ Examples:
   qwer-q bench --json --check docs/bench-check.toml
   qwer-q bench --scenario publish --compare ./qwer-q.old";
 
-/// The flags of the command.
+/// Arguments of `qwer-q bench`.
 #[derive(Debug, Args)]
 pub struct BenchArgs {
     /// What to measure; can be repeated [default: all but bare-log, sizes, stalls, records and
     /// find]
     #[arg(long, value_enum)]
     scenario: Vec<Scenario>,
-    /// Bytes of a message's payload
+    /// Payload size in bytes
     #[arg(long, value_name = "N", default_value_t = 256, value_parser = setting::count::<usize>)]
     payload_bytes: usize,
     /// Publishes in flight per connection
     #[arg(long, value_name = "N", default_value_t = 1_024, value_parser = setting::count::<usize>)]
     window: usize,
-    /// Number of connections that publish, and of those that consume
+    /// Number of publishing connections, and also of consuming connections
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = setting::count::<usize>)]
     connections: usize,
     /// Number of queues that the connections use
@@ -110,8 +111,8 @@ pub struct BenchArgs {
     /// How long each scenario sends
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = duration::parse)]
     duration: Duration,
-    /// Send this number of messages instead of sending for a time. For stalls, fairness, lanes and
-    /// memory: the backlog, for find: the records; everything else is in proportion
+    /// Send this many messages instead of running for a duration. Sets the backlog for stalls,
+    /// fairness, lanes and memory, and the record count for find; other sizes scale with it
     #[arg(long, value_name = "N", conflicts_with = "duration", value_parser = setting::count::<u64>)]
     messages: Option<u64>,
     /// Only with a contract
@@ -123,19 +124,19 @@ pub struct BenchArgs {
     /// Durability of the broker that the bench starts
     #[arg(long, value_name = "MODE", default_value = "fsync", value_parser = ["fsync", "interval", "none"])]
     durability: String,
-    /// Make each sync this much longer, as on a slower disk; the broker then runs inside this
+    /// Add this delay to each sync to simulate a slower disk; the broker then runs inside this
     /// process
     #[arg(long, value_name = "DURATION", default_value = "0", hide_default_value = true, value_parser = duration::parse)]
     #[arg(conflicts_with_all = ["broker", "compare"])]
     disk_delay: Duration,
-    /// Folder for data directories, on the disk that you want to measure [default: the system's
-    /// folder for temporary files]
+    /// Directory for data directories, on the disk that you want to measure [default: the system's
+    /// directory for temporary files]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// Print one JSON object per figure and line
+    /// Print one line of JSON per measurement
     #[arg(long)]
     json: bool,
-    /// File of bounds; if a figure is out of bounds, the command names it and the exit code is 1
+    /// File of thresholds; report each measurement that violates one, and exit with 1
     #[arg(long, value_name = "FILE")]
     check: Option<PathBuf>,
     /// Compare with an older binary; the two run alternately
@@ -150,13 +151,13 @@ pub struct BenchArgs {
     /// Token of that broker
     #[arg(long, value_name = "TOKEN", env = "QWERQ_AUTH_TOKEN", hide_env_values = true)]
     auth_token: Option<Secret>,
-    /// PEM file with the only authority that is trusted to sign that broker's certificate, instead
-    /// of the system's [env: QWERQ_TLS_CA]
+    /// PEM file with the CA to trust for that broker's certificate, instead of the system's CAs
+    /// [env: QWERQ_TLS_CA]
     #[arg(long, value_name = "FILE")]
     tls_ca: Option<PathBuf>,
 }
 
-/// Measures the scenarios, and prints the figures.
+/// Runs the scenarios and prints the measurements.
 ///
 /// # Errors
 /// A scenario cannot run, or a figure is out of the bounds of `--check`.
@@ -179,7 +180,7 @@ fn prepare(args: &BenchArgs, server: Server) -> Result<Bench, Failure> {
         .find(|scenario| !args.disk_delay.is_zero() && scenario.needs_a_process())
     {
         let text = format!(
-            "--disk-delay does not measure {}: its broker must be a process of its own",
+            "--disk-delay cannot be used with {}: its broker must run as a separate process",
             name(*scenario)
         );
         return Err(Failure::usage(text));
@@ -191,7 +192,7 @@ fn prepare(args: &BenchArgs, server: Server) -> Result<Bench, Failure> {
     }
     let cores = Cores::available();
     if cores == Cores::Shared {
-        output::note("only one core: broker and bench share it, so the figures are low");
+        output::note("only one core: broker and bench share it, so results will be lower");
     }
     let directory = args.dir.clone().unwrap_or_else(std::env::temp_dir);
     warn_if_in_memory(&directory);
@@ -281,9 +282,8 @@ async fn measure_all(
     measure_machine(probe, bench, figures).map_err(machine_failure)
 }
 
-/// What was asked for; a broker that runs already cannot be killed, its memory is not ours to read,
-/// where its HTTP is is not known, thousands of queues are not ours to make, and a cluster is
-/// started for itself.
+/// Returns the scenarios to run. With an external broker, omits those that kill it, read its
+/// memory, need its HTTP port, create thousands of queues, or start a cluster.
 fn scenarios(args: &BenchArgs) -> Vec<Scenario> {
     let all = match args.compare {
         Some(_) => vec![Scenario::Publish],
@@ -342,13 +342,13 @@ fn report(args: &BenchArgs, figures: &Figures) -> Result<(), Failure> {
     output.flush()
 }
 
-/// The verdicts go to stderr, so that stdout stays figures alone.
+/// The verdicts go to stderr, so that stdout contains only measurements.
 fn check(bounds: &Bounds, figures: &Figures, all_measured: bool) -> Result<(), Failure> {
     let (sentences, hold) = bounds.check(figures, all_measured);
     for sentence in sentences {
         output::note(sentence);
     }
-    if hold { Ok(()) } else { Err(Failure::failed("a bound is broken")) }
+    if hold { Ok(()) } else { Err(Failure::failed("a measurement is out of bounds")) }
 }
 
 fn name(scenario: Scenario) -> String {
@@ -363,7 +363,7 @@ fn warn_if_in_memory(directory: &Path) {
     if in_memory {
         let shown = directory.display();
         output::note(format!(
-            "{shown} is in memory: syncs cost nothing there; name a disk by --dir"
+            "{shown} is in memory: syncs cost nothing there; choose a directory on disk with --dir"
         ));
     }
 }

@@ -1,4 +1,4 @@
-//! How much of what a scenario sends: sizes, windows, connections, and when it ends.
+//! Load parameters of a scenario: payload size, window, connections and stop condition.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use qwerq::Client;
 use qwerq_cli_support::broker::contract::JsonContract;
 use qwerq_cli_support::failure::Failure;
 
-/// What the flags of `bench` say about the load.
+/// Load parameters from the `bench` flags.
 #[derive(Debug, Clone)]
 pub(crate) struct Load {
     pub(crate) payload_bytes: usize,
@@ -21,7 +21,7 @@ pub(crate) struct Load {
     pub(crate) groups: usize,
     /// Different ordering keys; 0: none.
     pub(crate) keys: usize,
-    /// Messages a second over all connections; none: as fast as it goes.
+    /// Messages per second across all connections; `None` is unlimited.
     pub(crate) rate: Option<f64>,
     pub(crate) until: Until,
     /// Its queues keep a record of each finished message.

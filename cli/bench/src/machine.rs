@@ -1,5 +1,5 @@
-//! What the machine itself can do, measured in the same run as the broker: appends with fdatasync,
-//! and a bare TCP ping-pong.
+//! Machine baselines, measured in the same run as the broker: appends with fdatasync, and a bare
+//! TCP ping-pong.
 //!
 //! The appends go over a file that was written before, as the journal's recycled segments were:
 //! extending a file costs the file system a second flush. Nothing here knows the broker.
@@ -19,7 +19,7 @@ use crate::load::Pace;
 /// Messages in one append, as the report states them.
 pub(crate) const BATCHES: [usize; 4] = [1, 16, 256, 1_024];
 
-/// The name of the figures of [`Probe::appends_when_due`].
+/// The name of the measurements of [`Probe::appends_when_due`].
 pub(crate) const AT_RATE: &str = "machine.append_at_rate";
 
 /// Bytes of the recycled file.
@@ -32,7 +32,7 @@ const LARGE_BYTES: usize = 4 << 20;
 pub(crate) struct Appends {
     pub(crate) batch: usize,
     pub(crate) per_second: f64,
-    /// Of one append with its fdatasync.
+    /// Latency of one append with its fdatasync.
     pub(crate) latency: Latency,
 }
 
@@ -81,7 +81,7 @@ impl Probe {
         Ok(Appends { batch, per_second: messages / (last - started).as_secs_f64(), latency })
     }
 
-    /// Appends messages when they are due, all that wait with one write and one sync. Gives the
+    /// Appends messages when they are due, all that wait with one write and one sync. Returns the
     /// time from due to synced of each.
     pub(crate) fn appends_when_due(&mut self, mut pace: Pace) -> io::Result<Latency> {
         let max = (LARGE_BYTES / self.payload_bytes).max(1);

@@ -1,5 +1,4 @@
-//! Memory and disk: idle, with messages queued, and how soon the broker is back after a kill with
-//! them.
+//! Measures memory and disk usage when idle and with a backlog, and restart time after a kill.
 
 use std::time::Duration;
 
@@ -51,7 +50,7 @@ pub(crate) async fn run(
     let queued = depth(&Target::of(&broker), &load.queue_names()[0]).await?;
     if queued != messages {
         return Err(Failure::failed(format!(
-            "{messages} messages were acknowledged, {queued} are there after a kill and a restart"
+            "{messages} messages were acknowledged, but {queued} remain after a kill and a restart"
         )));
     }
     Ok(Memory { idle, empty_files, queued, queued_anonymous, queued_files, ready_after_kill })

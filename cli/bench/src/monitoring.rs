@@ -1,5 +1,5 @@
-//! What it costs to be watched: throughput beside somebody who scrapes and somebody who follows the
-//! events, throughput beside an open dashboard, and a scrape of many queues.
+//! Measures monitoring overhead: throughput with a metrics scraper and an event subscriber,
+//! throughput with an open dashboard, and the time to scrape many queues.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -59,11 +59,11 @@ fn scrape(address: &str) -> Result<usize, Failure> {
         .map_err(|error| Failure::failed(format!("no metrics from http://{address}: {error}")))?;
     match answer.status {
         200 => Ok(answer.body.len()),
-        status => Err(Failure::failed(format!("http://{address}/metrics says {status}"))),
+        status => Err(Failure::failed(format!("http://{address}/metrics returned {status}"))),
     }
 }
 
-/// How somebody watches.
+/// The kind of monitoring client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Eye {
     /// A scraper of /metrics, and a program that follows all events.
@@ -73,7 +73,7 @@ pub(crate) enum Eye {
     Dashboard,
 }
 
-/// Somebody who watches a broker until the value goes.
+/// A client that monitors a broker until it is dropped.
 pub(crate) struct Watcher {
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
@@ -82,8 +82,8 @@ pub(crate) struct Watcher {
 impl Watcher {
     /// Watches the broker whose HTTP is there.
     pub(crate) fn start(address: &str, eye: Eye) -> Result<Watcher, Failure> {
-        // Once before anything is measured: an address that is wrong is said, and does not look
-        // like watching that costs nothing.
+        // Connect before measuring, so that a wrong address fails instead of appearing as zero
+        // overhead.
         let events = follow(address).map_err(|error| {
             Failure::failed(format!("no events from http://{address}: {error}"))
         })?;

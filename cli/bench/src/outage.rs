@@ -1,7 +1,7 @@
 //! A backlog after an outage: every message was nacked four times before its consumers could work
 //! again.
 //!
-//! The same backlog without an outage is drained beside it, so that the figure is a ratio.
+//! The same backlog without an outage is drained for comparison, so the result is a ratio.
 
 use std::time::{Duration, Instant};
 
@@ -91,7 +91,7 @@ async fn fail(client: &Client, queue: &str) -> Result<(), Failure> {
     Ok(subscription.close().await?)
 }
 
-/// Acknowledges so many messages; gives the time that it took.
+/// Acknowledges the given number of messages; gives the time that it took.
 pub(crate) async fn drain(
     client: &Client,
     queue: &str,

@@ -1,9 +1,9 @@
 //! The broker under test: a process of this binary (or an older one) on ports that it chooses and a
 //! directory of its own.
 //!
-//! It is killed and its directory removed when the value goes, however the bench ends. Nodes of a
-//! cluster have to know each other's ports before they start; they are started again if somebody
-//! takes one meanwhile.
+//! It is killed and its directory removed on drop, however the bench ends. Nodes of a cluster have
+//! to know each other's ports before they start; they are started again if another process takes
+//! one meanwhile.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -41,7 +41,7 @@ impl Launch {
         tempfile::Builder::new().prefix("qwerq-bench-").tempdir_in(&self.directory).map_err(
             |error| {
                 let directory = self.directory.display();
-                Failure::failed(format!("cannot make a data directory in {directory}: {error}"))
+                Failure::failed(format!("cannot create a data directory in {directory}: {error}"))
                     .next_step("name a writable one with --dir")
             },
         )
@@ -52,7 +52,7 @@ impl Launch {
 pub(crate) struct BrokerProcess {
     launch: Launch,
     child: Child,
-    /// As the broker says them when it is ready.
+    /// The addresses from the broker's ready line.
     addresses: Option<Addresses>,
     data: tempfile::TempDir,
     /// Further flags of `serve`.
@@ -209,10 +209,10 @@ impl BrokerProcess {
         }
     }
 
-    /// Reads what the broker has said of its addresses; an error if it has ended.
+    /// Reads the addresses that the broker has printed. Fails if it has exited.
     fn look(&mut self) -> Result<(), Failure> {
         if let Ok(Some(status)) = self.child.try_wait() {
-            return Err(self.why_not(format!("the broker ended with {status}")));
+            return Err(self.why_not(format!("the broker exited with {status}")));
         }
         if self.addresses.is_none() {
             self.addresses = fs::read_to_string(ready_file(self.data.path()))
@@ -225,13 +225,13 @@ impl BrokerProcess {
     fn log(&self) -> String {
         let mut log = String::new();
         if let Ok(mut file) = File::open(self.data.path().with_extension("log")) {
-            // What can be read is shown; the cause stands without it.
+            // The log is only extra context, so ignore read errors.
             let _ = file.read_to_string(&mut log);
         }
         log
     }
 
-    /// Whether it ended because somebody else had taken a port of its own.
+    /// Returns whether the broker exited because one of its ports was in use.
     fn lacked_a_port(&self) -> bool {
         self.log().contains("in use")
     }
@@ -259,7 +259,7 @@ impl Drop for BrokerProcess {
     }
 }
 
-/// What the broker writes to stdout: one line, when it is ready.
+/// Path of the file that captures the broker's stdout, which is its ready line.
 fn ready_file(data: &Path) -> PathBuf {
     data.with_extension("ready")
 }
@@ -279,7 +279,7 @@ fn spawn(launch: &Launch, data: &Path, flags: &[String]) -> Result<Child, Failur
     let ready = File::create(ready_file(data)).map_err(cannot)?;
     let mut command = Command::new(&launch.binary);
     for (name, _) in std::env::vars_os() {
-        // The bench measures what its own flags say, not what this shell has set.
+        // Keep the shell's settings from affecting the benchmark.
         if name.to_string_lossy().starts_with("QWERQ_") {
             command.env_remove(name);
         }

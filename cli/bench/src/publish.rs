@@ -17,7 +17,7 @@ pub(crate) const CHUNK: u64 = 128;
 /// How long a broker is warmed up.
 const WARM_UP: Duration = Duration::from_millis(700);
 
-/// What a run of publishes gave.
+/// The results of a publish run.
 pub(crate) struct Publishes {
     pub(crate) messages: u64,
     pub(crate) elapsed: Duration,

@@ -98,7 +98,7 @@ impl Bench {
         );
         if kept != ended {
             return Err(Failure::failed(format!(
-                "{ended} messages were acknowledged, and {kept} records are there after a kill"
+                "{ended} messages were acknowledged, but {kept} records remain after a kill"
             )));
         }
         figures.add("find.records", kept as f64, "msg");
@@ -119,7 +119,7 @@ impl Bench {
         Ok(client.close().await?)
     }
 
-    /// Publishes so many messages, and acknowledges them.
+    /// Publishes the given number of messages, and acknowledges them.
     async fn finish(&self, target: &Target, load: &Load, messages: u64) -> Result<(), Failure> {
         let (client, queue) = (target.connect(load.window).await?, load.queue_names().remove(0));
         let mut left = messages;
@@ -138,7 +138,7 @@ impl Bench {
     }
 }
 
-/// How long one FIND takes. It must have so many hits.
+/// Times one FIND, which must return `hits` results.
 async fn search_ms(client: &Client, queue: &str, value: &str, hits: usize) -> Result<f64, Failure> {
     let started = Instant::now();
     let found = client

@@ -14,7 +14,7 @@ use qwerq_cli_support::failure::Failure;
 /// Unsettled messages of one subscription.
 const PREFETCH: u32 = 4_096;
 
-/// What a run gave.
+/// The results of one run.
 pub(crate) struct RoundTrips {
     /// Messages that went all the way, in every group.
     pub(crate) messages: u64,
@@ -54,7 +54,7 @@ pub(crate) async fn run(
     let (published_sender, published) = tokio::sync::oneshot::channel();
     let publishing = async {
         let published = publish::publish(&publishers, load, sample).await?;
-        // The counter has gone only if it failed, and says so itself.
+        // The counter exits early only on failure, which it reports itself.
         let _ = published_sender.send(published.messages);
         Ok::<u64, Failure>(published.messages)
     };
@@ -98,7 +98,7 @@ async fn count(
     Ok(())
 }
 
-/// Acknowledges whatever comes and says how many when that is confirmed.
+/// Acknowledges every delivery, and reports the count once it is confirmed.
 async fn consume(
     client: Client,
     queue: String,

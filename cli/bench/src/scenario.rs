@@ -1,4 +1,4 @@
-//! The scenarios by name, and the figures that each one gives.
+//! The named scenarios and the measurements that each produces.
 //!
 //! Each runs on a broker of its own, unless `--broker` names one; the measuring is in the
 //! scenario's file.
@@ -26,19 +26,19 @@ use qwerq_cli_support::failure::Failure;
 /// What `--scenario` names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Scenario {
-    /// Publish within the window
+    /// Publish throughput with --window publishes in flight
     Publish,
     /// Publish, deliver, acknowledge each message
     RoundTrip,
-    /// The same with ten consumer groups that each get every message
+    /// Round trips with ten consumer groups that each get every message
     Groups,
-    /// The same with 100,000 different ordering keys
+    /// Round trips with 100,000 different ordering keys
     Keys,
-    /// A backlog of which every message was nacked four times, drained beside one without
+    /// Drain a backlog in which every message was nacked four times, compared with a fresh backlog
     Outage,
     /// How long one lane's messages wait while another lane has 900,000 and all workers are busy
     Fairness,
-    /// A backlog in 10,000 lanes beside one without; memory and restart with 100,000 lanes
+    /// A backlog in 10,000 lanes compared with no lanes; memory and restart with 100,000 lanes
     Lanes,
     /// One message in flight, publish to deliver
     Latency,
@@ -54,18 +54,18 @@ pub(crate) enum Scenario {
     /// Throughput while metrics and events are watched, or a dashboard is open, and a scrape of
     /// 20,000 queues
     Monitoring,
-    /// Registering and checking a large contract beside its compiler, and 10,000 small ones
+    /// Register and check a large contract, compared with compiling it; also 10,000 small contracts
     Contracts,
-    /// Three nodes on this machine beside a broker alone, and the gap when the leader is killed
+    /// Three local nodes compared with a single broker, and failover time when the leader is killed
     Cluster,
-    /// TLS beside plain connections, and how long a publish waits while 1,000 clients a second
-    /// connect
+    /// TLS compared with plain connections, and how long a publish waits while 1,000 clients a
+    /// second connect
     Tls,
-    /// Send, receive and delete in batches of ten by the SQS port, beside the same by REST
+    /// Send, receive and delete in batches of ten over SQS, compared with REST
     Sqs,
-    /// A log over TCP that appends and syncs messages and does nothing else
+    /// Baseline: a minimal TCP server that only appends and syncs messages
     BareLog,
-    /// Publish messages of 16 B to 64 KiB, beside what the disk takes
+    /// Publish messages of 16 B to 64 KiB, compared with raw disk throughput
     Sizes,
     /// How long a publish waits while others disconnect, list, delete and so on, with 5 million
     /// messages and 100,000 queues
@@ -138,13 +138,13 @@ const KEYS: usize = 100_000;
 /// Bytes of the payloads of the scenario `sizes`.
 const SIZES: [usize; 6] = [16, 256, 1 << 10, 4 << 10, 16 << 10, 64 << 10];
 
-/// The figure of the bare log that others stand beside.
+/// Name of the bare log baseline.
 const BARE_LOG: &str = "bare_log.per_s";
 
-/// The figure that the latency of a synced message stands beside.
+/// Name of the baseline for the latency of a synced message.
 const ONE_APPEND: &str = "machine.append_1.p50_us";
 
-/// What all scenarios need to run.
+/// Configuration shared by all scenarios.
 pub(crate) struct Bench {
     pub(crate) launch: Launch,
     /// A broker that `--broker` named; the bench starts its own otherwise.
@@ -169,7 +169,7 @@ enum Host {
 }
 
 impl Bench {
-    /// Runs one scenario and adds its figures.
+    /// Runs one scenario and adds its measurements.
     pub(crate) async fn run(
         &self,
         scenario: Scenario,
@@ -333,7 +333,8 @@ impl Bench {
         Ok(())
     }
 
-    /// With fsync beside one append, without any sync beside the ping-pong.
+    /// Measures latency with fsync against one append, and without syncing against the TCP
+    /// ping-pong.
     async fn latency(&self, figures: &mut Figures) -> Result<(), Failure> {
         let contract = self.contracts.contains(&true);
         let durabilities: &[&str] = match (&self.given, self.launch.durability.as_str()) {
@@ -558,8 +559,8 @@ pub(crate) fn contract_word(contract: bool) -> &'static str {
     if contract { "contract" } else { "plain" }
 }
 
-/// p50, p99 and p99.9. The first stands beside the machine's figures, and with a rate the first two
-/// stand beside its appends at that rate.
+/// Adds p50, p99 and p99.9. p50 is compared with the machine baselines; with a rate, p50 and p99
+/// are compared with appends at that rate.
 pub(crate) fn add_latency(figures: &mut Figures, name: &str, latency: &Latency, beside: &[&str]) {
     let at_rate = ["p50_us", "p99_us"].map(|figure| format!("{}.{figure}", machine::AT_RATE));
     let [p50, p99] = at_rate.each_ref().map(|figure| {

@@ -1,5 +1,5 @@
-//! One message in flight: from handing it to the publisher until the consumer has it. With a rate,
-//! from when it was due.
+//! Measures publish-to-delivery latency with one message in flight. With a rate, latency counts
+//! from the scheduled send time.
 
 use std::collections::VecDeque;
 use std::time::Instant;

@@ -1,5 +1,5 @@
-//! The SQS port beside REST: each connection sends ten messages, receives ten and deletes them,
-//! again and again.
+//! Compares the SQS API with REST: each connection sends ten messages, receives ten and deletes
+//! them, again and again.
 //!
 //! Both sides have the same broker, new queues with the same options, the same text as payload, and
 //! connections that stay open. The client is written by hand, because an SDK would take more time
@@ -132,7 +132,7 @@ impl Client {
             while left > 0 {
                 let leased = self.receive(left)?;
                 if leased.is_empty() {
-                    return Err(io::Error::other("messages that were sent did not come"));
+                    return Err(io::Error::other("some sent messages were never received"));
                 }
                 left -= leased.len() as u64;
                 self.delete(&leased)?;
@@ -231,7 +231,7 @@ impl Client {
         let length =
             head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
         let mut answer =
-            vec![0; length.ok_or_else(|| io::Error::other("the answer has no length"))?];
+            vec![0; length.ok_or_else(|| io::Error::other("the response has no Content-Length"))?];
         self.stream.read_exact(&mut answer)?;
         if !head.starts_with("HTTP/1.1 200 ") {
             return Err(io::Error::other(String::from_utf8_lossy(&answer)));

@@ -1,8 +1,8 @@
-//! How long a client's publish waits while somebody else makes the broker do something large.
+//! Measures publish latency while other clients run expensive operations.
 //!
 //! One client publishes message after message on a connection and a thread of its own. Meanwhile
 //! others disconnect, list, delete and so on, each on a broker that holds millions of messages and
-//! a hundred thousand queues. What is told is the wait of the first client.
+//! a hundred thousand queues. The result is the latency of the first client.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -55,7 +55,8 @@ impl Sizes {
         trickling: 3_000,
     };
 
-    /// With a stream of so many messages, and everything else as much smaller or larger.
+    /// With a stream of the given number of messages, and everything else as much smaller or
+    /// larger.
     pub(crate) fn of(stream: Option<u64>) -> Sizes {
         let full = Sizes::FULL;
         let Some(stream) = stream else { return full };
@@ -208,7 +209,7 @@ async fn pause(time: Duration) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Makes queues and messages; gives back when those that expire do so.
+/// Creates queues and messages, and returns when the expiring messages will expire.
 async fn fill(target: &Target, sizes: Sizes) -> Result<Instant, Failure> {
     let client = target.connect(WINDOW).await?;
     let unlimited = || QueueOptions {
@@ -385,8 +386,8 @@ async fn checkpoint(target: &Target) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Watches a publisher while something happens. If that fails, as with an older broker that gives
-/// up a client, it is said, and the waits count.
+/// Times a publisher during an operation. If the operation fails, as when an older broker drops a
+/// client, the error is reported and the timings still count.
 async fn during(
     name: &'static str,
     target: &Target,
@@ -414,7 +415,7 @@ impl Watched {
         let (target, stopped) = (target.clone(), Arc::clone(&stop));
         // A thread of its own: what others get is decoded on the bench's.
         let thread = std::thread::spawn(move || broker::block_on(watch(&target, &stopped, &began)));
-        // It has ended if it says nothing; `stop` tells why.
+        // A closed channel means that the thread exited; `stop` reports why.
         let _ = beginning.recv();
         Ok(Watched { stop, thread })
     }

@@ -69,13 +69,13 @@ impl Target {
         }
     }
 
-    /// Journal batches so far, each one durable commit, if the broker says.
+    /// Journal batches so far, each one durable commit, if the broker reports them.
     pub(crate) fn commits(&self) -> Option<f64> {
         let metrics = http::get(self.http_address.as_deref()?, "/metrics").ok()?;
         sample(&metrics.body, "qwerq_journal_batch_entries_count")
     }
 
-    /// Checkpoints so far, if the broker says.
+    /// Checkpoints so far, if the broker reports them.
     pub(crate) fn checkpoints(&self) -> Option<f64> {
         let metrics = http::get(self.http_address.as_deref()?, "/metrics").ok()?;
         sample(&metrics.body, "qwerq_checkpoint_seconds_count")

@@ -1,5 +1,5 @@
-//! What TLS costs: publishing and one message in flight beside a broker without it, and how long a
-//! publish waits while others shake hands.
+//! Measures TLS overhead: throughput and latency compared with plaintext, and publish latency
+//! during concurrent handshakes.
 
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -152,7 +152,7 @@ async fn waits(target: &Target, sample: &Sample) -> Result<Latency, Failure> {
     Ok(latency)
 }
 
-/// Clients that connect, shake hands and leave, until the value goes.
+/// Clients that connect, shake hands and leave, until this value is dropped.
 struct Handshakes {
     began: Instant,
     made: Arc<AtomicU64>,

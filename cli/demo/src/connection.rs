@@ -1,6 +1,6 @@
-//! The connection of one of the shop's services. The shop must know that the broker has done all
-//! that it was asked before the clock skips, and the client library keeps its own timers in real
-//! time. So this is the protocol in its simplest form: send, and wait for all replies.
+//! A minimal protocol client for the shop's services: it sends requests and waits for all replies.
+//! The shop must know that the broker has finished every request before the clock skips ahead, and
+//! the regular client's timers run in real time.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -60,7 +60,7 @@ impl Connection {
         encode_frame(&mut self.unsent, opcode, Some(self.last_request), request);
     }
 
-    /// Sends the requests and waits for their replies. Gives the last refusal among them.
+    /// Sends the requests and waits for their replies. Returns the last refusal among them.
     pub(crate) fn finish(&mut self) -> io::Result<Option<wire::Error>> {
         self.stream.write_all(&std::mem::take(&mut self.unsent))?;
         let mut refusal = None;
@@ -94,8 +94,8 @@ impl Connection {
         self.finish()?.map_or(Ok(()), |refusal| Err(io::Error::other(refusal.message)))
     }
 
-    /// Does what a client library does: gives back what has not begun, and forgets the leases that
-    /// have ended.
+    /// Handles a recall like a client library: releases unstarted messages and forgets ended
+    /// leases.
     fn follow(&mut self, recall: &wire::Recall) -> io::Result<()> {
         let waiting =
             self.inbox.extract_if(.., |message| recall.lease_ids.contains(&message.lease_id));

@@ -1,4 +1,4 @@
-//! `qwer-q demo`: a broker on a temporary folder, with a small shop at work and in trouble.
+//! `qwer-q demo`: a broker in a temporary directory, with simulated shop traffic and failures.
 //!
 //! The broker is the real one, and the shop's services are clients on its port. Only the time is
 //! unusual: the broker's clock starts half an hour ago, and skips the pauses between the shop's
@@ -32,21 +32,21 @@ use qwerq_cli_support::server::{Server, chain, ready_line};
 use shop::Shop;
 use story::{ORDER, PAST_S, STEP_S};
 
-/// What `--help` says below the flags.
-pub const EXAMPLES: &str = "\
-The demo listens on 127.0.0.1 only, and ignores the settings of `serve`. It removes its data when it ends.
+/// Text that `--help` prints after the flags.
+pub const EXAMPLES: &str = "The demo listens on 127.0.0.1 only, and ignores the settings of \
+    `serve`. It removes its data on exit.
 
 Examples:
   qwer-q demo
   qwer-q demo --port 0 --metrics-port 0";
 
-/// The flags of the command.
+/// Arguments of `qwer-q demo`.
 #[derive(Debug, Args)]
 pub struct DemoArgs {
-    /// TCP port for clients; 0 takes a free one [default: 9876, or a free one if that is in use]
+    /// TCP port for clients; 0 picks a free port [default: 9876, or a free one if that is in use]
     #[arg(short, long, value_name = "PORT")]
     port: Option<u16>,
-    /// TCP port for the dashboard and REST; 0 takes a free one [default: 9877, or a free one if
+    /// TCP port for the dashboard and REST; 0 picks a free port [default: 9877, or a free one if
     /// that is in use]
     #[arg(long, value_name = "PORT")]
     metrics_port: Option<u16>,
@@ -66,8 +66,8 @@ pub fn run(args: &DemoArgs, server: Server) -> Result<(), Failure> {
     ];
     let interruption = Interruption::by(&ending, Vec::new(), None);
     let folder = tempfile::Builder::new().prefix("qwerq-demo-").tempdir().map_err(|error| {
-        Failure::failed(format!("cannot create a temporary folder: {error}"))
-            .next_step("set TMPDIR to a folder that you may write to")
+        Failure::failed(format!("cannot create a temporary directory: {error}"))
+            .next_step("set TMPDIR to a writable directory")
     })?;
     let port = |given: Option<u16>, usual| {
         given.unwrap_or_else(|| if is_free(usual) { usual } else { 0 }).to_string()
@@ -81,8 +81,8 @@ pub fn run(args: &DemoArgs, server: Server) -> Result<(), Failure> {
         ("durability", "interval"),
     ])?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime
-        .map_err(|error| Failure::failed(format!("the system does not start a thread: {error}")))?;
+    let runtime =
+        runtime.map_err(|error| Failure::failed(format!("cannot spawn a thread: {error}")))?;
 
     let past = Past::begin(PAST_S * 1_000);
     let (ready, is_ready) = channel();
@@ -123,7 +123,7 @@ fn is_free(port: u16) -> bool {
 fn trade(addresses: &Addresses, mut past: Past, stopped: &Receiver<()>) -> Result<(), Failure> {
     let mut progress = SeedProgress::start(http_address(addresses));
     let mut shop = Shop::open(addresses.broker)
-        .map_err(|error| Failure::failed(format!("the shop cannot open: {error}")))?;
+        .map_err(|error| Failure::failed(format!("cannot start the demo shop: {error}")))?;
     let (started, step) = (Instant::now(), Duration::from_secs(STEP_S));
     let (mut skipped, mut next) = (Duration::ZERO, Duration::ZERO);
     let mut is_announced = false;

@@ -1,5 +1,5 @@
-//! The services of the demo's shop: they publish and consume what `story.rs` says, one step at a
-//! time. They read no clock.
+//! The services of the demo's shop: they publish and consume what `story.rs` prescribes, one step
+//! at a time. They read no clock.
 
 use std::collections::BTreeMap;
 use std::io;

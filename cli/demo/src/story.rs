@@ -193,8 +193,7 @@ pub(crate) static WORKERS: [Worker; 10] = [
     },
 ];
 
-/// What goes wrong with the message at `seq` during the outage. `true`: another attempt cannot
-/// help.
+/// Returns the error of the message at `seq` during the outage, and whether it is permanent.
 pub(crate) fn outage_error(seq: u64) -> (String, bool) {
     match seq % 12 {
         0 => (format!("no such payment p-{}", 40_000 + seq * 7), true),

@@ -24,7 +24,7 @@ use qwerq_cli_support::output::Output;
 /// The statements that create the tables.
 pub const TABLES: &str = include_str!("tables.sql");
 
-/// What `--help` says below the flags.
+/// Text that `--help` prints after the flags.
 pub const EXAMPLES: &str = "\
 A program inserts a message into the table qwerq_outbox, in the same transaction as its data. The relay publishes it after the commit.
 
@@ -51,7 +51,7 @@ enum OutboxCommand {
     /// Move committed rows to the broker, until Ctrl-C
     #[command(after_help = relay::EXAMPLES)]
     Relay(Box<relay::RelayArgs>),
-    /// Show the rows that wait, the refused rows, and the relay that works
+    /// Show pending rows, refused rows, and the active relay
     #[command(after_help = status::EXAMPLES)]
     Status(status::StatusArgs),
     /// Send refused rows again
@@ -59,7 +59,7 @@ enum OutboxCommand {
     Retry(retry::RetryArgs),
 }
 
-/// Runs the command to its end.
+/// Runs an `outbox` subcommand.
 ///
 /// # Errors
 /// What the user is told.

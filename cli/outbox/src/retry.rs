@@ -11,7 +11,7 @@ use tokio_postgres::types::Type;
 
 use crate::database::{Database, DatabaseArgs, Needs, Table, Tables};
 
-/// What `--help` says below the flags.
+/// Text that `--help` prints after the flags.
 pub(crate) const EXAMPLES: &str = "\
 Correct the cause first: the contract, a limit of the queue, or the row in qwerq_outbox_refused. The messages keep their ids.
 

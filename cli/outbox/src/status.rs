@@ -1,5 +1,5 @@
-//! `qwer-q outbox status`: what the tables say. It asks neither a relay nor the broker, so it also
-//! answers when both are down.
+//! `qwer-q outbox status`: reports the state of the outbox tables. It asks neither a relay nor the
+//! broker, so it also answers when both are down.
 
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use serde::Serialize;
 
 use crate::database::{Database, DatabaseArgs, Needs, Problem, Table, Tables};
 
-/// What `--help` says below the flags.
-pub(crate) const EXAMPLES: &str = "\
-It is trouble if no relay works, if a row was refused, or if a row has waited longer than --max-age.
+/// Text that `--help` prints after the flags.
+pub(crate) const EXAMPLES: &str = "Reports a problem if no relay is active, if a row was refused, \
+    or if a row has waited longer than --max-age.
 
 Examples:
   qwer-q outbox status
@@ -30,10 +30,10 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub(crate) struct StatusArgs {
-    /// Exit with 4 if there is trouble
+    /// Exit with 4 if there are problems
     #[arg(long)]
     check: bool,
-    /// How long a row may wait
+    /// Report a problem if a row has waited longer than this
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = duration::parse_ms)]
     max_age: u64,
     /// Print one JSON object

@@ -1,4 +1,4 @@
-//! How a command ends: the exit codes, and errors printed as cause, context and next step.
+//! Exit codes, and errors printed as cause, context and next step.
 //!
 //! Commands return a [`Failure`]; only `main` prints one and turns it into an exit code. The cause,
 //! each context and the next step are one line each, whatever a client or a broker has put into
@@ -10,13 +10,14 @@ use std::process::ExitCode;
 use qwerq::Refusal;
 use qwerq_proto::printable;
 
-/// Where the pages of the error codes are, for whoever has the binary and not the sources.
+/// Base URL of the error code documentation.
 const PAGES: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/errors/");
 
-/// Why the process ends with something other than 0.
+/// The kind of failure, which determines the exit code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exit {
-    /// 0: the reader of our output has gone, which is its right (`qwer-q queue list | head -1`).
+    /// 0: the reader of our output has exited, which is not an error
+    /// (`qwer-q queue list | head -1`).
     ClosedPipe,
     /// 1: tried and failed, or refused.
     Failed,
@@ -27,7 +28,7 @@ pub enum Exit {
     /// 4, of `gen verify`: the broker's contracts are not those of the lock, and compatible. Of
     /// `apply --dry-run`: something would change.
     Differs,
-    /// 4, of `status --check`: there is trouble. The command has printed it.
+    /// 4: `status --check` found problems, and has already printed them.
     Trouble,
     /// 5, of `gen verify`: they break the code that was made from the lock.
     Breaks,
@@ -44,32 +45,32 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Exit code 1.
+    /// Creates a failure for an operation that failed or was refused (exit code 1).
     pub fn failed(cause: impl Into<String>) -> Failure {
         Failure::new(Exit::Failed, cause)
     }
 
-    /// Exit code 2.
+    /// Creates a usage error (exit code 2).
     pub fn usage(cause: impl Into<String>) -> Failure {
         Failure::new(Exit::Usage, cause)
     }
 
-    /// Exit code 3.
+    /// Creates a failure for an unreachable server (exit code 3).
     pub fn unreachable(cause: impl Into<String>) -> Failure {
         Failure::new(Exit::Unreachable, cause)
     }
 
-    /// Exit code 4.
+    /// Creates a failure for a check that found differences (exit code 4).
     pub fn differs(cause: impl Into<String>) -> Failure {
         Failure::new(Exit::Differs, cause)
     }
 
-    /// Exit code 4, without a message.
+    /// Creates a silent failure for a status check that found problems (exit code 4).
     pub fn trouble() -> Failure {
         Failure::new(Exit::Trouble, "there is trouble")
     }
 
-    /// Exit code 5.
+    /// Creates a failure for a check that found breaking changes (exit code 5).
     pub fn breaks(cause: impl Into<String>) -> Failure {
         Failure::new(Exit::Breaks, cause)
     }
@@ -84,7 +85,7 @@ impl Failure {
         }
     }
 
-    /// Writing to stdout failed; a closed pipe is not an error.
+    /// Converts an error from writing to stdout. A closed pipe is not reported as an error.
     pub fn stdout(error: &io::Error) -> Failure {
         match error.kind() {
             io::ErrorKind::BrokenPipe => Failure::new(Exit::ClosedPipe, "the output was closed"),
@@ -92,8 +93,8 @@ impl Failure {
         }
     }
 
-    /// The broker answered with ERROR. `queue` is what the request was about, for errors that do
-    /// not say.
+    /// Converts an ERROR response from the broker. `queue` is used if the response does not name a
+    /// queue.
     pub fn refused(refusal: &Refusal, queue: Option<&str>) -> Failure {
         // Only this error has lines of the broker's own: it lists what breaks, indented by two
         // blanks.
@@ -113,7 +114,7 @@ impl Failure {
                 failure = failure.context(format!("{name}: {value}"));
             }
         }
-        // A queue for calls is there once somebody serves it.
+        // A request/reply queue exists only once a responder serves it.
         if let Some(qwerq_proto::ErrorCode::QueueNotFound | qwerq_proto::ErrorCode::NoResponders) =
             refusal.known()
         {
@@ -125,35 +126,35 @@ impl Failure {
         }
     }
 
-    /// The queue that is not there, when that may be what is wrong.
+    /// Returns the queue name if a missing queue may have caused this failure.
     pub fn missing_queue(&self) -> Option<&str> {
         self.missing_queue.as_deref()
     }
 
-    /// Adds a line that says what was being done, or with what.
+    /// Adds a line of context, such as the operation or its input.
     pub fn context(mut self, line: impl Into<String>) -> Failure {
         let line = line.into();
         self.context.extend((!line.is_empty()).then(|| printable::line(&line).into_owned()));
         self
     }
 
-    /// Adds the lines of a text as context, such as what a compiler says, or a diff.
+    /// Adds the lines of a text as context, such as compiler output or a diff.
     pub fn excerpt(mut self, text: impl AsRef<str>) -> Failure {
         self.context.extend(printable::lines(text.as_ref()).lines().map(str::to_owned));
         self
     }
 
-    /// The same with exit code 1, for a command that answers only 0 or 1.
+    /// Changes the exit code to 1, for commands that exit only with 0 or 1.
     pub fn into_failed(self) -> Failure {
         Failure { exit: Exit::Failed, ..self }
     }
 
-    /// The same with exit code 2, for a command whose 1 says something else.
+    /// Changes the exit code to 2, for commands in which 1 has another meaning.
     pub fn into_usage(self) -> Failure {
         Failure { exit: Exit::Usage, ..self }
     }
 
-    /// The same with other words in what was said.
+    /// Rewrites the failure's text with `word`.
     pub fn reworded(self, word: impl Fn(&str) -> String) -> Failure {
         let context = self.context.iter().map(|line| word(line)).collect();
         Failure {
@@ -164,7 +165,7 @@ impl Failure {
         }
     }
 
-    /// Says what the user can do about it.
+    /// Sets the suggested next step for the user.
     pub fn next_step(mut self, step: impl Into<String>) -> Failure {
         self.next_step = Some(step.into());
         self
@@ -182,20 +183,20 @@ impl Failure {
         text
     }
 
-    /// The same in one sentence, for whoever is not at a terminal.
+    /// Formats the failure as one sentence, for logs and API responses.
     pub fn sentence(&self) -> String {
         let context = self.context.iter().map(|line| format!(": {line}"));
         let next = self.next_step.iter().map(|step| format!("; {step}"));
         std::iter::once(self.cause.clone()).chain(context).chain(next).collect()
     }
 
-    /// The same for one of many: `error: line 7: cause`.
+    /// Formats the failure with a location, as in `error: line 7: cause`.
     pub fn report_at(&self, place: &str) -> String {
         let cause = format!("{place}: {}", self.cause);
         Failure { cause, ..self.clone() }.report()
     }
 
-    /// Whether there is anything to say.
+    /// Returns whether the failure should exit without printing a message.
     pub fn is_silent(&self) -> bool {
         matches!(self.exit, Exit::ClosedPipe | Exit::Trouble)
     }
@@ -232,11 +233,11 @@ fn place_in_expression(refusal: &Refusal) -> Option<[String; 2]> {
     ])
 }
 
-/// What to do about a refusal, where the code leaves no doubt.
+/// Returns a suggested fix for error codes that have an obvious one.
 fn next_step(refusal: &Refusal, queue: Option<&str>) -> Option<String> {
     use qwerq_proto::ErrorCode as Code;
     if refusal.message.contains("`qwer-q ") {
-        // The broker has said it.
+        // The broker's message already suggests a command.
         return None;
     }
     let queue = refusal.detail("queue").or(queue).unwrap_or("QUEUE");
@@ -250,12 +251,12 @@ fn next_step(refusal: &Refusal, queue: Option<&str>) -> Option<String> {
             )
         }
         Code::QueueExists => format!(
-            "`qwer-q queue info {queue}` shows the options in force; `qwer-q queue update` \
-             changes them"
+            "`qwer-q queue info {queue}` shows the current options; `qwer-q queue update` changes \
+             them"
         ),
         Code::GroupNotFound => format!("`qwer-q group list -q {queue}` shows the groups"),
         Code::GroupExists => format!(
-            "`qwer-q group info GROUP -q {queue}` shows where it is; `qwer-q group seek` moves it"
+            "`qwer-q group info GROUP -q {queue}` shows its position; `qwer-q group seek` moves it"
         ),
         Code::GroupRequired => "choose a consumer group with --group".to_owned(),
         Code::WrongMode => format!("`qwer-q queue info {queue}` shows the mode"),
@@ -284,10 +285,10 @@ fn next_step(refusal: &Refusal, queue: Option<&str>) -> Option<String> {
                  {queue} --dedup-max-keys N`"
             )
         }
-        Code::StaleLease => "the message is delivered again; settle that delivery".to_owned(),
+        Code::StaleLease => "the message will be redelivered; settle that delivery".to_owned(),
         Code::Unauthorized => "set the token with --auth-token or QWERQ_AUTH_TOKEN".into(),
         Code::Forbidden => {
-            "use another token, or ask an admin to create one with that right".into()
+            "use another token, or ask an admin to create one with that permission".into()
         }
         Code::SchemaViolation => {
             format!("correct the payload; `qwer-q contract get -q {queue}` shows the contract")

@@ -1,4 +1,4 @@
-//! What the commands of `qwer-q` share. It knows no command.
+//! Support code shared by the `qwer-q` commands. It depends on none of them.
 //!
 //! - `input/` is what users type and how it is parsed: flags that commands share, times, payloads,
 //!   the options of a queue.

@@ -1,4 +1,4 @@
-//! What `serve`, `demo` and `bench` need to run a broker in their own process.
+//! Lets `serve`, `demo` and `bench` run a broker in their own process.
 
 use qwerq_broker::front_end::FrontEnd;
 use qwerq_broker::{Addresses, Config};
@@ -23,13 +23,14 @@ pub type Flag<'a> = (&'a str, &'a str);
 /// this value.
 #[derive(Debug, Clone, Copy)]
 pub struct Server {
-    /// The configuration that these flags give. Variables and the settings file do not count.
+    /// Builds the broker configuration from flags, ignoring environment variables and the settings
+    /// file.
     pub config: fn(&[Flag]) -> Result<Config, Failure>,
     /// The front ends of a broker with this configuration.
     pub front_ends: fn(&Config) -> Vec<FrontEnd>,
 }
 
-/// An error with all its causes as context.
+/// Converts an error to a failure, with its source chain as context.
 pub fn chain(error: &dyn std::error::Error) -> Failure {
     let mut failure = Failure::failed(error.to_string());
     let mut cause = error.source();
@@ -46,7 +47,7 @@ pub fn chain(error: &dyn std::error::Error) -> Failure {
     failure
 }
 
-/// The line that says where a broker listens.
+/// Returns the startup line that lists the broker's addresses.
 pub fn ready_line(addresses: &Addresses) -> String {
     let cluster =
         addresses.cluster.map(|address| format!(", cluster {address}")).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! `serve --apply`: applies qwerq.toml to the broker of this process, before that is ready.
 //!
-//! It takes the steps of `qwer-q apply`, without `--prune` and `--force`. Nobody reads its plan in
-//! time, so it also refuses a change that takes stored messages away. Each node of a cluster
+//! Runs the same steps as `qwer-q apply`, without `--prune` and `--force`. Because no operator
+//! reviews the plan, changes that would remove stored messages are refused. Each cluster node
 //! applies its file through the leader.
 
 use std::io;
@@ -24,7 +24,7 @@ const RUNS_MAX: usize = 10;
 /// How long a node waits before it connects or runs again.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// The log tells of one in so many failed connections.
+/// Only every Nth failed connection attempt is logged.
 const LOGGED_EVERY: u32 = 20;
 
 /// A file that is read and compiled.
@@ -68,10 +68,7 @@ impl StartFile {
 }
 
 fn stopped(failure: Failure, path: &Path) -> Failure {
-    failure.context(format!(
-        "the broker does not start, because it cannot apply {} (--apply)",
-        path.display()
-    ))
+    failure.context(format!("startup failed: the broker cannot apply {} (--apply)", path.display()))
 }
 
 async fn connect(broker: &Broker) -> Result<Client, Failure> {
@@ -98,7 +95,8 @@ async fn connect(broker: &Broker) -> Result<Client, Failure> {
             Ok(client) => return Ok(client),
             Err(error) if error.code() == Some(ErrorCode::Unauthorized) => {
                 let failure = Failure::failed(
-                    "the cluster has tokens, and its leader does not know the token of this node",
+                    "the cluster requires a token, and the leader does not recognize this node's \
+                     token",
                 );
                 return Err(failure.next_step("give all nodes the same --auth-token-file"));
             }
@@ -116,7 +114,7 @@ async fn connect(broker: &Broker) -> Result<Client, Failure> {
             }
             Err(error) if broker.cluster_status().is_none() => return Err(error.into()),
             Err(error) if failures % LOGGED_EVERY == 0 => {
-                tracing::info!(%error, "--apply waits for the leader of the cluster")
+                tracing::info!(%error, "--apply is waiting for the cluster leader")
             }
             Err(_) => {}
         }
@@ -135,7 +133,7 @@ pub(super) fn refuse_losses(plans: &[Plan]) -> Result<(), Failure> {
         return Ok(());
     }
     let failure = losses.fold(
-        Failure::failed("the file would take stored messages away; nothing is changed"),
+        Failure::failed("the file would remove stored messages; nothing is changed"),
         Failure::context,
     );
     Err(failure

@@ -1,5 +1,5 @@
-//! The option `dead_letter_queue` joins two queues, so it is judged after all plans, and it orders
-//! their steps.
+//! Validates `dead_letter_queue`. The option links two queues, so it is checked after all queues
+//! are planned, and it determines the order of their steps.
 //!
 //! It changes nothing. The broker has the same rules, and also compares the versions of two
 //! contracts.
@@ -16,7 +16,7 @@ use super::steps::{Phase, Step};
 use super::wanted;
 use crate::failure::Failure;
 
-/// What the option depends on, of one queue after the run.
+/// The parts of a queue's final state that `dead_letter_queue` depends on.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Link {
     /// Its dead letter queue. Empty: it names none.
@@ -27,7 +27,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// Of a queue of the file, whose final options these are.
+    /// Builds the link for a declared queue from its final options.
     pub(super) fn of(
         wanted: &wanted::Queue,
         found: Option<&wire::QueueInfo>,
@@ -89,7 +89,7 @@ pub(super) async fn check(
             None if is_new => ("there is no such queue", "declare it with `[[queue]]`"),
             Some(link) if link.is_stream && is_new => ("it is a stream", "name a queue"),
             _ if is_circle => {
-                ("its dead letters would come back in a circle", "name another queue")
+                ("its dead letters would be routed in a circle", "name another queue")
             }
             Some(link)
                 if !link.is_stream
@@ -97,7 +97,7 @@ pub(super) async fn check(
                     && link.message_type != *message_type =>
             {
                 (
-                    "it has another contract",
+                    "it has a different contract",
                     "give both queues the same `message`, or name a queue without a contract",
                 )
             }
@@ -105,7 +105,7 @@ pub(super) async fn check(
                 && !run.is_dry
                 && is_forbidden(run.client.check_may_publish(target).await)? =>
             {
-                ("the token may not publish to it", "use a token with that right")
+                ("the token may not publish to it", "use a token with that permission")
             }
             _ => continue,
         };

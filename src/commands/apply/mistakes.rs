@@ -1,4 +1,4 @@
-//! The reasons why a file cannot be applied, each with its place and what to do.
+//! Errors that prevent a file from being applied, each with its location and a suggested fix.
 
 use qwerq_codegen::diagnostic::{Diagnostic, Diagnostics, Place};
 

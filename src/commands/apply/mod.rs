@@ -1,8 +1,8 @@
 //! `qwer-q apply`: makes a broker match qwerq.toml.
 //!
-//! `wanted` parses the file's values. `plan` compares each queue with the broker and judges the
-//! final state, `report` prints the result, and `steps` changes the broker. The first change comes
-//! after the last judgement.
+//! `wanted` parses the file's values. `plan` compares each queue with the broker and validates the
+//! final state, `report` prints the result, and `steps` changes the broker. Nothing changes until
+//! all validation has passed.
 
 mod at_start;
 mod dead_letter_queues;
@@ -30,19 +30,19 @@ use crate::commands::r#gen::{ForceArgs, repository};
 use crate::failure::Failure;
 use crate::output::annotation::Where;
 
-/// What `--help` says below the flags.
-pub(super) const EXAMPLES: &str = "\
-It judges the whole file before its first change. It lists what the file does not name, and leaves that alone without --prune. It deletes no \
-queue, group or message, and says if a change erases records.
+/// Text that `--help` prints after the flags.
+pub(super) const EXAMPLES: &str = "The whole file is validated before anything changes. Settings \
+    that are not in the file are listed, and left unchanged without --prune. No queue, group or \
+    message is deleted, and changes that erase records are reported.
 
-Exit codes: 0 the broker matches the file, 1 failed or refused, 2 wrong usage or a wrong file, 3 cannot reach the broker, 4 with --dry-run: \
-something differs.
+Exit codes: 0 the broker matches the file, 1 failed or refused, 2 usage error or invalid file, 3 \
+    cannot reach the broker, 4 with --dry-run: something differs.
 
 Examples:
   qwer-q apply
   qwer-q apply --dry-run                        # show what would change
   qwer-q apply --dry-run --annotations github   # in a pull request
-  qwer-q apply --prune                          # also reset what the file lacks
+  qwer-q apply --prune                          # also reset undeclared options
   qwer-q apply --force orders                   # an intended break";
 
 /// How often a run makes a plan, if others change the same queues meanwhile.
@@ -53,19 +53,18 @@ pub(crate) struct ApplyArgs {
     /// File that declares the queues
     #[arg(long, value_name = "FILE", default_value = CONFIG)]
     config: PathBuf,
-    /// Change nothing; print the plan, and exit with 4 if something differs
+    /// Print the plan without applying it; exit with 4 if there are changes
     #[arg(long)]
     dry_run: bool,
-    /// In the declared queues, reset the options and remove the filters and schedules that the file
-    /// does not name
+    /// For declared queues, reset options and remove filters and schedules that are not in the file
     #[arg(long)]
     prune: bool,
     #[command(flatten)]
     force: ForceArgs,
-    /// Also print annotations that mark the lines in a pull request
+    /// Also print CI annotations that mark the affected lines in a pull request
     #[arg(long, value_enum, value_name = "WHERE", conflicts_with = "json")]
     annotations: Option<Where>,
-    /// Print one JSON object per change or mistake
+    /// Print one JSON object per change or error
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -93,7 +92,7 @@ pub(crate) fn run(args: &ApplyArgs) -> Result<(), Failure> {
 
 fn read(config: &Path, report: &mut Report) -> Result<Vec<wanted::Queue>, Failure> {
     let file = config.display();
-    let wrong = || Failure::usage(format!("{file} is wrong; nothing is changed"));
+    let wrong = || Failure::usage(format!("{file} is invalid; nothing is changed"));
     let mut repository =
         repository::read(config).map_err(|found| report.mistakes(&found, wrong()))?;
     if repository.files.iter().all(|config| config.queues().is_empty()) {
@@ -144,12 +143,14 @@ async fn apply(
     while let Some((queue, error)) = first_error(run, &plans).await {
         if !steps::is_conflict(&error) || made == PLANS_MAX {
             let failure = broker::failure(error, Some(&queue))
-                .context(format!("queue {queue} is not as the file says yet"));
+                .context(format!("queue {queue} does not match the file yet"));
             return Err(failure.context(
-                "the changes that were made stay, and the next `qwer-q apply` makes the rest",
+                "completed changes are kept, and the next `qwer-q apply` applies the rest",
             ));
         }
-        plans = judged(run, queues, report, "somebody changed the broker during this run").await?.0;
+        plans = judged(run, queues, report, "another client changed the broker during this run")
+            .await?
+            .0;
         made += 1;
     }
     report.summary(&format!("made {changes}"))?;
@@ -218,7 +219,7 @@ fn check_room(plans: &[Plan], stored: usize) -> Mistakes {
     }
     if plans.iter().map(|plan| plan.schedule_bytes).sum::<usize>() > SCHEDULES_BYTES_MAX {
         let what = format!(
-            "the messages of all schedules may have {} together",
+            "the messages of all schedules are limited to {} in total",
             size::format(SCHEDULES_BYTES_MAX as u64)
         );
         mistakes.note(&last.place, what, "make them smaller");

@@ -1,4 +1,4 @@
-//! Prints a plan and the mistakes of a file: as a diff, as JSON, and as annotations for a pull
+//! Prints a plan and the errors in a file: as a diff, as JSON, and as annotations for a pull
 //! request.
 
 use std::path::{Path, PathBuf};
@@ -180,7 +180,7 @@ impl Report {
         self.output.flush()
     }
 
-    /// The last line for people.
+    /// Prints the closing summary line of the text output.
     pub(super) fn summary(&mut self, text: &str) -> Result<(), Failure> {
         if !self.is_json {
             self.line(text)?;

@@ -1,7 +1,7 @@
 //! The requests that change one queue, and their order. Each leaves a state from which the next run
-//! can go on.
+//! can resume.
 //!
-//! It decides nothing: `plan.rs` and its parts choose the steps.
+//! The `plan` module chooses the steps.
 
 use std::time::Duration;
 
@@ -75,8 +75,8 @@ pub(super) async fn take(
     Ok(())
 }
 
-/// Whether somebody else has created or deleted something since the plan was made. A new plan helps
-/// then.
+/// Whether another client has created or deleted something since the plan was made. Planning again
+/// resolves this.
 pub(super) fn is_conflict(error: &qwerq::Error) -> bool {
     use ErrorCode::{
         GroupExists, GroupNotFound, QueueExists, QueueNotFound, ScheduleExists, ScheduleNotFound,
@@ -122,8 +122,8 @@ pub(super) async fn check_features(
     client.check_knows_options(queue, &all).await
 }
 
-/// Checks that the token may take the steps. The dry run of a contract has checked the right for
-/// that one.
+/// Checks that the token has permission for every step. A contract's dry run has already checked
+/// the `contract` permission.
 pub(super) async fn check_rights(
     client: &Client,
     queue: &str,

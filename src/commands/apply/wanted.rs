@@ -1,6 +1,7 @@
-//! What qwerq.toml asks for, with each value parsed as its flag is, and with its place.
+//! The desired state from qwerq.toml. Each value is parsed like the corresponding flag and keeps
+//! its source location.
 //!
-//! It knows no broker. `plan.rs` compares the result with one.
+//! The `plan` module compares this state with a broker.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -121,7 +122,7 @@ pub(super) fn queues(repository: &Repository, mistakes: &mut Mistakes) -> Vec<Qu
                 } else {
                     let what =
                         format!("the queue `{}` is also declared at {}", queue.name, known.place);
-                    reader.mistakes.note(&queue.place, what, "join the two tables, or rename one");
+                    reader.mistakes.note(&queue.place, what, "merge the two tables, or rename one");
                 }
             }
         }
@@ -173,7 +174,7 @@ impl Reader<'_> {
             if let Err(rule) = valid_name(&name) {
                 self.mistakes.note(
                     &place,
-                    format!("`{}` cannot be the name of a queue", excerpt(&name)),
+                    format!("`{}` is not a valid queue name", excerpt(&name)),
                     rule,
                 );
             } else if let Some(source) = name.strip_suffix(name::DLQ_SUFFIX) {
@@ -181,7 +182,11 @@ impl Reader<'_> {
                     "declare `{source}`; the broker creates its dead letter queue with the first \
                      dead letter"
                 );
-                self.mistakes.note(&place, "names that end in `.dlq` are for dead letters", help);
+                self.mistakes.note(
+                    &place,
+                    "names that end in `.dlq` are reserved for dead letters",
+                    help,
+                );
             }
             let groups = table.groups.iter().map(|group| self.group(group)).collect();
             let schedules =
@@ -229,7 +234,7 @@ impl Reader<'_> {
         if name == HOLDING_GROUP {
             self.mistakes.note(
                 &place,
-                format!("`apply` itself uses the group `{name}`"),
+                format!("the group name `{name}` is reserved for `apply`"),
                 "choose another name",
             );
         }
@@ -276,7 +281,7 @@ impl Reader<'_> {
             ("hex", &schedule.hex, "write two digits for each byte, such as 0a03", &|text| {
                 parse_hex(text).map(|hex| Key::Payload(hex.0))
             }),
-            ("raw", &schedule.raw, "write the path from the folder of this file", &raw),
+            ("raw", &schedule.raw, "use a path relative to this file's directory", &raw),
             ("key", &schedule.key, "", &|text| Ok(Key::Key(text.to_owned()))),
             ("lane", &schedule.lane, "", &|text| parse_lane(text).map(Key::Lane)),
             ("priority", &schedule.priority, "without the key, the priority is 4", &|text| {

@@ -25,9 +25,9 @@ use crate::input::interruption::interruption;
 use crate::output::{self, Output};
 use target::{Sink, Target};
 
-/// What `--help` says below the flags.
-pub(super) const EXAMPLES: &str = "\
-The backup has everything that the broker had acknowledged when the command began. It needs an admin token.
+/// Text that `--help` prints after the flags.
+pub(super) const EXAMPLES: &str = "The backup contains everything that the broker had \
+    acknowledged when the command began. It needs an admin token.
 
 Examples:
   qwer-q backup --to shop.qwerq
@@ -36,7 +36,7 @@ Examples:
 
 #[derive(Debug, Args)]
 pub(crate) struct BackupArgs {
-    /// The file to write, or - for stdout. A file of that name is replaced when the backup is whole
+    /// Output file, or - for stdout. An existing file is replaced only once the backup is complete
     #[arg(long, value_name = "FILE")]
     to: PathBuf,
     /// Print one JSON object, as `restore --check --json` does
@@ -98,11 +98,11 @@ async fn back_up(broker: &BrokerArgs, target: Target, sink: Sink) -> Result<Cont
         Ok(Err(error)) => {
             return Err(Failure::failed(format!("the broker's backup cannot be used: {error}")));
         }
-        Err(_) => return Err(Failure::failed("the thread that writes the backup has ended")),
+        Err(_) => return Err(Failure::failed("the backup writer thread has exited")),
     };
     target.finish()?;
     if let Err(error) = client.backup_stored(contents.file_bytes).await {
-        output::note(format!("the backup is whole, but the broker has not recorded that: {error}"));
+        output::note(format!("the backup is complete, but the broker did not record it: {error}"));
     }
     Ok(contents)
 }
@@ -118,8 +118,8 @@ async fn fetch(client: &Client, parts: mpsc::Sender<Bytes>) -> Result<(), Failur
             }
             Some(ErrorCode::Timeout) => stalled(),
             Some(ErrorCode::NotLeader | ErrorCode::Draining) | None => {
-                let cause = "the backup was cut off: the broker has stopped, another node leads \
-                    now, or the connection is lost";
+                let cause = "the backup was cut off: the broker stopped, the leader changed, or \
+                    the connection was lost";
                 let failure = Failure::failed(cause).next_step("run the command again");
                 if matches!(error, qwerq::Error::Closed) {
                     failure
@@ -140,7 +140,7 @@ async fn fetch(client: &Client, parts: mpsc::Sender<Bytes>) -> Result<(), Failur
 
 fn stalled() -> Failure {
     Failure::failed(format!(
-        "the backup has ended, because its reader stalled for {} s",
+        "the backup was aborted because its reader stalled for {} s",
         STALL_TIMEOUT.as_secs()
     ))
     .next_step("write the backup to a local file, and copy it from there")

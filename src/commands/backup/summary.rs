@@ -1,4 +1,4 @@
-//! What `backup` and `restore` say of a backup: in words, as JSON, and as a progress bar.
+//! Backup summaries and the progress bar, shared by `backup` and `restore`.
 
 use indicatif::{HumanBytes, ProgressBar};
 use qwerq_broker::backup::Manifest;

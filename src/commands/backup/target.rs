@@ -1,5 +1,5 @@
-//! Where a backup goes. A file gets its name only when it is whole, and only its owner may read it.
-//! A pipe gets the bytes as they come.
+//! The destination of a backup. A file is readable only by its owner, and is renamed into place
+//! once complete. Output to a pipe is streamed.
 //!
 //! This module does not know what the bytes are.
 
@@ -63,7 +63,7 @@ impl Target {
         };
         let file = file.map_err(|error| target.unwritable(&error))?;
         if file.is_terminal() {
-            return Err(Failure::usage("a backup is not text, so it cannot go to a terminal")
+            return Err(Failure::usage("cannot write a binary backup to a terminal")
                 .next_step("name a file, or use a pipe"));
         }
         let is_on_disk = file.metadata().is_ok_and(|file| file.is_file());
@@ -94,7 +94,7 @@ impl Target {
         self.is_stdout
     }
 
-    /// Gives the file its name. The sink must be synced.
+    /// Renames the file into place. The sink must be synced.
     pub(super) fn finish(mut self) -> Result<(), Failure> {
         let Some(unfinished) = self.unfinished.take() else { return Ok(()) };
         unfinished.persist(&self.path).map_err(|error| self.unwritable(&error.error))?;
@@ -108,8 +108,8 @@ impl Target {
             if self.is_stdout { "stdout".to_owned() } else { self.path.display().to_string() };
         Failure::failed(format!("cannot write the backup to {name}: {error}")).next_step(
             match error.kind() {
-                io::ErrorKind::BrokenPipe => "see why the program that reads it has ended",
-                _ => "name a file in a folder that you may write to, on a disk with enough room",
+                io::ErrorKind::BrokenPipe => "check why the program reading the backup exited",
+                _ => "choose a writable directory on a disk with enough free space",
             },
         )
     }

@@ -9,12 +9,12 @@ use crate::broker::BrokerArgs;
 use crate::failure::Failure;
 use crate::output::{self, say};
 
-/// After this it is said what takes so long.
+/// Delay before printing a note that explains the wait.
 const SOON: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 pub(super) struct AddArgs {
-    /// The node's number, and its address for other nodes
+    /// ID of the node, and the address that other nodes use to reach it
     #[arg(value_name = "ID=HOST:PORT", value_parser = node)]
     node: (u64, String),
     #[command(flatten)]
@@ -28,7 +28,7 @@ pub(super) async fn run(args: AddArgs) -> Result<(), Failure> {
     let outcome = match tokio::time::timeout(SOON, &mut added).await {
         Ok(outcome) => outcome,
         Err(_) => {
-            output::note(format!("node {id} copies all data; this can take a while"));
+            output::note(format!("node {id} is copying all data; this can take a while"));
             added.await
         }
     };
@@ -45,7 +45,7 @@ fn node(text: &str) -> Result<(u64, String), String> {
         .parse()
         .ok()
         .filter(|id| *id > 0)
-        .ok_or_else(|| format!("`{id}` is not the number of a node; {FORM}"))?;
+        .ok_or_else(|| format!("`{id}` is not a node ID; {FORM}"))?;
     let port = address
         .rsplit_once(':')
         .filter(|(host, _)| !host.is_empty())

@@ -1,6 +1,6 @@
-//! `qwer-q cluster`: the nodes of a cluster, and who leads.
+//! `qwer-q cluster`: manages cluster membership and leadership.
 //!
-//! One file a verb.
+//! Each subcommand has its own file.
 
 mod add;
 mod recover;
@@ -17,7 +17,7 @@ use qwerq_proto::ErrorCode;
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
 
-/// What `--help` says below the flags.
+/// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "\
 Examples:
   qwer-q cluster status -b node1:9876,node2:9876,node3:9876
@@ -34,24 +34,24 @@ pub(crate) struct ClusterArgs {
 
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
-    /// Show the nodes, which one leads, and how far the others are behind
-    #[command(after_help = "The exit code is 1 if no node leads.\n\nExamples:\n  qwer-q cluster \
-            status\n  qwer-q cluster status -b node2:9876 --local\n  qwer-q cluster status --json \
-            | jq .leader")]
+    /// Show the nodes, the leader, and the replication lag of each follower
+    #[command(after_help = "The exit code is 1 if there is no leader.\n\nExamples:\n  qwer-q \
+        cluster status\n  qwer-q cluster status -b node2:9876 --local\n  qwer-q cluster status \
+        --json | jq .leader")]
     Status(status::StatusArgs),
-    /// Add a node; it copies everything, and then it votes
+    /// Add a node; it becomes a voter once it has replicated all data
     #[command(after_help = "Start the node first, with --cluster-node-id ID and without \
             --cluster-bootstrap. If the command is interrupted, run it again.\n\nExamples:\n  \
             qwer-q cluster add 4=node4:9878\n  qwer-q cluster add 4=node4:9878 -b \
             node1:9876,node2:9876")]
     Add(add::AddArgs),
-    /// Remove a node, whether it runs or not
+    /// Remove a node, whether or not it is running
     #[command(after_help = "Examples:\n  qwer-q cluster remove 3\n  qwer-q cluster remove 3 --yes")]
     Remove(remove::RemoveArgs),
     /// Make another node the leader, for example before maintenance
     #[command(after_help = "Examples:\n  qwer-q cluster transfer 2")]
     Transfer(transfer::TransferArgs),
-    /// Continue with the data of one node when a majority is lost for good
+    /// Rebuild a cluster from one surviving node after a permanent loss of quorum
     #[command(
         after_help = "Stop the broker first. The node becomes the first node of a new cluster, \
             with the data that it has. Then add the other nodes with empty data directories.\n\n\
@@ -80,7 +80,7 @@ async fn leader(broker: &BrokerArgs) -> Result<Client, Failure> {
     Ok(broker.builder().reconnect(patience).connect().await?)
 }
 
-/// What the leader says about a change that makes no sense as things are.
+/// Converts the leader's refusal of a membership change into a failure.
 fn refused(error: qwerq::Error) -> Failure {
     let unexplained = error.refusal().is_some_and(|refusal| {
         refusal.known() == Some(ErrorCode::InvalidArgument) && !refusal.message.contains("`qwer-q ")

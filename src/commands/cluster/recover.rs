@@ -11,16 +11,16 @@ use crate::output::{self, say};
 
 #[derive(Debug, Args)]
 pub(super) struct RecoverArgs {
-    /// Data directory of the node to continue with; its broker must be stopped
+    /// Data directory of the surviving node; its broker must be stopped
     #[arg(long, value_name = "DIR", default_value = "./qwerq-data", env = "QWERQ_DATA_DIR")]
     data_dir: PathBuf,
     /// The node's --cluster-data-dir, if it has one
     #[arg(long, value_name = "DIR", env = "QWERQ_CLUSTER_DATA_DIR")]
     cluster_data_dir: Option<PathBuf>,
-    /// Name of the lost cluster; without it, the command asks for it
+    /// Name of the lost cluster; prompted for if omitted
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
-    /// The node's number; needed only if the files that have it are lost
+    /// ID of the node; required only if the files that store it are lost
     #[arg(long, value_name = "ID", env = "QWERQ_CLUSTER_NODE_ID")]
     cluster_node_id: Option<u64>,
 }
@@ -51,7 +51,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
     ))
 }
 
-/// What may be missing, and what must not happen.
+/// Returns the warning about possible data loss and nodes that must not be restarted.
 fn warning(survivor: &Survivor) -> String {
     let Survivor { node_id, cluster_id, others, lacks_more, last_log_term, last_log_index } =
         survivor;
@@ -69,9 +69,9 @@ fn warning(survivor: &Survivor) -> String {
     };
     format!(
         "This makes node {node_id} of cluster {cluster_id} the first node of a new cluster. \
-         {lacks}\nThe last entry of its log is {last_log_index} of term {last_log_term}. If \
-         another remaining node has one of a higher term, or a higher one of the same term, \
-         recover that node instead.\n{others}"
+         {lacks}\nIts last log entry has index {last_log_index} and term {last_log_term}. If \
+         another surviving node has a higher term, or a higher index in the same term, recover \
+         that node instead.\n{others}"
     )
 }
 

@@ -10,7 +10,7 @@ use crate::output::say;
 
 #[derive(Debug, Args)]
 pub(super) struct RemoveArgs {
-    /// The node's number
+    /// ID of the node
     #[arg(value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
     id: u64,
     #[command(flatten)]

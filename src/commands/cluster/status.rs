@@ -74,7 +74,7 @@ pub(super) async fn run(args: StatusArgs) -> Result<(), Failure> {
         None if status.state.starts_with("waiting") => {
             let why = format!("node {} is not in a cluster yet: {}", status.node_id, status.state);
             Err(Failure::failed(why).next_step(
-                "start those nodes; remove a node that is lost for good from --cluster-peers",
+                "start those nodes; remove a node that is permanently lost from --cluster-peers",
             ))
         }
         None if status.cluster_id.is_empty() => {
@@ -85,7 +85,7 @@ pub(super) async fn run(args: StatusArgs) -> Result<(), Failure> {
                 )))
         }
         None => {
-            // Nodes of a5a4c78 do not say what they are.
+            // Nodes of a5a4c78 do not report their state.
             let state = if status.state.is_empty() {
                 String::new()
             } else {
@@ -96,16 +96,16 @@ pub(super) async fn run(args: StatusArgs) -> Result<(), Failure> {
                 status.node_id
             ))
             .next_step(
-                "start the other nodes, and check that they reach each other; their logs say what \
-                 is wrong. A node that was removed finds no leader. If a majority of the disks is \
-                 lost for good, see `qwer-q cluster recover --help`",
+                "start the other nodes, and check that they can reach each other; see their logs \
+                 for details. A node that was removed finds no leader. If a majority of the disks \
+                 is permanently lost, see `qwer-q cluster recover --help`",
             ))
         }
     }
 }
 
-/// What the leader says, which knows most; or else a node that knows of a leader; or else any. Asks
-/// all nodes that were given, and those that they name. `None`: nobody answers.
+/// Queries the given nodes and their peers. Prefers the leader's answer, then that of a node that
+/// knows a leader, then any. Returns `None` if no node responds.
 async fn best_answer(broker: &BrokerArgs) -> Option<ClusterStatus> {
     let mut asked = BTreeSet::new();
     let mut wanted = broker.addresses();
@@ -171,8 +171,7 @@ async fn ask_versions(broker: &BrokerArgs, status: &ClusterStatus) -> Versions {
     versions
 }
 
-/// What makes one answer better than another. Before a cluster begins, the node that is to begin it
-/// says what is missing; the others only wait for it.
+/// Ranks an answer. Before a cluster has formed, only the bootstrapping node knows what is missing.
 fn knows(status: &ClusterStatus) -> (bool, u64, bool) {
     (status.leader.is_some(), status.term, status.state.starts_with("waiting"))
 }

@@ -10,7 +10,7 @@ use crate::output::say;
 
 #[derive(Debug, Args)]
 pub(super) struct TransferArgs {
-    /// Number of the new leader
+    /// Node ID of the new leader
     #[arg(value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
     id: u64,
     #[command(flatten)]
@@ -23,7 +23,7 @@ pub(super) async fn run(args: TransferArgs) -> Result<(), Failure> {
     let client = args.broker.builder().reconnect(once).connect().await?;
     match client.transfer_leadership(args.id).await {
         Ok(()) => {}
-        // Whoever hands over closes its connections, and its answer may be lost with them.
+        // The outgoing leader closes its connections, and its answer may be lost with them.
         Err(qwerq::Error::Disconnected { .. }) => {
             let leads = leader(&args.broker).await?.cluster_status().await?.leader;
             if leads != Some(args.id) {
@@ -35,7 +35,7 @@ pub(super) async fn run(args: TransferArgs) -> Result<(), Failure> {
                     "node {} did not become the leader: {leads}",
                     args.id
                 ))
-                .next_step("its log says why; `qwer-q cluster status` shows the nodes"));
+                .next_step("see its log for the cause; `qwer-q cluster status` shows the nodes"));
             }
         }
         Err(error) => return Err(refused(error)),

@@ -1,9 +1,9 @@
-//! Lines on stdout, and how far their reader has come: `consume | head -1` has shown one message,
-//! whatever lies in the pipe.
+//! Writes lines to stdout and tracks how many were read, so that `consume | head -1` consumes only
+//! one message.
 //!
-//! A pipe is made so small that it has room again only when its reader has taken everything. Each
-//! line is then read by itself, and a reader that leaves has not read ahead. Files and terminals
-//! have taken what was written, and so have pipes where their size cannot be changed.
+//! The pipe buffer is shrunk so that it is writable only after the reader has drained it, which
+//! prevents reading ahead. For files, terminals and pipes that cannot be resized, a line counts as
+//! read once it is written.
 
 use std::cell::Cell;
 use std::io;
@@ -19,12 +19,11 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::failure::Failure;
 
-/// So much is written to a pipe at once without waiting, if it has room. It is also the size of a
-/// small one.
+/// Bytes that a writable pipe accepts without blocking. Also the size of the shrunken pipe.
 const PAGE_BYTES: usize = 4096;
 
-/// After so many lines the pipe gets its old size, since to wait for the reader after each line
-/// takes time on a busy machine. Who leaves later may have read ahead, as much as it reads at once.
+/// Number of lines after which the pipe's size is restored, because waiting for the reader after
+/// each line is slow on a busy machine. From then on, the reader may read ahead by one buffer.
 const SINGLE_LINES: u32 = 1_000;
 
 /// How long a reader may leave a line alone before it gets the next ones: it may only read when the
@@ -84,7 +83,7 @@ impl Lines {
         pipe.room().await
     }
 
-    /// Writes a line, waiting for room where it has none. Cancelled, it leaves a part of the line.
+    /// Writes a line, waiting if the pipe is full. Cancellation may leave a partial line.
     pub(super) async fn write(&mut self, line: &str) -> Result<(), Failure> {
         let line = format!("{line}\n");
         for mut part in line.as_bytes().chunks(PAGE_BYTES) {
@@ -118,7 +117,8 @@ impl Lines {
         Ok(())
     }
 
-    /// Set, it ends the patience with a late reader. It may be set while a line waits for room.
+    /// Returns a flag that stops the wait for a slow reader. It may be set while a write is
+    /// blocked.
     pub(super) fn is_ending(&self) -> Rc<Cell<bool>> {
         Rc::clone(&self.is_ending)
     }
@@ -142,8 +142,8 @@ impl Lines {
         self.room().await
     }
 
-    /// Returns when the reader has taken all lines, or has left some and gone, and says whether it
-    /// was that. Cancel safe.
+    /// Waits until the reader has read all lines or exited. Returns `true` if it left lines unread.
+    /// Cancel safe.
     pub(super) async fn abandoned(&self) -> bool {
         while let Some(pipe) = &self.pipe
             && self.taken() < self.written
@@ -166,9 +166,9 @@ impl Lines {
     }
 }
 
-/// Waits for a reader whose last line is so old; no event says that a large pipe is empty. The
-/// pauses begin short and double, since the next message of an ordering key comes only after this
-/// one is settled.
+/// Sleeps between polls, because no event signals that a large pipe is empty. The pauses begin
+/// short and double, since the next message of an ordering key comes only after this one is
+/// settled.
 async fn pause(waited: Duration) {
     /// The timers of tokio count in milliseconds. Most readers are done sooner.
     const SHORT: Duration = Duration::from_micros(500);
@@ -195,7 +195,7 @@ impl Pipe {
         loop {
             let mut ready =
                 self.stdout.writable().await.map_err(|error| Failure::stdout(&error))?;
-            // What is known may be old: the event came before the last write.
+            // The readiness may be stale: the event came before the last write.
             let now =
                 self.events(PollFlags::OUT).map_err(|error| Failure::stdout(&error.into()))?;
             if now.contains(PollFlags::ERR) {
@@ -208,14 +208,14 @@ impl Pipe {
         }
     }
 
-    /// What holds for the pipe now, of those events and errors.
+    /// Polls the pipe for `events` and errors without blocking.
     fn events(&self, events: PollFlags) -> Result<PollFlags, Errno> {
         let mut now = [PollFd::new(self.stdout.get_ref(), events)];
         retry_on_intr(|| poll(&mut now, Some(&Timespec::default())))?;
         Ok(now[0].revents())
     }
 
-    /// Gives the pipe its old size.
+    /// Restores the pipe's original size.
     fn restore(&mut self) {
         if let Some(bytes) = self.before.take() {
             size::set(bytes);

@@ -1,9 +1,8 @@
 //! `qwer-q consume`: messages to stdout, one JSON object a line, each settled once its line was
 //! read.
 //!
-//! How a message becomes a line is in `output/message_json.rs`, what becomes of it in
-//! `consume/settle.rs`. `printer.rs` prints and settles, `lines.rs` knows how far the reader is,
-//! and `news.rs` says what the command has made.
+//! `output/message_json.rs` formats messages, `settle.rs` selects the settle action, `printer.rs`
+//! prints and settles, `lines.rs` tracks the reader, and `news.rs` reports side effects.
 
 mod lines;
 mod news;
@@ -33,13 +32,12 @@ const PREFETCH: u32 = 64;
 /// How long one FETCH waits when the user sets no limit.
 const FETCH_WAIT: Duration = Duration::from_secs(60);
 
-/// How long the end may take once the user wants it: the broker may hang, and so may whoever reads
-/// stdout.
+/// Time limit for shutdown, because both the broker and the reader of stdout may hang.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
 
-/// What `--help` says below the flags.
-pub(super) const EXAMPLES: &str = "\
-Each message is acknowledged after its line was read, unless a flag says otherwise. Messages that a reader such as `head -1` does not read go back.
+/// Text that `--help` prints after the flags.
+pub(super) const EXAMPLES: &str = "By default, each message is acknowledged once its line has \
+    been read. Messages that a reader such as `head -1` leaves unread are returned to the queue.
 
 Examples:
   qwer-q consume orders -n 1
@@ -61,17 +59,17 @@ Examples:
 pub(crate) struct ConsumeArgs {
     #[command(flatten)]
     target: QueueAndGroupArgs,
-    /// Stop after this number of messages
+    /// Stop after this many messages
     #[arg(short = 'n', long = "count", value_name = "N", value_parser = setting::count::<u64>)]
     count: Option<u64>,
-    /// Stop when no message has come for this time, such as 5s
+    /// Stop after this long without a message, such as 5s
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     wait: Option<Duration>,
-    /// Where a new group begins, or a reader of a stream without a group [default: beginning for a
-    /// group, end for a reader]
+    /// Start position of a new group, or of a stream reader without a group [default: beginning for
+    /// a group, end for a reader]
     #[arg(long, value_name = start_at::FORMS, value_parser = start_at::parse)]
     from: Option<StartAt>,
-    /// Print what is published from now on, without a group and without consuming it
+    /// Print new messages as they are published, without joining a group or consuming them
     #[arg(long, conflicts_with_all = ["group", "from", "settlement"])]
     tail: bool,
     /// With --tail: print only messages whose payload matches this CEL expression
@@ -147,23 +145,23 @@ async fn subscribe(
                 "without a consumer group, a reader of {} has nothing to settle",
                 args.target.queue
             ))
-            .next_step("give a group with --group")),
+            .next_step("specify a group with --group")),
             false => {
                 let mut printer = Printer::new(client, settle);
                 let printed = print(&mut subscription, &mut printer, args, interruption).await;
-                // What is settled now makes room for nothing.
+                // Prevent further deliveries while the remaining messages are settled.
                 let _ = subscription.set_prefetch(0, 0);
                 let ended = printer.end().await;
                 printed.and(ended)
             }
         };
     output::search::note_unevaluated(&subscription.unevaluated());
-    // Gives back uncounted what was held and not settled.
+    // Releases unsettled messages without using an attempt.
     let _ = subscription.close().await;
     outcome
 }
 
-/// Messages to hold when so many are left to print.
+/// Returns the prefetch when `left` messages remain to be printed.
 fn prefetch(left: u64) -> u32 {
     u32::try_from(left).unwrap_or(PREFETCH).min(PREFETCH)
 }
@@ -194,8 +192,7 @@ async fn print(
         };
         release_beyond(left, &mut batch)?;
         left -= u64::try_from(batch.len()).expect("no more than is left");
-        // Settling makes room; what comes in it and is not wanted would be taken from other
-        // consumers for nothing.
+        // Settling frees prefetch capacity. Avoid taking unneeded messages from other consumers.
         let mut hold = |unread: usize| {
             let wanted = prefetch(left).saturating_add(u32::try_from(unread).unwrap_or(u32::MAX));
             if std::mem::replace(&mut credit, wanted) != wanted {
@@ -234,14 +231,14 @@ async fn print_last(
     printer.print(batch, &mut |_| Ok(()), std::future::ready(())).await.map(drop)
 }
 
-/// Gives back what came beyond the count. Dropped, it would cost an attempt.
+/// Releases deliveries beyond the requested count. Dropping them would use up an attempt.
 fn release_beyond(left: u64, batch: &mut Vec<Delivery>) -> Result<(), Failure> {
     let wanted = usize::try_from(left).unwrap_or(usize::MAX).min(batch.len());
     Ok(batch.drain(wanted..).try_for_each(Delivery::release)?)
 }
 
-/// What is there, waiting for the first; none when the subscription ended or nothing came until
-/// then.
+/// Waits for a message and returns all that are available. Returns none on timeout or when the
+/// subscription ends.
 async fn next_batch(
     subscription: &mut Subscription,
     end: Option<Instant>,
@@ -310,7 +307,7 @@ async fn fetch(
         }
         left =
             left.saturating_sub(u64::try_from(fetched.len()).expect("no more than was asked for"));
-        // Each fetch says itself how much it wants.
+        // Each fetch specifies its own count.
         let mut hold = |_| Ok(());
         if printer.print(fetched, &mut hold, interruption.happened()).await? {
             return Ok(());

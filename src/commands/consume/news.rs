@@ -1,5 +1,5 @@
-//! What `consume` has made or ignored, said on stderr: a queue whose name may be mistyped, a
-//! consumer group that stays, a `--from` without effect.
+//! Notes on stderr about surprising effects of `consume`: an auto-created queue, a new persistent
+//! consumer group, or an ignored `--from`.
 
 use std::io::{self, IsTerminal};
 
@@ -10,20 +10,20 @@ use crate::broker::suggestion;
 use crate::failure::Failure;
 use crate::output;
 
-/// What was there before.
+/// The state of the queue before subscribing.
 pub(super) struct Before {
-    /// The consumer groups; `None`: there was no such queue, or nobody asked.
+    /// The existing consumer groups; `None` if the queue did not exist or was not queried.
     groups: Option<Vec<String>>,
     /// A stream keeps what its retention says, whatever groups have consumed.
     is_stream: bool,
-    /// Whether somebody reads what the command has made. Scripts know what they do.
+    /// Whether to print notes about created queues and groups. They are not printed in scripts.
     is_terminal: bool,
     /// The queues that are alike, if the queue was not there.
     meant: Option<String>,
 }
 
 impl Before {
-    /// Asks the broker, if there may be something to say.
+    /// Queries the broker, if a note may be needed.
     pub(super) async fn look(client: &Client, args: &ConsumeArgs) -> Result<Before, Failure> {
         let is_terminal = io::stderr().is_terminal();
         let mut before = Before { groups: None, is_stream: false, is_terminal, meant: None };
@@ -41,8 +41,7 @@ impl Before {
                     client.list_queues().await?.into_iter().map(|queue| queue.name).collect();
                 before.meant = suggestion::alike(&args.target.queue, &names);
             }
-            // Whoever may consume need not be allowed to look: then there is nothing to compare
-            // with.
+            // A token with `consume` may lack `look`, which leaves nothing to compare with.
             Err(error) if error.code() == Some(ErrorCode::Forbidden) => before.is_terminal = false,
             Err(error) => return Err(error.into()),
         }
@@ -53,13 +52,12 @@ impl Before {
         self.groups.iter().flatten().any(|group| group == name)
     }
 
-    /// Says what is new, now that the command consumes in `group`, which is empty for a reader
-    /// without one.
+    /// Prints the notes after subscribing. `group` is empty for a reader without a group.
     pub(super) fn tell(&self, args: &ConsumeArgs, group: &str, group_existed: bool) {
         let queue = &args.target.queue;
         if args.from.is_some() && group_existed {
             output::note(format!(
-                "note: the group {group} exists and continues where it was, so --from has no \
+                "note: the group {group} already exists and keeps its position, so --from has no \
                  effect; `qwer-q group seek {group} -q {queue} --from ...` moves it"
             ));
         }
@@ -82,8 +80,8 @@ impl Before {
                 false => format!(": {queue} now keeps every message until {group} has consumed it"),
             };
             output::note(format!(
-                "note: the consumer group {group} is new and stays{kept}; \
-                 `qwer-q group delete {group} -q {queue}` removes the group"
+                "note: the consumer group {group} was created and will persist{kept}; `qwer-q \
+                 group delete {group} -q {queue}` removes the group"
             ));
         }
     }

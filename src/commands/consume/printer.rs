@@ -1,5 +1,5 @@
-//! Prints messages, and settles each once the reader of its line has it. What the reader did not
-//! want goes back when it has gone.
+//! Prints messages and settles each once its line has been read. Unread messages return to the
+//! queue when the reader exits.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -25,13 +25,13 @@ pub(super) type Hold<'a> = &'a mut dyn FnMut(usize) -> Result<(), Failure>;
 
 pub(super) struct Printer<'a> {
     client: &'a Client,
-    /// What becomes of a message that was read.
+    /// How to settle a message once it has been read.
     settle: &'a Settle,
     contracts: MessageLines,
     lines: Lines,
-    /// What is to be printed.
+    /// Messages waiting to be printed.
     next: VecDeque<Delivery>,
-    /// What is not settled yet, with the byte that its line ends before.
+    /// Printed but unsettled messages, each with the end offset of its line.
     printed: VecDeque<(u64, Delivery)>,
 }
 
@@ -48,9 +48,8 @@ impl<'a> Printer<'a> {
         }
     }
 
-    /// Prints messages; whether the user has wanted the end meanwhile. Then somebody may read only
-    /// once the command has ended, so that the messages are printed all the same, as far as there
-    /// is room.
+    /// Prints messages and returns whether shutdown was requested meanwhile. Even then, it prints
+    /// as many as the pipe accepts, because the reader may start only after the command exits.
     pub(super) async fn print(
         &mut self,
         batch: Vec<Delivery>,
@@ -110,8 +109,8 @@ impl<'a> Printer<'a> {
         !self.printed.is_empty()
     }
 
-    /// Unsettled messages that a late reader holds up who has taken so many bytes. It may be one
-    /// that reads when the command has ended, so others must come all the same.
+    /// Counts the unsettled messages held up by a slow reader that has read `taken` bytes. The
+    /// reader may be waiting for the command to exit, so further messages must still be delivered.
     pub(super) fn held_up(&self, taken: u64) -> usize {
         if self.lines.is_read_late() { self.printed.len() - self.printed_before(taken) } else { 0 }
     }
@@ -128,8 +127,8 @@ impl<'a> Printer<'a> {
         self.settle_up_to(taken).await
     }
 
-    /// Settles what was read, and what lies in a pipe that somebody may still read. The rest goes
-    /// back, as if it had not been delivered.
+    /// Settles messages that were read or remain readable in the pipe. Releases the rest without
+    /// using an attempt.
     pub(super) async fn end(mut self) -> Result<(), Failure> {
         let is_abandoned = timeout(LAST_LINE, self.lines.abandoned()).await.unwrap_or(false);
         let read = if is_abandoned { self.lines.taken() } else { self.lines.written() };
@@ -179,14 +178,14 @@ async fn settle(
             // At least once: it is printed again when it comes again.
             Err(error) if error.code() == Some(ErrorCode::StaleLease) || error.is_retryable() => {
                 output::note(format!(
-                    "note: the message at position {seq} was not {} and is delivered again: \
+                    "note: the message at position {seq} was not {} and will be redelivered: \
                      {error}",
                     past(settlement)
                 ));
             }
             Err(error) => {
                 return Err(Failure::from(error).context(format!(
-                    "the message at position {seq} was not {} and is delivered again",
+                    "the message at position {seq} was not {} and will be redelivered",
                     past(settlement)
                 )));
             }

@@ -1,5 +1,5 @@
-//! What `consume` does with each message once its line was read: acknowledges it, or something else
-//! that was asked for.
+//! The settle action that `consume` applies to each message after its line is read. The default is
+//! to acknowledge.
 
 use std::time::Duration;
 
@@ -16,20 +16,20 @@ pub(crate) struct SettleArgs {
     /// Fail this attempt; the queue retries it after its retry_backoff
     #[arg(long, group = "settlement")]
     nack: bool,
-    /// With --nack: retry it after this time; 0 is at once
+    /// With --nack: retry after this delay; 0 retries immediately
     #[arg(long, value_name = "DURATION", requires = "nack", value_parser = duration::parse)]
     delay: Option<Duration>,
     /// Reject it for this reason. It becomes a dead letter, unless the queue has another
     /// --on-failure
     #[arg(long, value_name = "REASON", group = "settlement")]
     reject: Option<String>,
-    /// Do not settle it. It is delivered again after its visibility timeout; its line has the
-    /// lease_id
+    /// Leave it unsettled, so that it is redelivered after its visibility timeout. The output
+    /// includes the lease_id
     #[arg(long, group = "settlement")]
     leave: bool,
 }
 
-/// What becomes of a message.
+/// How to settle a message once it has been read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Settle {
     /// It is settled like this.

@@ -21,14 +21,13 @@ pub(super) struct CheckArgs {
     /// Full name of the message type, such as shop.v1.Order
     #[arg(short, long, value_name = "TYPE")]
     message: String,
-    /// Full name of the reply type, for a queue that can be called
+    /// Full name of the reply type, for a request/reply queue
     #[arg(long, value_name = "TYPE")]
     reply: Option<String>,
     /// Full name of the type that a handler returns with its ack
     #[arg(long, value_name = "TYPE", conflicts_with = "reply")]
     result: Option<String>,
-    /// Also check this number of the newest stored messages and dead letters against the new
-    /// version
+    /// Also check this many of the newest stored messages and dead letters against the new version
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     last: Option<u32>,
     #[command(flatten)]
@@ -98,7 +97,7 @@ pub(super) async fn run(args: CheckArgs) -> Result<(), Failure> {
                 checked.findings.iter().find(|finding| finding.rule == LANE_RULE) =>
         {
             Err(Failure::failed(format!(
-                "the candidate lacks the field `{}`, which gives the lane",
+                "the candidate lacks the field `{}`, which determines the lane",
                 first.path
             ))
             .next_step(&first.instead))
@@ -108,7 +107,7 @@ pub(super) async fn run(args: CheckArgs) -> Result<(), Failure> {
                 checked.findings.iter().find(|finding| finding.rule == FIND_RULE) =>
         {
             Err(Failure::failed(format!(
-                "the candidate lacks the field `{}` of --find-by",
+                "the candidate lacks the field `{}` used by --find-by",
                 first.path
             ))
             .next_step(&first.instead))
@@ -132,7 +131,7 @@ pub(super) async fn run(args: CheckArgs) -> Result<(), Failure> {
                 checked.findings.iter().find(|finding| finding.rule == DEAD_LETTER_RULE) =>
         {
             Err(Failure::failed(format!(
-                "the candidate is another contract than that of {}",
+                "the candidate differs from the contract of {}",
                 first.path
             ))
             .next_step(&first.instead))
@@ -140,8 +139,8 @@ pub(super) async fn run(args: CheckArgs) -> Result<(), Failure> {
         (true, _) => {
             Err(Failure::failed(format!("the candidate breaks {}", finding::broken(&checked)))
                 .next_step(
-                    "change it as `instead` says, or register it with --force if nobody is \
-                left to break",
+                    "follow the `instead` suggestion, or register it with --force if no remaining \
+                     client is affected",
                 ))
         }
         (false, 0) => Ok(()),

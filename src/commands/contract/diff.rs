@@ -1,5 +1,5 @@
-//! `contract diff`: what changed between two versions: the texts, and what that breaks at which
-//! level.
+//! `contract diff`: shows the text diff between two versions, and the breaking changes at each
+//! compatibility level.
 
 use clap::Args;
 use qwerq::{Client, Schema, SourceFile};
@@ -23,8 +23,7 @@ pub(super) struct DiffArgs {
     /// Later version [default: the active one]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     to: Option<u32>,
-    /// Print one JSON object: the changes that break at some level, and the differences of the
-    /// texts
+    /// Print one JSON object: the breaking changes at every compatibility level, and the text diff
     #[arg(long)]
     json: bool,
     #[command(flatten)]

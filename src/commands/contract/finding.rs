@@ -1,4 +1,4 @@
-//! What a compatibility check found, for people and for programs.
+//! Formats compatibility findings as text and JSON.
 
 use qwerq::{Schema, SchemaFinding};
 use qwerq_contracts::compatibility::{describe, is_break, is_stricter_rule};

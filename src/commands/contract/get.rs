@@ -1,4 +1,4 @@
-//! `contract get`: one version as text, as descriptors, or as everything that is known of it.
+//! `contract get`: prints one version as .proto text, descriptors or JSON.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -19,10 +19,11 @@ pub(super) struct GetArgs {
     /// Version number [default: the active one]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     version: Option<u32>,
-    /// The .proto text, the binary FileDescriptorSet, or everything as one JSON object
+    /// Output format: the .proto text, the binary FileDescriptorSet, or everything as one JSON
+    /// object
     #[arg(long, value_enum, default_value_t = Format::Proto)]
     format: Format,
-    /// Write the .proto files into this folder, imports included, instead of printing them
+    /// Write the .proto files into this directory, imports included, instead of printing them
     #[arg(short, long, value_name = "DIR", conflicts_with = "format")]
     output: Option<PathBuf>,
     #[command(flatten)]
@@ -101,7 +102,7 @@ fn write_files(files: &[SourceFile], folder: &Path, output: &mut Output) -> Resu
         let relative = Path::new(&file.path);
         if !relative.components().all(|part| matches!(part, Component::Normal(_))) {
             return Err(Failure::failed(format!(
-                "the contract has a file named `{}`, which is not a path inside a folder",
+                "the contract has a file named `{}`, which is not a path inside a directory",
                 file.path
             ))
             .next_step("use --format json, which has the text too"));

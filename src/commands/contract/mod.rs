@@ -1,4 +1,4 @@
-//! `qwer-q contract`: contracts and their versions, one file a verb.
+//! `qwer-q contract`: contracts and their versions, with one file per subcommand.
 //!
 //! `.proto` files are compiled here, by `qwerq-codegen`; the broker gets descriptors and keeps the
 //! text beside them. What is shared: `source` is the candidate on the command line, `finding` what
@@ -35,7 +35,7 @@ pub(crate) use diff::file_diffs;
 pub(crate) use finding::print as print_findings;
 pub(crate) use service::contracts as service_contracts;
 
-/// What `--help` says below the flags.
+/// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "\
 `apply` registers the contracts that qwerq.toml names, and `apply --dry-run` checks them.
 
@@ -60,7 +60,8 @@ enum ContractCommand {
             --reply shop.Quote\n  qwer-q contract register jobs -p shop.proto -m shop.Job \
             --result shop.Report\n  qwer-q contract register -p shop.proto --service shop.Pricing")]
     Register(register::RegisterArgs),
-    /// Print a .proto that takes samples of JSON, from a queue or a file; nothing is registered
+    /// Infer a .proto file from JSON samples in a queue or file and print it, without registering
+    /// it
     #[command(after_help = "Examples:\n  qwer-q contract infer -q orders -m shop.v1.Order > \
             order.proto\n  qwer-q contract infer orders.jsonl\n  jq -c .order events.jsonl | \
             qwer-q contract infer -m Order")]
@@ -89,13 +90,13 @@ enum ContractCommand {
         Exit code: 0 allowed, 1 refused."
     )]
     Check(check::CheckArgs),
-    /// Show what the contracts of this repository break, compared with a git ref, a folder or a
-    /// lock. This needs no broker
-    #[command(after_help = "Exit code: 0 nothing breaks, 1 something does, 2 they cannot be \
-            compared.\n\nExamples:\n  qwer-q contract breaking --against main\n  qwer-q contract \
-            breaking --against HEAD^ --annotations github\n  qwer-q contract breaking --against \
-            v1.4 --compatibility source\n  qwer-q contract breaking --against old/qwerq.lock\n  \
-            qwer-q contract breaking --from proto --against main")]
+    /// Check this repository's contracts for breaking changes against a git ref, a directory or a
+    /// lock file. Needs no broker
+    #[command(after_help = "Exit code: 0 no breaking changes, 1 breaking changes, 2 the \
+        comparison failed.\n\nExamples:\n  qwer-q contract breaking --against main\n  qwer-q \
+        contract breaking --against HEAD^ --annotations github\n  qwer-q contract breaking \
+        --against v1.4 --compatibility source\n  qwer-q contract breaking --against \
+        old/qwerq.lock\n  qwer-q contract breaking --from proto --against main")]
     Breaking(breaking::BreakingArgs),
     /// Check whether a queue would accept a message, without publishing it
     #[command(after_help = "Examples:\n  qwer-q contract validate orders '{\"id\":\"o-1\"}'\n  \
@@ -111,11 +112,11 @@ enum ContractCommand {
     /// Make an earlier version the active one again
     #[command(after_help = "Examples:\n  qwer-q contract rollback orders --version 1")]
     Rollback(rollback::RollbackArgs),
-    /// Refuse the publishers of a version from now on
+    /// Retire a version, so that the broker refuses publishers that still use it
     #[command(after_help = "Examples:\n  qwer-q contract retire orders --version 1\n\n\
         To use a retired version again, roll back to it or register it again.")]
     Retire(retire::RetireArgs),
-    /// Delete all versions of a queue's contract; its messages stay
+    /// Delete all versions of a queue's contract; its messages are kept
     #[command(after_help = "Examples:\n  qwer-q contract delete orders")]
     Delete(delete::DeleteArgs),
     /// Show which clients publish to a queue and consume from it, and their versions

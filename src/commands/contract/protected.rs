@@ -1,4 +1,4 @@
-//! `--compatibility-for`: whom a break must hit to refuse a new version.
+//! `--compatibility-for`: selects which clients a new version must stay compatible with.
 
 use clap::{Args, ValueEnum};
 use qwerq::{Client, Error, Schema};
@@ -9,8 +9,8 @@ use crate::output::Output;
 
 #[derive(Debug, Clone, Copy, Args)]
 pub(super) struct ProtectedArgs {
-    /// Which breaks are refused: all that the queue's rule forbids, or only those that hit a client
-    /// of the last 30 days
+    /// Which breaking changes to refuse: all that the queue's compatibility rule forbids, or only
+    /// those that affect a client seen in the last 30 days
     #[arg(long, value_enum, value_name = "WHOM", default_value_t)]
     compatibility_for: Protected,
 }
@@ -57,7 +57,8 @@ impl ProtectedArgs {
     }
 }
 
-/// Says on whose word a version was allowed, or why the queue's rule decided.
+/// Prints the known clients that a version was checked against, or why the queue's rule applied
+/// instead.
 pub(super) fn print(checked: &Schema, output: &mut Output) -> Result<(), Failure> {
     if !checked.trusted.is_empty() {
         output.line(format!(

@@ -1,5 +1,5 @@
-//! `contract register`: a candidate becomes a queue's contract, or a service the contracts of
-//! several.
+//! `contract register`: registers a message type as a queue's contract, or a service as several
+//! contracts.
 
 use clap::Args;
 use qwerq::{Client, ErrorCode, Schema};
@@ -22,18 +22,18 @@ pub(super) struct RegisterArgs {
     /// Full name of the message type, such as shop.v1.Order
     #[arg(short, long, value_name = "TYPE", required_unless_present = "service")]
     message: Option<String>,
-    /// Full name of the reply type, for a queue that can be called
+    /// Full name of the reply type, for a request/reply queue
     #[arg(long, value_name = "TYPE")]
     reply: Option<String>,
     /// Full name of the type that a handler returns with its ack; the queue keeps results with
     /// --keep-finished
     #[arg(long, value_name = "TYPE", conflicts_with = "reply")]
     result: Option<String>,
-    /// Full name of a service, such as shop.Pricing. Each rpc becomes the contract of a queue that
-    /// can be called, such as pricing.get_quote; QUEUE replaces `pricing`
+    /// Full name of a service, such as shop.Pricing. Each rpc becomes the contract of a
+    /// request/reply queue, such as pricing.get_quote; QUEUE replaces `pricing`
     #[arg(long, value_name = "SERVICE", conflicts_with_all = ["message", "reply", "result"])]
     service: Option<String>,
-    /// Register the contract although it breaks the compatibility rule
+    /// Register the contract even if it breaks the compatibility rule
     #[arg(long)]
     force: bool,
     /// Set what the queue does with a payload that breaks a value rule: accept it, accept and
@@ -123,15 +123,15 @@ async fn check_all(
                 finding::broken(&checked)
             ))
             .next_step(
-                "nothing is registered; change it as `instead` says, or register it \
-                    with --force if nobody is left to break",
+                "nothing is registered; follow the `instead` suggestion, or register it with \
+                 --force if no remaining client is affected",
             ));
         }
     }
     Ok(())
 }
 
-/// A file that breaks a rule gives no new contract; one that the broker has already can be
+/// A file that breaks a rule cannot become a new contract; one that the broker has already can be
 /// registered again.
 async fn refuse_new(
     client: &Client,

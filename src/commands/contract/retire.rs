@@ -11,7 +11,7 @@ use crate::output::say;
 pub(super) struct RetireArgs {
     #[command(flatten)]
     queue: QueueArg,
-    /// Version whose publishers are refused
+    /// Version to retire
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     version: u32,
     #[command(flatten)]

@@ -13,10 +13,10 @@ use crate::output::Output;
 pub(super) struct RollbackArgs {
     #[command(flatten)]
     queue: QueueArg,
-    /// Version that becomes the active one
+    /// Version to activate
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     version: u32,
-    /// Roll back although this breaks the compatibility rule
+    /// Roll back even if this breaks the compatibility rule
     #[arg(long)]
     force: bool,
     #[command(flatten)]

@@ -1,7 +1,7 @@
 //! `contract register --service`: a contract for each rpc of a service, each on a queue of its own.
 //!
-//! It finds the service; how its rpcs become queues is in `qwerq_codegen::service`, and registering
-//! is the caller's, which is the command or the broker's REST.
+//! This module looks up the service, and `qwerq_codegen::service` maps its rpcs to queues. The
+//! caller (the command or the REST API) registers them.
 
 use qwerq_codegen::compile::{Compiled, Service};
 use qwerq_codegen::diagnostic::Diagnostic;
@@ -36,7 +36,10 @@ fn find<'a>(compiled: &'a Compiled, name: &str) -> Result<&'a Service, Failure> 
         let failure = Failure::failed(format!("the file has no service `{name}`"));
         let names: Vec<_> = compiled.services.iter().map(|service| service.name.as_str()).collect();
         match names.is_empty() {
-            true => failure.next_step("it has none at all; register a message"),
+            true => failure.next_step(
+                "the file defines no services; register a message type \
+                instead",
+            ),
             false => failure.next_step(format!("it has {}", names.join(", "))),
         }
     })

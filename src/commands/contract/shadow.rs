@@ -1,5 +1,5 @@
-//! The shadow check: a candidate checks stored messages and dead letters, before anybody depends on
-//! it.
+//! The shadow check: validates stored messages and dead letters against a candidate contract before
+//! it is registered.
 
 use qwerq::{Client, Peeked};
 use qwerq_contracts::{Answer, Contract, Unknown, Violation, ViolationKind};
@@ -15,7 +15,7 @@ use crate::output::Output;
 /// Messages that are asked for at once.
 const PAGE: u32 = 500;
 
-/// What a candidate says of stored messages.
+/// The result of checking stored messages against a candidate.
 pub(super) struct Shadow {
     queues: Vec<Checked>,
     has_rules: bool,
@@ -26,7 +26,7 @@ struct Checked {
     queue: String,
     messages: u64,
     refused: Vec<Refused>,
-    /// Those that break a value rule. Where the queue enforces its rules, they are refused too.
+    /// Messages that break a value rule. Where the queue enforces its rules, they are refused too.
     breaking_rules: Vec<Refused>,
 }
 

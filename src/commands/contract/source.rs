@@ -1,4 +1,4 @@
-//! A candidate on the command line: a file, a message or service in it, where its imports are.
+//! Arguments that identify a candidate contract: its file, message or service, and import paths.
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -13,16 +13,16 @@ use super::service;
 use crate::failure::Failure;
 use crate::output;
 
-/// The file, and where its imports are.
+/// The source file of a contract and its import paths.
 #[derive(Debug, Args)]
 pub(super) struct FileArgs {
     /// The .proto file, or a descriptor set made by protoc or buf
     #[arg(short, long, value_name = "FILE")]
     proto: PathBuf,
-    /// Folder to search for imports; can be repeated
+    /// Directory to search for imports; can be repeated
     #[arg(short = 'I', long = "include", value_name = "DIR")]
     includes: Vec<PathBuf>,
-    /// What the file breaks, once it is compiled.
+    /// Violations found while compiling the file.
     #[arg(skip)]
     breaches: OnceLock<Vec<Breach>>,
 }
@@ -39,8 +39,8 @@ impl FileArgs {
         Failure::failed(format!("{} does not compile", self.proto.display())).excerpt(why)
     }
 
-    /// What forbids the compiled file as a new contract. The broker finds most of it too, but it
-    /// sees no text.
+    /// Returns the reason why the file cannot be a new contract, if any. The broker detects most of
+    /// these too, but does not see the source.
     pub(super) fn refusal(&self) -> Option<Failure> {
         let breaches: Vec<String> =
             self.breaches.get()?.iter().map(|breach| breach.diagnostic.to_string()).collect();
@@ -95,7 +95,7 @@ impl FileArgs {
     }
 }
 
-/// What all contracts of a file have in common.
+/// Builds the registration fields shared by all contracts of a file.
 fn schema(compiled: &Compiled) -> SchemaRegister {
     let sources = compiled
         .sources

@@ -1,7 +1,7 @@
 //! `contract validate`: would the queue accept this message?
 //!
-//! The broker's own validator checks, here, by the version and the options that the queue has now;
-//! nothing is published.
+//! Runs the broker's validator locally, with the queue's current contract and options. Nothing is
+//! published.
 
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -152,7 +152,7 @@ fn restore(schema: &Schema) -> Result<Contract, Failure> {
     })
 }
 
-/// What is checked.
+/// The message to validate.
 enum Message<'a> {
     Json(&'a str),
     Bytes(Vec<u8>),
@@ -166,10 +166,11 @@ impl MessageArgs {
             (None, None, Some(path)) => read_raw(path).map(Message::Bytes),
             (None, None, None) => {
                 let next = format!(
-                    "write `qwer-q contract validate {} BODY`, or give it by --hex or --raw",
+                    "write `qwer-q contract validate {} BODY`, or pass the message with --hex or \
+                     --raw",
                     target.queue
                 );
-                Err(Failure::usage("no message is given").next_step(next))
+                Err(Failure::usage("no message was provided").next_step(next))
             }
         }
     }

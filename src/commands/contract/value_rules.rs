@@ -1,5 +1,4 @@
-//! What the commands say about a contract's value rules: how many there are, which make no sense,
-//! and which a payload breaks.
+//! Reports on a contract's value rules: their number, invalid rules, and violations by a payload.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

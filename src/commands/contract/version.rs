@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::output::table::{Table, Way};
 
-/// Prints versions: a table for people, a JSON object a line for programs.
+/// Prints versions as a table or as JSON lines.
 pub(super) fn print(versions: &[SchemaVersion], json: bool) -> Result<(), Failure> {
     let mut output = Output::stdout();
     if json {

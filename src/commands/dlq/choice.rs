@@ -1,4 +1,4 @@
-//! Which dead letters a command is about, and reading them page by page.
+//! Flags that select dead letters, and paginated reading of the selection.
 
 use std::time::SystemTime;
 
@@ -27,34 +27,35 @@ const REASONS: &[&str] =
     &["max-deliveries", "rejected", "invalid", "expired", "damaged", "unmatched", "parts-failed"];
 
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Which dead letters")]
-#[command(mut_arg("group", group_help("Only those of this consumer group")))]
+#[command(next_help_heading = "Dead letter selection")]
+#[command(mut_arg("group", group_help("Only dead letters of this consumer group")))]
 pub(crate) struct ChoiceArgs {
     #[command(flatten)]
     target: QueueAndGroupArgs,
     /// Only the message with this id
     #[arg(long, value_name = "ID")]
     id: Option<MessageId>,
-    /// Only those with this reason
+    /// Only dead letters with this reason
     #[arg(long, value_name = "max-deliveries|rejected|invalid|expired|damaged|unmatched", value_parser = |text: &str| setting::one_of(text, REASONS))]
     reason: Option<String>,
-    /// Only those with this kind of error, as `dlq list --by-error` prints it; <*> stands for any
-    /// number or id
+    /// Only dead letters with this kind of error, as `dlq list --by-error` prints it; <*> stands
+    /// for any number or id
     #[arg(long, value_name = "KIND", allow_hyphen_values = true)]
     error: Option<String>,
-    /// Only those whose payload matches this CEL expression
+    /// Only dead letters whose payload matches this CEL expression
     #[arg(long = "where", value_name = "EXPRESSION", value_parser = filter::parse)]
     expression: Option<String>,
-    /// Only those since this time: 2026-12-01T08:00:00Z, or 10m for the last ten minutes
+    /// Only dead letters since this time: 2026-12-01T08:00:00Z, or 10m for the last ten minutes
     #[arg(long, value_name = "T", value_parser = time::parse_past)]
     since: Option<SystemTime>,
-    /// Only those before this time: 2026-12-01T08:00:00Z, or 30d for those older than thirty days
+    /// Only dead letters before this time: 2026-12-01T08:00:00Z, or 30d for those older than thirty
+    /// days
     #[arg(long, value_name = "T", value_parser = time::parse_past)]
     until: Option<SystemTime>,
-    /// At most this number, the oldest ones
+    /// Maximum number of dead letters, oldest first
     #[arg(short = 'n', long = "count", value_name = "N", value_parser = setting::count::<u64>)]
     count: Option<u64>,
-    /// The user means what is in `QUEUE.dlq`, although the queue names another dead letter queue.
+    /// Selects `QUEUE.dlq` even though the queue is configured with another dead letter queue.
     #[arg(skip)]
     means_own: bool,
 }
@@ -86,8 +87,7 @@ impl ChoiceArgs {
         self.target.queue.strip_suffix(DLQ_SUFFIX).unwrap_or(&self.target.queue)
     }
 
-    /// Finds out what the name `QUEUE.dlq` means. If the broker does not say, the request itself
-    /// gets the error.
+    /// Resolves the name `QUEUE.dlq`. Lookup errors are left for the actual request to report.
     pub(super) async fn resolve(&mut self, client: &Client) {
         if self.target.queue.ends_with(DLQ_SUFFIX) {
             let options = client.queue_info(self.queue()).await.ok().and_then(|info| info.options);
@@ -155,8 +155,8 @@ impl ChoiceArgs {
         )
     }
 
-    /// What `--json` prints of a redrive or a purge. With `--where` it has `unevaluated` also
-    /// outside `searched`, as it was released.
+    /// Returns the `--json` output of a redrive or purge. With `--where`, `unevaluated` is repeated
+    /// outside `searched` for backward compatibility.
     pub(super) fn json(&self, outcome: &impl Serialize, searched: Option<&Searched>) -> Value {
         match self.expression {
             Some(_) => output::with_field(
@@ -201,7 +201,7 @@ impl ChoiceArgs {
         }
     }
 
-    /// What is meant, for a question.
+    /// Describes the selection for a confirmation prompt.
     pub(super) fn words(&self) -> &'static str {
         let all = DeadLetterFilter::default();
         if self.filter() == all && self.error.is_none() && self.expression.is_none() {

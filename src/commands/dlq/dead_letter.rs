@@ -1,4 +1,4 @@
-//! A dead letter without its payload: a row for people, an object for programs.
+//! Formats a dead letter's metadata as a table row or JSON object.
 
 use qwerq::Peeked;
 use qwerq_json::{Letter, Message};
@@ -63,7 +63,7 @@ pub(crate) fn table(rows: Vec<Vec<String>>) -> Table {
     table
 }
 
-/// A dead letter for people. A missing value is a dash.
+/// Formats a dead letter as a table row. A missing value is a dash.
 pub(crate) fn row(letter: Letter) -> Vec<String> {
     let cell = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     vec![

@@ -11,7 +11,7 @@ use crate::output::Output;
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
-    /// Count them by error, with numbers and ids folded, and print the command that redrives each
+    /// Count dead letters by error, ignoring numbers and ids, and print a redrive command for each
     /// kind
     #[arg(long)]
     by_error: bool,

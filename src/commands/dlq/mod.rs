@@ -1,7 +1,7 @@
 //! `qwer-q dlq`: the dead letters of a queue.
 //!
-//! One file a verb. Which dead letters are meant is in `choice.rs`, and how one is shown in
-//! `dead_letter.rs`.
+//! Each subcommand has its own file. `choice.rs` selects dead letters, and `dead_letter.rs` formats
+//! them.
 
 mod by_error;
 pub(super) mod choice;
@@ -16,7 +16,7 @@ use clap::{Args, Subcommand};
 use crate::broker;
 use crate::failure::Failure;
 
-/// What `--help` says below the flags.
+/// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "\
 Examples:
   qwer-q dlq list orders --by-error
@@ -43,8 +43,8 @@ enum DlqCommand {
     #[command(after_help = "Examples:\n  qwer-q dlq peek orders -n 1 | jq .body\n  \
         qwer-q dlq peek orders --id 01KBM2Q8ZC3F8H4T0V5W6X7Y8Z")]
     Peek(peek::PeekArgs),
-    /// Send dead letters back to the group in which they failed, or to another queue; their
-    /// attempts start again
+    /// Send dead letters back to the group in which they failed, or to another queue; their attempt
+    /// count is reset
     #[command(
         after_help = "Examples:\n  qwer-q dlq redrive orders\n  qwer-q dlq redrive orders -g \
             billing --reason max-deliveries\n  qwer-q dlq redrive orders --to orders.repaired -n \
@@ -52,7 +52,7 @@ enum DlqCommand {
             'partner answered <*>' --rate 10/s"
     )]
     Redrive(redrive::RedriveArgs),
-    /// Remove dead letters for good
+    /// Permanently delete dead letters
     #[command(after_help = "Examples:\n  qwer-q dlq purge orders --until 30d\n  \
         qwer-q dlq purge orders --id 01KBM2Q8ZC3F8H4T0V5W6X7Y8Z --yes")]
     Purge(purge::PurgeArgs),

@@ -14,7 +14,7 @@ use crate::output::{Output, progress};
 pub(super) struct PurgeArgs {
     #[command(flatten)]
     confirmation: ConfirmationArgs,
-    /// Print one JSON object: purged, kept if some stay in QUEUE.dlq, and with --where unevaluated
+    /// Print one JSON object: purged, kept (if any remain in QUEUE.dlq), unevaluated (with --where)
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -26,7 +26,7 @@ pub(super) struct PurgeArgs {
 pub(super) async fn run(mut args: PurgeArgs) -> Result<(), Failure> {
     let queue = &args.choice.queue().to_owned();
     args.confirmation
-        .ask_people(&format!("remove {} of queue {queue} for good", args.choice.words()))?;
+        .ask_people(&format!("permanently remove {} of queue {queue}", args.choice.words()))?;
     let client = args.broker.connect().await?;
     args.choice.resolve(&client).await;
     let report = SearchReport::on(progress::spinner("{spinner} removing ({elapsed}){msg}"));

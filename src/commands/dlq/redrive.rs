@@ -19,10 +19,10 @@ pub(super) struct RedriveArgs {
     /// Send them to all groups of their queue, as new messages
     #[arg(long)]
     all_groups: bool,
-    /// Send them no faster than this, such as 10/s or 500/m. The command runs until all are sent
+    /// Rate limit, such as 10/s or 500/m. The command runs until all are sent
     #[arg(long, value_name = "RATE", value_parser = |text: &str| rate::parse(text).map(|_| text.to_owned()))]
     rate: Option<String>,
-    /// Print one JSON object: redriven, refused, refusal, and with --where unevaluated
+    /// Print one JSON object: redriven, refused, refusal, unevaluated (with --where)
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -84,10 +84,8 @@ fn refused(done: &Redriven, queue: &str) -> Result<(), Failure> {
         return Ok(());
     }
     let noun = if done.refused == 1 { "dead letter stays" } else { "dead letters stay" };
-    let failure = Failure::failed(format!(
-        "{} {noun}, since the broker refused to move what it holds",
-        done.refused
-    ));
+    let failure =
+        Failure::failed(format!("{} {noun}, because the broker refused the redrive", done.refused));
     let failure = match &done.refusal {
         Some(refusal) => failure.context(format!("the first: {refusal}")),
         None => failure,

@@ -1,5 +1,4 @@
-//! The text of an exported qwerq.toml. It does not know where the contracts are: `tree.rs` says
-//! that.
+//! Renders the exported qwerq.toml. `tree.rs` supplies the contract paths.
 
 use std::collections::BTreeMap;
 

@@ -21,13 +21,13 @@ use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
 use crate::output::{Output, note};
 
-/// What `--help` says below the flags.
-pub(super) const EXAMPLES: &str = "\
-It writes options, active contracts, groups, schedules, and the attributes and tags of SQS. It leaves out tokens, old versions, \
-positions, pauses, the limits of single lanes, and dead letter queues.
+/// Text that `--help` prints after the flags.
+pub(super) const EXAMPLES: &str = "Exports options, active contracts, groups, schedules, and SQS \
+    attributes and tags. Does not export tokens, old versions, positions, pauses, per-lane \
+    limits, and dead letter queues.
 
 Examples:
-  qwer-q export                    # qwerq.toml and proto/ in this folder
+  qwer-q export                    # qwerq.toml and proto/ in this directory
   qwer-q export -o shop -q 'orders*' -q mails";
 
 /// The folder of the contracts.
@@ -35,18 +35,17 @@ const PROTO: &str = "proto";
 
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
-    /// Folder for qwerq.toml and proto/
+    /// Directory for qwerq.toml and proto/
     #[arg(short, long, value_name = "DIR", default_value = ".")]
     output: PathBuf,
-    /// Only this queue; * stands for any characters. Can be repeated [default: all that the token
-    /// may look at]
+    /// Only this queue; * is a wildcard. Can be repeated [default: all that the token can view]
     #[arg(short, long = "queue", value_name = "QUEUE")]
     queues: Vec<String>,
-    /// Also write the options that have their default, for a broker that was started with other
+    /// Also write options that are at their default value, for use with a broker that has different
     /// defaults
     #[arg(long)]
     all_options: bool,
-    /// Replace files that exist with other content
+    /// Overwrite existing files whose content differs
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -66,12 +65,16 @@ pub(crate) fn run(args: &ExportArgs) -> Result<(), Failure> {
     let in_the_way: Vec<_> =
         files.iter().filter(|(path, _)| !args.force && path.symlink_metadata().is_ok()).collect();
     if !in_the_way.is_empty() {
-        let failure = Failure::failed("these files exist with other content; nothing is written");
+        let failure = Failure::failed(
+            "these files already exist with different content; nothing \
+            is written",
+        );
         let failure = in_the_way
             .iter()
             .fold(failure, |failure, (path, _)| failure.context(path.display().to_string()));
-        return Err(failure
-            .next_step("choose another folder with --output, or replace the files with --force"));
+        return Err(failure.next_step(
+            "choose another directory with --output, or replace the files with --force",
+        ));
     }
     let mut output = Output::stdout();
     for (path, bytes) in &files {
@@ -110,7 +113,7 @@ async fn read(
             |pattern| format!("there is no queue `{pattern}`"),
         );
         return Err(Failure::failed(format!("{what}; nothing is written"))
-            .next_step("`qwer-q queue list` shows the queues that the token may look at"));
+            .next_step("`qwer-q queue list` shows the queues that the token can view"));
     }
     // CreateQueue of SQS gives a queue no backoff.
     let is_of_sqs = |queue: &Setup| {
@@ -118,8 +121,8 @@ async fn read(
     };
     if defaults.is_none() && queues.values().any(is_of_sqs) {
         note(
-            "warning: the broker is too old to give the attributes and tags of SQS, so the file \
-             lacks them; update the broker to get them",
+            "warning: the broker is too old to export SQS attributes and tags, so the file lacks \
+             them; upgrade the broker to include them",
         );
     }
     let active = queues.values().filter_map(|queue| queue.info.contract.as_ref());

@@ -1,10 +1,10 @@
 //! The contracts of many queues as one folder. Queues may have different files of one name, or
 //! different messages of one name.
 //!
-//! A contract shares the folder where it can, and else gets a folder of its own. The result is
-//! compiled, and must give the fingerprints and predefined rules that the broker has. A contract
-//! whose text does not give its fingerprint is written from its descriptors, or at last as
-//! descriptors.
+//! Contracts share one directory where possible; a conflicting contract gets its own. The result is
+//! compiled and must reproduce the broker's fingerprints and predefined rules. If a contract's
+//! source does not, it is regenerated from its descriptors or, as a last resort, written as a
+//! descriptor set.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path};
@@ -214,27 +214,27 @@ fn tree(entries: &[Entry<'_>], chooses: bool) -> Tree {
         let queue = &entry.schemas[0].version.queue;
         if entry.form == Form::Descriptors {
             tree.notes.push(format!(
-                "the contract of {queue} is written as descriptors, because \
-                no text gives it in this folder"
+                "the contract of {queue} is written as descriptors, because it cannot be \
+                 reproduced from .proto text in this directory"
             ));
         } else if !entry.prefix.is_empty() {
             tree.notes.push(format!(
-                "the contract of {queue} has a folder of its own, because another \
-                    queue has other files of the same names"
+                "the contract of {queue} has a directory of its own, because another queue has \
+                 different files with the same names"
             ));
         }
     }
     tree
 }
 
-/// Compiles a tree as `apply` would. The error says why it does not give the contracts of
+/// Compiles a tree as `apply` would. The error explains why it does not reproduce the contracts of
 /// `entries`.
 fn check(tree: &Tree, entries: &[Entry<'_>]) -> Result<(), String> {
     if entries.is_empty() {
         return Ok(());
     }
-    let folder =
-        tempfile::tempdir().map_err(|error| format!("cannot make a temporary folder: {error}"))?;
+    let folder = tempfile::tempdir()
+        .map_err(|error| format!("cannot create a temporary directory: {error}"))?;
     for (path, bytes) in &tree.files {
         super::write(&folder.path().join(path), bytes)
             .map_err(|error| format!("cannot write {path}: {error}"))?;
@@ -255,7 +255,7 @@ fn check(tree: &Tree, entries: &[Entry<'_>]) -> Result<(), String> {
         entry.schemas[0].version.fingerprint != fingerprint[..] || entry.rules != *rules
     }) {
         Some((entry, _)) => Err(format!(
-            "the files of {} give another contract than the broker has",
+            "the files of {} compile to a contract that differs from the broker's",
             entry.schemas[0].version.queue
         )),
         None => Ok(()),

@@ -1,7 +1,7 @@
 //! Where contracts come from: a broker, a folder of .proto files, or the lock.
 //!
-//! All three give the same thing, so that what follows does not ask. Fingerprints of a folder are
-//! computed as the registry computes them.
+//! All three sources produce the same representation. Fingerprints of a folder are computed as the
+//! registry computes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ use crate::broker::BrokerArgs;
 use crate::failure::Failure;
 use crate::output;
 
-/// What a run works on.
+/// The contracts that a run generates code from.
 #[derive(Debug)]
 pub(super) struct Input {
     pub(super) contracts: Vec<ContractSource>,
@@ -101,8 +101,8 @@ pub(super) async fn of_broker(
             && !queues.iter().any(|listed| listed.name == *queue)
         {
             output::note(format!(
-                "note: the token has no right `look` for {queue}, so its groups stay as \
-                 qwerq.lock has them"
+                "note: the token lacks the `look` permission for {queue}, so its groups in \
+                 qwerq.lock were not updated"
             ));
             of_broker.insert(queue.clone(), groups.clone());
         }
@@ -121,7 +121,7 @@ pub(super) async fn of_broker(
     })
 }
 
-/// What a folder of .proto files says, with all of its types if some output holds them. Version
+/// Loads a directory of .proto files, with all of its types if some output holds them. Version
 /// numbers are those that `known` has for the same content, else 0.
 pub(super) fn of_folder(
     dir: &Path,
@@ -134,7 +134,7 @@ pub(super) fn of_folder(
     of_compiled(read(dir, includes, queues).map_err(|found| failure(&found))?, all_types, known)
 }
 
-/// The same for a folder that is compiled already.
+/// Like `of_folder`, for a directory that is already compiled.
 pub(super) fn of_compiled(folder: Folder, all_types: bool, known: &Lock) -> Result<Input, Failure> {
     warn(&folder.warnings);
     let (mut contracts, mut linked) = (folder.contracts, Linked::default());
@@ -173,17 +173,17 @@ pub(super) fn of_compiled(folder: Folder, all_types: bool, known: &Lock) -> Resu
     })
 }
 
-/// What the lock says, after making sure that nobody has edited it.
+/// Loads the contracts from the lock, and verifies that it has not been edited.
 pub(super) fn of_lock(lock: &Lock) -> Result<Input, Failure> {
     let mut linked = Linked::default();
     for contract in lock.contracts() {
         if fingerprint(linked.files(contract)?, contract)? != contract.fingerprint {
             let failure = Failure::failed(format!(
-                "qwerq.lock: the fingerprint of {} is not that of its descriptors",
+                "qwerq.lock: the fingerprint of {} does not match its descriptors",
                 contract.queue
             ));
             return Err(failure.next_step(
-                "restore qwerq.lock from version control, or write it again with `qwer-q gen`",
+                "restore qwerq.lock from version control, or regenerate it with `qwer-q gen`",
             ));
         }
     }

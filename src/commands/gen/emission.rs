@@ -1,4 +1,4 @@
-//! The files of a run, compiled in memory before the first is touched: written, compared, or shown.
+//! Generates all files in memory, then writes, compares or previews them.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -60,7 +60,7 @@ impl Emission {
                 }
                 output::note(untyped(target));
             }
-            // Several outputs have the same to say of one schema.
+            // Several outputs can produce the same warning for one schema.
             generated.warnings.0.retain(|warning| said.insert(warning.to_string()));
             warn(&generated.warnings);
             warn(&unchecked_outbox::warnings(target, &request.contracts, &generated.members));
@@ -111,7 +111,7 @@ impl Emission {
         }
         let failure = Failure::failed("qwerq.lock would change, which --locked forbids");
         let failure = stale.iter().map(Stale::to_string).fold(failure, Failure::excerpt);
-        Err(failure.next_step("run `qwer-q gen` without --locked, and commit what it writes"))
+        Err(failure.next_step("run `qwer-q gen` without --locked, and commit the result"))
     }
 
     /// Fails with the differences between what is there and what would be written.
@@ -146,10 +146,10 @@ impl Emission {
             .fold(failure, Failure::excerpt);
         Err(failure.next_step(match (&self.lock, self.schema_first) {
             (Some(_), false) => {
-                "run `qwer-q gen --locked` (or `qwer-q gen`, if the contracts are \
-                newer), and commit what it writes"
+                "run `qwer-q gen --locked` (or `qwer-q gen`, if the contracts are newer), and \
+                 commit the result"
             }
-            _ => "run the same command without --check, and commit what it writes",
+            _ => "run the same command without --check, and commit the result",
         }))
     }
 
@@ -196,8 +196,8 @@ impl Emission {
     }
 }
 
-/// What the output's members are called: the lock says it, or else the output's manifest, or else
-/// the contracts that the lock had.
+/// Returns the output's existing member names: from the lock, or else the output's manifest, or
+/// else the lock's previous contracts.
 fn known_members(plan: &Plan, target: &Target, before: &Lock) -> Result<KnownMembers, Failure> {
     let mut known =
         KnownMembers::read(&target.out).map_err(|error| Failure::failed(error.to_string()))?;
@@ -221,8 +221,8 @@ fn known_members(plan: &Plan, target: &Target, before: &Lock) -> Result<KnownMem
     Ok(known)
 }
 
-/// What the compiler is asked for. An output of some queues has what they reach, one of all queues
-/// every type of a folder.
+/// Builds the compiler request. An output for selected queues includes only the types they
+/// reference; one for all queues includes every type in the directory.
 fn request(target: &Target, contracts: &Input, groups: &Groups) -> Result<Request, Failure> {
     let queues: Vec<&str> =
         contracts.contracts.iter().map(|contract| contract.queue.as_str()).collect();
@@ -230,7 +230,7 @@ fn request(target: &Target, contracts: &Input, groups: &Groups) -> Result<Reques
         queues.iter().copied().chain(groups.keys().map(String::as_str)).collect();
     if let Some(missing) = target.missing(&known) {
         let failure = Failure::failed(format!(
-            "{}: there is no contract of the queue {missing}",
+            "{}: there is no contract for the queue {missing}",
             target.out.display()
         ));
         return Err(
@@ -318,7 +318,8 @@ fn shown(folder: &Path, name: impl AsRef<Path>) -> String {
     }
 }
 
-/// The broker takes whoever names a field that is not there for a reader of everything.
+/// Rejects unknown subset fields, which would make the broker treat the client as reading every
+/// field.
 fn check_subset(contract: &ContractSource, fields: &[String]) -> Result<(), Failure> {
     let ContractSource { queue, message_type, .. } = contract;
     let version = Version::compile(&contract.descriptor_set, message_type, None);
@@ -327,10 +328,10 @@ fn check_subset(contract: &ContractSource, fields: &[String]) -> Result<(), Fail
     })?;
     let Some(unknown) = version.unknown_field(fields) else { return Ok(()) };
     let failure = Failure::failed(format!(
-        "`subset` of {queue} names `{unknown}`, which leads to no field of {message_type}"
+        "`subset` of {queue} names `{unknown}`, which is not a field of {message_type}"
     ));
     Err(failure.next_step(
-        "write it as the .proto file does, with a dot before a field of a \
-        field, such as `lines.article`",
+        "use the field name from the .proto file, with dots for nested fields, such as \
+         `lines.article`",
     ))
 }

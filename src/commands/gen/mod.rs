@@ -1,10 +1,10 @@
 //! `qwer-q gen`: contracts in, typed clients out.
 //!
-//! The compiler is `qwerq-codegen`; here it is said what it works on. `plan` reads flags or
-//! qwerq.toml, `contracts` brings the contracts of a broker, a folder or the lock, `emission`
-//! writes, compares or previews, `one_program` warns of outputs that exclude each other, `unnamed`
-//! of code that is no output; `verify`, `push` and `proto_tree` are commands of their own.
-//! `repository` brings the same contracts to `apply`.
+//! `qwerq-codegen` is the compiler; this module supplies its input. `plan` reads flags or
+//! qwerq.toml, `contracts` loads contracts from a broker, directory or lock file, and `emission`
+//! writes, compares or previews the output. `one_program` warns about conflicting outputs, and
+//! `unnamed` about unlisted generated code. `verify`, `push` and `proto_tree` are separate
+//! commands. `repository` loads the same contracts for `apply`.
 
 mod contracts;
 mod emission;
@@ -34,17 +34,18 @@ use emission::Emission;
 use plan::Plan;
 use target::{AdditionName, Lang, RuntimeName, Suffix};
 
-/// What `--help` says below the flags.
-pub(super) const EXAMPLES: &str = "\
-Without --lang and --out, qwerq.toml says what to generate. The contracts are stored in qwerq.lock in the same folder. Commit both files.
+/// Text that `--help` prints after the flags.
+pub(super) const EXAMPLES: &str = "Without --lang and --out, qwerq.toml defines what to generate. \
+    The contracts are stored in qwerq.lock in the same directory. Commit both files.
 
-Exit codes: 0 done or up to date, 1 failed, refused or out of date, 2 wrong usage, 3 cannot reach the broker.
+Exit codes: 0 done or up to date, 1 failed, refused or out of date, 2 usage error, 3 cannot reach \
+    the broker.
 
 Examples:
-  qwer-q gen                       # what qwerq.toml says, from the broker
+  qwer-q gen                       # as set in qwerq.toml, from the broker
   qwer-q gen --locked              # the same from qwerq.lock, offline
-  qwer-q gen --check               # in CI, offline: is the code the lock's?
-  qwer-q gen verify                # for CI: is the lock what the broker has?
+  qwer-q gen --check               # in CI, offline: is the code up to date?
+  qwer-q gen verify                # for CI: do lock and broker match?
   qwer-q gen --dry-run             # name each file that would change
   qwer-q gen --lang go --out queues --from proto/      # without qwerq.toml";
 
@@ -61,16 +62,16 @@ pub(crate) struct GenArgs {
 enum GenCommand {
     /// Compare qwerq.lock with the broker's contracts
     #[command(
-        after_help = "Exit codes: 0 the same, 1 failed, 2 wrong usage, 3 cannot reach the broker, \
-            4 they differ and are compatible, 5 they differ and break the code that was made from \
-            the lock.\n\nExamples:\n  qwer-q gen verify\n  qwer-q gen verify --config \
-            web/qwerq.toml --broker queue.example"
+        after_help = "Exit codes: 0 the same, 1 failed, 2 usage error, 3 cannot reach the broker, \
+            4 they differ and are compatible, 5 they differ and break the code generated from the \
+            lock.\n\nExamples:\n  qwer-q gen verify\n  qwer-q gen verify --config web/qwerq.toml \
+            --broker queue.example"
     )]
     Verify(verify::VerifyArgs),
-    /// Register the contracts of the folder that qwerq.toml names. If one breaks its queue's rule,
-    /// none is registered
+    /// Register the contracts in the directory set in qwerq.toml. If any breaks its queue's
+    /// compatibility rule, none is registered
     #[command(
-        after_help = "Exit codes: 0 registered or allowed, 1 failed or refused, 2 wrong usage, 3 \
+        after_help = "Exit codes: 0 registered or allowed, 1 failed or refused, 2 usage error, 3 \
             cannot reach the broker.\n\nExamples:\n  qwer-q gen push --check     # for CI: would \
             the broker allow it?\n  qwer-q gen push\n  qwer-q gen push --force orders"
     )]
@@ -79,17 +80,17 @@ enum GenCommand {
 
 #[derive(Debug, Args)]
 struct RunArgs {
-    /// Language of the client; with --out instead of qwerq.toml
+    /// Client language; use with --out instead of qwerq.toml
     #[arg(long, value_enum, requires = "out")]
     lang: Option<Lang>,
-    /// Folder for the output; files that gen did not write stay
+    /// Output directory; files that gen did not write are kept
     #[arg(long, value_name = "DIR", requires = "lang")]
     out: Option<PathBuf>,
-    /// Folder of .proto files to use instead of a broker's contracts; its qwerq.toml names the
+    /// Directory of .proto files to use instead of a broker's contracts; its qwerq.toml names the
     /// queues
     #[arg(long, value_name = "DIR", requires = "lang")]
     from: Option<PathBuf>,
-    /// Folder to search for imports of --from; can be repeated
+    /// Directory to search for imports of --from; can be repeated
     #[arg(short = 'I', long = "include", value_name = "DIR", requires = "from")]
     includes: Vec<PathBuf>,
     /// TypeScript: the suffix of imports: js for Node and bundlers, ts for Deno, Bun and type
@@ -101,14 +102,14 @@ struct RunArgs {
     /// with --import-suffix ts
     #[arg(long)]
     erasable_syntax: bool,
-    /// Go: import path of --out [default: from the go.mod in or above that folder]
+    /// Go: import path of --out [default: from the go.mod in or above that directory]
     #[arg(long, value_name = "PATH")]
     go_module: Option<String>,
-    /// Go, Python, TypeScript: where the client's runtime is: copy: in the output; package: in a
-    /// package that the program depends on
+    /// Go, Python, TypeScript: how to provide the client runtime. copy: include it in the output.
+    /// package: import it as a dependency
     #[arg(long, value_enum, value_name = "WHERE", requires = "lang")]
     runtime: Option<RuntimeName>,
-    /// What to add: validate checks value rules before a publish; otel gives Go hooks with
+    /// Optional features: validate checks value rules before publishing; otel adds Go hooks for
     /// OpenTelemetry traces and metrics
     #[arg(long, value_enum, value_name = "ADDITION", requires = "lang")]
     with: Vec<AdditionName>,
@@ -124,11 +125,11 @@ struct RunArgs {
     /// Write nothing; show what would be written and removed
     #[arg(long, conflicts_with = "check")]
     dry_run: bool,
-    /// Generate again whenever qwerq.toml, a .proto file or a contract of the broker changes, until
+    /// Regenerate whenever qwerq.toml, a .proto file or a contract of the broker changes, until
     /// Ctrl-C
     #[arg(long, conflicts_with_all = ["check", "dry_run", "emit_proto", "locked", "lang"])]
     watch: bool,
-    /// Only write the contracts as .proto files into this folder, without their comments
+    /// Only write the contracts as .proto files into this directory, without their comments
     #[arg(long, value_name = "DIR", conflicts_with_all = ["check", "dry_run", "out"])]
     emit_proto: Option<PathBuf>,
     #[command(flatten)]
@@ -138,7 +139,7 @@ struct RunArgs {
 /// Where qwerq.toml is.
 #[derive(Debug, Args)]
 struct ConfigArgs {
-    /// File that says what to generate; qwerq.lock is in the same folder
+    /// Configuration file; qwerq.lock is kept in the same directory
     #[arg(long, value_name = "FILE", default_value = CONFIG)]
     config: PathBuf,
 }
@@ -165,8 +166,11 @@ impl ForceArgs {
             || "name a queue that has `message`".to_owned(),
             |name| format!("did you mean {name}?"),
         );
-        Err(Failure::usage(format!("--force: the file gives no queue `{unknown}` a contract"))
-            .next_step(step))
+        Err(Failure::usage(format!(
+            "--force: the file declares no contract for a queue named \
+            `{unknown}`"
+        ))
+        .next_step(step))
     }
 }
 

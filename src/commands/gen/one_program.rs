@@ -1,5 +1,5 @@
-//! Outputs that cannot be in one program. Go's protobuf library takes each .proto file and each
-//! type once; a program that brings one twice panics when it starts.
+//! Detects outputs that cannot be linked into one program. Go's protobuf library panics at startup
+//! if a .proto file or type is registered twice.
 
 use std::path::{Path, PathBuf};
 

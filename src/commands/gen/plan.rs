@@ -1,5 +1,4 @@
-//! What a run is about: which outputs, from which contracts, beside which lock. Flags say it, or
-//! qwerq.toml.
+//! Determines the outputs, contract source and lock file of a run, from flags or qwerq.toml.
 
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
@@ -20,7 +19,7 @@ use crate::input::text;
 pub(super) struct Plan {
     pub(super) targets: Vec<Target>,
     source: Source,
-    /// The groups that qwerq.toml declares; `None`: flags say what to generate.
+    /// The groups that qwerq.toml declares; `None` if the run is configured by flags.
     groups: Option<Groups>,
     /// The folder of qwerq.lock.
     pub(super) folder: PathBuf,
@@ -66,7 +65,7 @@ impl Plan {
         Ok(Plan { targets: Vec::new(), source, groups: None, folder, keeps_lock: false })
     }
 
-    /// What qwerq.toml asks for; `offline` when no broker may be asked.
+    /// Builds the plan from qwerq.toml. With `offline`, no broker is contacted.
     pub(super) fn of_config(config: &Config, offline: bool) -> Result<Plan, Failure> {
         let targets = config
             .outputs()
@@ -76,7 +75,7 @@ impl Plan {
         let mut folders = BTreeSet::new();
         if let Some(twice) = targets.iter().find(|target| !folders.insert(place(&target.out))) {
             let failure =
-                Failure::usage(format!("two [[output]] write to {}", twice.out.display()));
+                Failure::usage(format!("two [[output]] tables write to {}", twice.out.display()));
             return Err(failure.next_step("give each its own `out`"));
         }
         let source = match config.from() {
@@ -100,7 +99,7 @@ impl Plan {
         })
     }
 
-    /// What the lock calls an output: its folder, from that of the lock.
+    /// Returns an output's name in the lock: its directory, relative to the lock.
     pub(super) fn name_of(&self, target: &Target) -> String {
         let out = target.out.strip_prefix(&self.folder).unwrap_or(&target.out);
         out.components()
@@ -182,7 +181,7 @@ impl Plan {
         let lock = Lock::read(&self.folder).map_err(|error| lock_failure(&error))?;
         lock.ok_or_else(|| {
             Failure::failed(format!("there is no {}", self.folder.join(LOCK).display()))
-                .next_step("run `qwer-q gen` with a qwerq.toml once, and commit what it writes")
+                .next_step("run `qwer-q gen` with a qwerq.toml once, and commit the result")
         })
     }
 }
@@ -209,14 +208,14 @@ pub(super) fn lock_failure(error: &LockError) -> Failure {
     match error {
         LockError::Io { .. } => failure,
         LockError::Broken { .. } => failure.next_step(
-            "restore both files from version control, or write them again with `qwer-q gen`",
+            "restore both files from version control, or regenerate them with `qwer-q gen`",
         ),
     }
 }
 
 fn read(path: &Path) -> Result<Option<Config>, Failure> {
     Config::of(path, text::file(path)).map_err(|found| {
-        Failure::usage(format!("{} is wrong", path.display())).excerpt(found.to_string())
+        Failure::usage(format!("{} is invalid", path.display())).excerpt(found.to_string())
     })
 }
 
@@ -226,7 +225,7 @@ fn queues_of(dir: &Path) -> Result<Config, Failure> {
 }
 
 fn no_config(path: &Path) -> Failure {
-    Failure::usage(format!("there is no {}, so nothing says what to generate", path.display()))
+    Failure::usage(format!("there is no {}, and no output was specified", path.display()))
         .next_step(
             "give --lang and --out, or write a qwerq.toml with `[[output]]`, `lang = \
             \"rust\"` and `out = \"src/queues\"`",

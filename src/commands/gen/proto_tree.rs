@@ -1,5 +1,4 @@
-//! `gen --emit-proto`: the contracts as a tree of .proto files, for tools that want nothing else of
-//! us.
+//! `gen --emit-proto`: the contracts as a tree of .proto files, for other protobuf tools.
 
 use std::collections::BTreeMap;
 use std::path::{Component, Path};
@@ -41,7 +40,7 @@ fn files(contracts: &[ContractSource]) -> Result<BTreeMap<String, (&str, String)
                 contract.queue
             ))
             .next_step(format!(
-                "`qwer-q contract get -q {} --format descriptor` gives its descriptors, which \
+                "`qwer-q contract get -q {} --format descriptor` prints its descriptors, which \
                  every protobuf tool reads",
                 contract.queue
             ))
@@ -50,7 +49,8 @@ fn files(contracts: &[ContractSource]) -> Result<BTreeMap<String, (&str, String)
             if !Path::new(&file.path).components().all(|part| matches!(part, Component::Normal(_)))
             {
                 let named = format!(
-                    "the contract of {} has a file named `{}`, which is not a path inside a folder",
+                    "the contract of {} has a file named `{}`, which is not a path inside a \
+                     directory",
                     contract.queue, file.path
                 );
                 return Err(

@@ -1,4 +1,4 @@
-//! `gen push`: the contracts of a repository become those of the broker, all or none.
+//! `gen push`: registers a repository's contracts with the broker, all or none.
 
 use clap::Args;
 use qwerq::Schema;
@@ -23,7 +23,7 @@ pub(super) struct PushArgs {
     /// Register nothing; fail if the broker would refuse a contract
     #[arg(long)]
     check: bool,
-    /// Write the version numbers that the broker gave into qwerq.lock and the generated code
+    /// Write the version numbers assigned by the broker into qwerq.lock and the generated code
     #[arg(long, conflicts_with = "check")]
     record: bool,
     #[command(flatten)]
@@ -36,7 +36,7 @@ pub(super) fn run(args: &PushArgs) -> Result<(), Failure> {
     let plan = Plan::of_config(&plan::config(&args.config.config)?, true)?;
     if !plan.is_schema_first() {
         let failure = Failure::usage(format!(
-            "{} names no folder of .proto files",
+            "{} names no directory of .proto files",
             args.config.config.display()
         ));
         return Err(failure.next_step(
@@ -89,8 +89,8 @@ async fn push(
             Failure::context,
         );
         return Err(failure.next_step(
-            "change it as `instead` says, or name the queue with \
-            `--force QUEUE` if nobody is left to break",
+            "follow the `instead` suggestion, or name the queue with `--force QUEUE` if no \
+             remaining client is affected",
         ));
     }
     if !args.check {

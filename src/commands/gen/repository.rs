@@ -44,7 +44,7 @@ pub(crate) fn read(path: &Path) -> Result<Repository, Diagnostics> {
 }
 
 impl Repository {
-    /// Finds the contracts. `wrong` makes the failure of what the compiler says.
+    /// Finds the contracts. `wrong` converts compiler diagnostics into a failure.
     pub(crate) fn compile(
         &mut self,
         wrong: impl FnOnce(&Diagnostics) -> Failure,

@@ -1,5 +1,5 @@
-//! What is generated: a folder of code in one language, as flags or one `[[output]]` of qwerq.toml
-//! ask for it.
+//! A generation target: a directory of code in one language, configured by flags or by an
+//! `[[output]]` table.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -73,7 +73,7 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// What --lang and --out ask for.
+    /// Builds the target from `--lang` and `--out`.
     pub(super) fn of_flags(args: &RunArgs, lang: Lang, out: &Path) -> Result<Target, Failure> {
         let runtime = args.runtime.map(Runtime::from);
         let otel = args.with.contains(&AdditionName::Otel);
@@ -109,11 +109,11 @@ impl Target {
         })
     }
 
-    /// What one `[[output]]` asks for.
+    /// Builds the target from an `[[output]]` table.
     pub(super) fn of_config(config: &Config, output: &OutputConfig) -> Result<Target, Failure> {
         let out = config.relative(&output.out);
         let foreign = |key: &str, lang: &str| {
-            Failure::usage(format!("{}: `{key}` is for lang = \"{lang}\"", out.display()))
+            Failure::usage(format!("{}: `{key}` applies only to lang = \"{lang}\"", out.display()))
                 .next_step("remove it from this [[output]]")
         };
         if output.module.is_some() && output.lang != LanguageName::Go {
@@ -124,11 +124,11 @@ impl Target {
         }
         if !output.subset.is_empty() && output.lang == LanguageName::Rust {
             let failure = Failure::usage(format!(
-                "{}: `subset` is for lang = \"go\", \"python\" and \"typescript\"",
+                "{}: `subset` applies only to lang = \"go\", \"python\" and \"typescript\"",
                 out.display()
             ));
             return Err(failure.next_step(
-                "in Rust say `subset` on a type of your own: `#[qwerq::queue(\"orders\", subset)]`",
+                "in Rust, put `subset` on your own type: `#[qwerq::queue(\"orders\", subset)]`",
             ));
         }
         if output.import_suffix.is_some() && output.lang != LanguageName::TypeScript {
@@ -205,16 +205,16 @@ fn check_runtime(
     };
     match lang {
         LanguageName::Rust if runtime.is_some() => refuse(
-            "`runtime` is for Go, Python and TypeScript",
+            "`runtime` applies only to Go, Python and TypeScript",
             "leave it out: in Rust the runtime is the crate `qwerq`",
         ),
         LanguageName::Python | LanguageName::Rust | LanguageName::TypeScript if otel => {
-            refuse("`otel` in `with` is for Go", "leave it out")
+            refuse("`otel` in `with` applies only to Go", "leave it out")
         }
         LanguageName::Go if otel && runtime.unwrap_or_default() == Runtime::Package => refuse(
-            "`otel` in `with` adds to a runtime that is part of the output, and here it is a \
-             package",
-            "leave it out, and import the package for OpenTelemetry that is beside the runtime's",
+            "`otel` in `with` requires a runtime that is copied into the output, but this output \
+             uses the runtime package",
+            "remove it, and import the OpenTelemetry package next to the runtime package",
         ),
         _ => Ok(()),
     }
@@ -242,9 +242,7 @@ fn go_module(given: Option<&String>, out: &Path, otherwise: &str) -> Result<Stri
             .collect::<Vec<_>>()
             .join("/"));
     }
-    let failure = Failure::failed(format!(
-        "no go.mod in or above {} says what its import path is",
-        out.display()
-    ));
+    let failure =
+        Failure::failed(format!("no go.mod in or above {} defines its import path", out.display()));
     Err(failure.next_step(format!("run `go mod init` first, or {otherwise}")))
 }

@@ -16,8 +16,7 @@ use qwerq_codegen::output::MANIFEST;
 
 use super::target::Target;
 
-/// The search ends after so many files and folders. It begins with those that are nearest to the
-/// top of the project.
+/// Maximum number of files and directories to search, starting nearest to the project root.
 const ENTRIES_MAX: usize = 20_000;
 
 /// It reads so much of a file.
@@ -41,7 +40,7 @@ pub(super) fn warnings(
         let Some((file, line)) = used.get(&letters(name)) else { continue };
         if contracts.iter().any(|contract| contract.queue == *queue && contract.has_value_rules()) {
             let what = format!(
-                "the outbox of {queue} does not check value rules, so a wrong message is \
+                "the outbox of {queue} does not check value rules, so an invalid message is \
                  committed before the broker sees it"
             );
             let advice = format!(
@@ -147,7 +146,7 @@ fn next_name(text: &str) -> Option<(&str, &str)> {
     ))
 }
 
-/// What the forms of a member's name have in common in all languages.
+/// Normalizes a member name so that its spellings in all languages compare equal.
 fn letters(name: &str) -> String {
     name.replace('_', "")
 }

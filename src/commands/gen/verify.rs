@@ -1,8 +1,8 @@
-//! `gen verify`: are the contracts of the lock those of the broker, and if not, does the code that
-//! was made from the lock still work?
+//! `gen verify`: checks whether the lock matches the broker's contracts and, if not, whether code
+//! generated from the lock still works.
 //!
-//! Checked is here, not by the broker: code publishes and consumes, so both directions count,
-//! whatever direction the queue's rule has.
+//! The check runs locally. Generated code both publishes and consumes, so both directions are
+//! checked regardless of the queue's rule.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +50,7 @@ impl Standing {
     }
 }
 
-/// What is said of a queue.
+/// The result of checking one queue.
 struct Checked {
     queue: String,
     standing: Standing,
@@ -106,23 +106,21 @@ pub(super) fn run(args: &VerifyArgs) -> Result<(), Failure> {
     match checked.iter().map(|one| one.standing).max().unwrap_or(Standing::Same) {
         Standing::Same => Ok(()),
         Standing::Compatible => Err(Failure::differs(
-            "the broker's contracts are not those of qwerq.lock; they are \
-                compatible",
+            "the broker's contracts differ from qwerq.lock; they are compatible",
         )
         .next_step(if pushes {
-            "register the repository's with `qwer-q gen push`, or bring the broker's into the \
-                 repository"
+            "register the local contracts with `qwer-q gen push`, or copy the broker's contracts \
+             into the repository"
         } else {
-            "run `qwer-q gen`, and commit what it writes"
+            "run `qwer-q gen`, and commit the result"
         })),
         Standing::Breaking => Err(Failure::breaks(
-            "the broker's contracts break the code that was made from \
-                qwerq.lock",
+            "the broker's contracts break the code generated from qwerq.lock",
         )
         .next_step(if pushes {
-            "`qwer-q gen push --check` says whether the repository's may be registered; else \
-                 bring the broker's into the repository, and deploy the code that is made from \
-                 them"
+            "run `qwer-q gen push --check` to see whether the local contracts can be registered; \
+             otherwise copy the broker's contracts into the repository, regenerate the code, and \
+             deploy it"
         } else {
             "run `qwer-q gen`, correct what no longer compiles, and deploy it"
         })),

@@ -1,8 +1,8 @@
-//! `gen --watch`: generates again when something that the output is made from has changed.
+//! `gen --watch`: regenerates whenever an input changes.
 //!
-//! Files and the registry are looked at in turns: a look is cheap, works on every file system, and
-//! also sees a queue that was deleted, of which SCHEMA_CHANGED says nothing. What goes wrong in a
-//! run is reported, and the next change is waited for.
+//! Files and the registry are polled. Polling is cheap, works on every file system, and detects
+//! deleted queues, which SCHEMA_CHANGED does not report. After a failed run, the error is printed
+//! and watching continues.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -18,7 +18,7 @@ use crate::output;
 /// Between two looks.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// What the last run was made from.
+/// The inputs of the last run.
 #[derive(Debug, PartialEq, Eq)]
 struct Seen {
     /// With time and length, of those that are there.

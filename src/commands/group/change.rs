@@ -1,5 +1,5 @@
-//! What `group delete` and `group seek` share: `--dry-run`, and the counts of messages. They never
-//! ask, because scripts use them.
+//! Code shared by `group delete` and `group seek`: `--dry-run` and message counts. Neither prompts,
+//! because scripts use them.
 
 use clap::Args;
 use qwerq::{ErrorCode, GroupChange, GroupEffect};
@@ -11,7 +11,7 @@ use crate::output::say;
 
 #[derive(Debug, Args)]
 pub(super) struct ChangeArgs {
-    /// Say how many messages this concerns, and change nothing
+    /// Report how many messages would be affected, without changing anything
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

@@ -16,11 +16,10 @@ use crate::output::{note, say};
 pub(super) struct CreateArgs {
     #[command(flatten)]
     name: GroupOfQueueArgs,
-    /// Where it begins
+    /// Start position of the group
     #[arg(long, value_name = start_at::FORMS, value_parser = start_at::parse, default_value = "beginning")]
     from: StartAt,
-    /// It gets only messages whose payload matches this CEL expression; the others are settled for
-    /// it
+    /// Deliver only messages whose payload matches this CEL expression; the group skips all others
     #[arg(long = "where", value_name = "EXPRESSION", value_parser = filter::parse)]
     filter: Option<String>,
     #[command(flatten)]

@@ -1,6 +1,6 @@
 //! `qwer-q group`: the consumer groups of a queue.
 //!
-//! One file a verb. How a group is shown is in `view.rs`.
+//! Each subcommand has its own file. How a group is shown is in `view.rs`.
 
 mod change;
 mod create;
@@ -22,7 +22,7 @@ use crate::input::queue_arg::GroupOfQueueArgs;
 
 pub(super) use view::{all, table};
 
-/// What `--help` says below the flags.
+/// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "\
 Examples:
   qwer-q group list orders
@@ -46,7 +46,7 @@ enum GroupCommand {
             jq -r .name"
     )]
     List(list::ListArgs),
-    /// Create a consumer group, so that it keeps messages for its first consumer
+    /// Create a consumer group, so that it retains messages before its first consumer connects
     #[command(
         after_help = "Examples:\n  qwer-q group create orders -g billing\n  qwer-q group create \
             orders -g audit --from end\n  qwer-q group create orders -g eu --where \
@@ -54,8 +54,8 @@ enum GroupCommand {
             time=2026-12-01T08:00:00Z"
     )]
     Create(create::CreateArgs),
-    /// Give a consumer group a filter, or its own limits and retry rules. `none` is no limit, and
-    /// `inherit` returns to the queue's value
+    /// Change a consumer group's filter, limits or retry policy. `none` removes a limit, and
+    /// `inherit` restores the queue's value
     #[command(
         after_help = "Examples:\n  qwer-q group update orders -g crm --rate 100/s --max-in-flight \
             5\n  qwer-q group update orders -g mail --max-deliveries 10 --retry-backoff 1m..1h\n  \
@@ -63,23 +63,23 @@ enum GroupCommand {
             update orders -g crm --rate inherit"
     )]
     Update(update::UpdateArgs),
-    /// Stop the deliveries to a consumer group. Its consumers keep the messages that they have
+    /// Pause delivery to a consumer group. Consumers keep their in-flight messages
     #[command(
         after_help = "Examples:\n  qwer-q group pause orders -g crm\n  qwer-q group pause orders \
             -g crm --for 1h"
     )]
     Pause(pause::PauseArgs),
-    /// End the pause of a consumer group
+    /// Resume delivery to a consumer group
     #[command(after_help = "Examples:\n  qwer-q group resume orders -g crm")]
     Resume(pause::ResumeArgs),
-    /// Show the position and the backlog of a consumer group, its filter and its options
+    /// Show a consumer group's position, backlog, filter and options
     #[command(
         after_help = "Examples:\n  qwer-q group info orders -g billing\n  qwer-q group info \
             orders -g billing --json | jq .in_flight"
     )]
     Info(info::InfoArgs),
-    /// Move a consumer group to another position. Its leases and attempts end. A queue has only the
-    /// messages that are still stored
+    /// Move a consumer group to another position. This cancels its leases and resets its attempt
+    /// counts. Only messages that are still stored can be replayed
     #[command(after_help = "Examples:\n  qwer-q group seek events -g audit --from beginning\n  \
         qwer-q group seek events -g audit --from offset=1200")]
     Seek(seek::SeekArgs),

@@ -12,7 +12,7 @@ use crate::input::start_at;
 pub(super) struct SeekArgs {
     #[command(flatten)]
     name: GroupOfQueueArgs,
-    /// Where it continues
+    /// New position of the group
     #[arg(long, value_name = start_at::FORMS, value_parser = start_at::parse)]
     from: StartAt,
     #[command(flatten)]

@@ -15,13 +15,13 @@ use crate::input::own_options::OwnOptionArgs;
 pub(super) struct UpdateArgs {
     #[command(flatten)]
     name: GroupOfQueueArgs,
-    /// It gets only messages whose payload matches this CEL expression, also of those that wait;
-    /// `none` removes the filter
+    /// Deliver only messages whose payload matches this CEL expression. Also applies to the
+    /// existing backlog; `none` removes the filter
     #[arg(long = "where", value_name = "EXPRESSION|none", value_parser = filter::parse_change)]
     filter: Option<String>,
     #[command(flatten)]
     options: OwnOptionArgs<false>,
-    /// Say how many messages this takes from groups, and change nothing
+    /// Report how many messages groups would lose, without changing anything
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

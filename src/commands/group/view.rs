@@ -1,4 +1,4 @@
-//! How consumer groups are shown to people.
+//! Text output for consumer groups.
 
 use qwerq::{GroupInfo, QueueInfo};
 use qwerq_proto::controls::{InForce, filtered_group, summary};
@@ -29,8 +29,8 @@ pub(crate) fn all(queue: &QueueInfo, controls: &Controls) -> Vec<Group> {
     queue.groups.iter().map(group).collect()
 }
 
-/// Groups in a table, for people. It has columns for pauses and options only if a group has a
-/// pause, a limit, a filter or an own option.
+/// Formats groups as a table. It has columns for pauses and options only if a group has a pause, a
+/// limit, a filter or an own option.
 pub(crate) fn table(groups: &[Group]) -> Table {
     let columns = [
         "GROUP",
@@ -84,7 +84,7 @@ pub(crate) fn table(groups: &[Group]) -> Table {
     table
 }
 
-/// One group for people: its row, its filter, then each option with the one who has set it.
+/// Prints a group's row, its filter, and each option with its origin.
 pub(super) fn print(group: &Group, output: &mut Output) -> Result<(), Failure> {
     table(std::slice::from_ref(group)).print(output)?;
     if let Some(GroupControls { filter, filtered, unevaluated, filter_error, .. }) = &group.filter {

@@ -15,12 +15,12 @@ use crate::output::{Output, with_field};
 #[derive(Debug, Args)]
 #[command(mut_arg(
     "group",
-    group_help("Count for this consumer group; without it for all groups")
+    group_help("Count only for this consumer group instead of all groups")
 ))]
 pub(super) struct ListArgs {
     #[command(flatten)]
     target: QueueAndGroupArgs,
-    /// How many of the largest lanes, at most 1000
+    /// Number of lanes to show, largest first; at most 1000
     #[arg(short = 'n', long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     limit: u32,
     /// Print one JSON object per line

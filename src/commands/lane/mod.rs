@@ -1,6 +1,7 @@
-//! `qwer-q lane`: the lanes of a queue, and exceptions for single ones.
+//! `qwer-q lane`: the lanes of a queue, and per-lane overrides.
 //!
-//! One file a verb. `commands/control.rs` has what the changes share with queues and groups.
+//! Each subcommand has its own file. `commands/control.rs` has what the changes share with queues
+//! and groups.
 
 mod list;
 mod pause;
@@ -12,7 +13,7 @@ use super::control::{self, Change};
 use crate::broker::{self, BrokerArgs, valid_name};
 use crate::failure::Failure;
 
-/// What `--help` says below the flags.
+/// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "\
 Examples:
   qwer-q lane list mails
@@ -27,27 +28,26 @@ pub(crate) struct LaneArgs {
 
 #[derive(Debug, Subcommand)]
 enum LaneCommand {
-    /// List the largest lanes of a queue, and those with an exception or a pause
+    /// List a queue's largest lanes, and lanes that are paused or have their own limits
     #[command(
         after_help = "Examples:\n  qwer-q lane list mails\n  qwer-q lane list mails -g sender -n \
             100 --json | jq .waiting"
     )]
     List(list::ListArgs),
-    /// Give one lane other limits than all lanes have. `none` is no limit, and `inherit` removes
-    /// the exception
+    /// Override the limits of one lane. `none` removes a limit, and `inherit` removes the override
     #[command(
         after_help = "Examples:\n  qwer-q lane update acme -q mails --max-in-flight 20 --rate \
             50/s\n  qwer-q lane update acme -q mails -g sender --rate none\n  qwer-q lane update \
             acme -q mails --max-in-flight inherit --rate inherit"
     )]
     Update(update::UpdateArgs),
-    /// Stop the deliveries of one lane. Other lanes go on
+    /// Pause delivery for one lane. Other lanes are not affected
     #[command(
         after_help = "Examples:\n  qwer-q lane pause acme -q mails\n  qwer-q lane pause '' -q \
             mails -g sender --for 1h"
     )]
     Pause(pause::PauseArgs),
-    /// End the pause of a lane. Give --group if the pause had it
+    /// Resume delivery for a lane. Pass --group if it was paused with --group
     #[command(after_help = "Examples:\n  qwer-q lane resume acme -q mails")]
     Resume(pause::ResumeArgs),
 }
@@ -71,7 +71,7 @@ struct NameArgs {
     /// Name of the queue
     #[arg(short, long, value_name = "QUEUE", value_parser = valid_name)]
     queue: String,
-    /// Only for this consumer group; without it for all groups, also later ones
+    /// Apply only to this consumer group instead of all current and future groups
     #[arg(short, long, value_name = "GROUP", value_parser = valid_name)]
     group: Option<String>,
 }

@@ -34,7 +34,8 @@ pub(super) struct ChangeArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct RejectArgs {
-    /// The error of the dead letter [default: that an operator rejected it, and its last error]
+    /// Error to record on the dead letter [default: a note that an operator rejected it, with its
+    /// last error]
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
     #[command(flatten)]

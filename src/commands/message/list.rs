@@ -35,7 +35,9 @@ const FINISHED: u32 = 100;
 #[derive(Debug, Args)]
 #[command(mut_arg(
     "group",
-    group_help("Only those of this consumer group; delayed messages are the same for all groups")
+    group_help(
+        "Only messages of this consumer group; delayed messages are the same for all groups"
+    )
 ))]
 pub(super) struct ListArgs {
     #[command(flatten)]
@@ -50,8 +52,8 @@ pub(super) struct ListArgs {
     /// Only finished messages that were acknowledged, dead-lettered, dropped or expired
     #[arg(long, value_name = "OUTCOME", value_parser = |text: &str| setting::one_of(text, &outcome::ALL))]
     outcome: Option<String>,
-    /// At most this number: the oldest ones, and of finished messages the newest [default: all; 100
-    /// finished ones]
+    /// Maximum number of messages: the oldest, or for finished messages the newest [default: all;
+    /// 100 finished ones]
     #[arg(short = 'n', long, value_name = "N", value_parser = setting::count::<u32>)]
     count: Option<u32>,
     /// Print one JSON object per line

@@ -16,7 +16,7 @@ use crate::commands::control;
 use crate::failure::Failure;
 use crate::input::queue_arg::{QueueAndGroupArgs, group_help};
 
-/// What `--help` says below the flags.
+/// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "\
 Examples:
   qwer-q message list orders -g billing --state retrying
@@ -46,26 +46,26 @@ enum MessageCommand {
         qwer-q message show orders --id 01KBM2Q8ZC3F8H4T0V5W6X7Y8Z --json | jq .body\n  \
         qwer-q message show reminders --delay-key order-17")]
     Show(show::ShowArgs),
-    /// Retry a message now. It stays the first one of its ordering key
+    /// Retry a message now. It remains first in line for its ordering key
     #[command(
-        after_help = "A running attempt ends and counts. The broker cannot stop its handler.\n\n\
-        Examples:\n  qwer-q message retry orders -g billing --seq 1200"
+        after_help = "An attempt in progress is aborted and counts as an attempt. The broker \
+            cannot stop its handler.\n\nExamples:\n  qwer-q message retry orders -g billing --seq \
+            1200"
     )]
     Retry(change::ChangeArgs),
-    /// Reject a message: it becomes a dead letter of one group. The next one of its ordering key
-    /// follows
+    /// Dead-letter a message for one group. This unblocks the next message with its ordering key
     #[command(after_help = "Examples:\n  qwer-q message reject orders -g billing --seq 1200\n  \
         qwer-q message reject orders -g billing --seq 7 --reason 'no such customer'")]
     Reject(change::RejectArgs),
-    /// Drop a message: one group settles it without handling it. The next one of its ordering key
-    /// follows
+    /// Skip a message for one group without handling it. This unblocks the next message with its
+    /// ordering key
     #[command(after_help = "`message reject` keeps the message as a dead letter instead.\n\n\
         Examples:\n  qwer-q message drop orders -g billing --seq 1200")]
     Drop(change::DropArgs),
-    /// Release a message that waits for parts, as its deadline would
+    /// Release a fan-in message that is waiting for its parts, as if its deadline had passed
     #[command(
-        after_help = "Parts that have not ended count as missing. A message that requires success \
-            becomes a dead letter.\n\nExamples:\n  qwer-q message release reports --delay-key may"
+        after_help = "Unfinished parts count as missing. A message that requires success becomes \
+            a dead letter.\n\nExamples:\n  qwer-q message release reports --delay-key may"
     )]
     Release(release::ReleaseArgs),
 }
@@ -88,7 +88,7 @@ pub(crate) fn run(args: MessageArgs) -> Result<(), Failure> {
 #[command(group(ArgGroup::new("message").required(true)))]
 #[command(mut_arg(
     "group",
-    group_help("Consumer group; a change needs it if the queue has several")
+    group_help("Consumer group; required for changes if the queue has several groups")
 ))]
 struct NameArgs {
     #[command(flatten)]

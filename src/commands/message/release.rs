@@ -1,4 +1,4 @@
-//! `qwer-q message release`: ends the wait of a message for its parts.
+//! `qwer-q message release`: releases a fan-in message without waiting for its remaining parts.
 
 use clap::Args;
 use qwerq_json::Released;
@@ -13,7 +13,7 @@ use crate::output::Output;
 pub(super) struct ReleaseArgs {
     #[command(flatten)]
     queue: QueueArg,
-    /// Delay key of the message that waits for the parts
+    /// Delay key of the fan-in message
     #[arg(long, value_name = "KEY", value_parser = parse_delay_key)]
     delay_key: String,
     /// Print one JSON object: parts, dead_lettered

@@ -81,7 +81,7 @@ pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
     let is_dead_in =
         |group: &str| dead_letters.iter().any(|letter| letter.group.as_deref() == Some(group));
     for (record, object) in &records {
-        // The sentence of its dead letter has said how it ended.
+        // The dead letter line has already reported this outcome.
         if record.outcome != outcome::DEAD_LETTERED || !is_dead_in(&record.group) {
             output.line("")?;
             output.line(view::finished_sentence(record))?;
@@ -197,7 +197,7 @@ async fn reach(client: &Client, name: &NameArgs) -> Result<String, Failure> {
         }
         None => Findings::advice(queue),
         Some(records) if name.id.is_none() && records.count > RECORDS_READ => {
-            format!("--seq looks among the newest {RECORDS_READ} records, and --id among all")
+            format!("--seq searches the newest {RECORDS_READ} records, and --id searches all")
         }
         Some(wire::RecordsInfo { oldest_ms: Some(ms), .. }) => {
             format!("its records reach back to {} UTC", time::to_the_second(ms))

@@ -1,4 +1,4 @@
-//! The states of messages for people: tables and sentences.
+//! Text output for message states.
 
 use qwerq::{FailedAttempt, MessageState, StoredMessage};
 use qwerq_broker::quantity;

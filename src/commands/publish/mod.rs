@@ -1,8 +1,8 @@
 //! `qwer-q publish`: JSON lines from stdin, one text, or bytes as they are.
 //!
-//! Lines are read, encoded, sent and reported at the same time; a refused one does not stop the
-//! others, unless all or none were asked for, and a broker that restarts is waited for. What a
-//! payload means is `broker/contract.rs`'s business, how a result reads `publish/receipt.rs`'s.
+//! Lines are read, encoded, sent and reported concurrently. Without `--atomic`, a refused line does
+//! not stop the others. The command reconnects if the broker restarts. `broker/contract.rs` encodes
+//! payloads, and `receipt.rs` formats results.
 
 mod envelopes;
 mod receipt;
@@ -39,7 +39,7 @@ use ties::TieArgs;
 /// How often one reason is told in full, when many lines have it.
 const REASON_TOLD_MAX: usize = 10;
 
-/// What `--help` says below the flags.
+/// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "\
 Examples:
   qwer-q publish orders '{\"id\": \"o-1\"}' --key c-7 -H source=shop
@@ -59,24 +59,25 @@ Examples:
 pub(crate) struct PublishArgs {
     #[command(flatten)]
     target: QueueAndBodyArgs,
-    /// One message: JSON if the queue has a contract, else plain text [default: one message per
-    /// line of stdin]
+    /// One message: JSON if the queue has a contract, otherwise plain text [default: one message
+    /// per line of stdin]
     #[arg(long, value_name = "TEXT", group = "source", value_parser = text::argument)]
     body: Option<String>,
-    /// One message: bytes in hexadecimal, sent as they are; '' is zero bytes
+    /// One message: bytes in hexadecimal, sent unchanged; '' is an empty payload
     #[arg(long, value_name = "HEX", group = "source", value_parser = parse_hex)]
     hex: Option<Bytes>,
-    /// One message: a file's bytes, sent as they are
+    /// One message: a file's bytes, sent unchanged
     #[arg(long, value_name = "FILE", group = "source")]
     raw: Option<PathBuf>,
     /// Header of every message; can be repeated
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = parse_header)]
     headers: Vec<(String, String)>,
-    /// Ordering key of every message. Messages with the same key are delivered one after the other
+    /// Ordering key of every message. Messages with the same key are delivered one at a time, in
+    /// order
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
-    /// Lane of every message, such as a tenant. Lanes take turns. A queue with --lane-by takes the
-    /// lane from the message instead
+    /// Lane of every message, such as a tenant. Lanes are served in turn. A queue with --lane-by
+    /// takes the lane from the message instead
     #[arg(long, value_name = "NAME", value_parser = parse_lane)]
     lane: Option<String>,
     /// Priority of every message, from 0 to 9. A higher one is delivered first [default: 4]
@@ -92,14 +93,14 @@ pub(crate) struct PublishArgs {
     /// Deliver at this time, such as 2026-12-24T18:00:00Z
     #[arg(long, value_name = "TIME", value_parser = time::parse)]
     deliver_at: Option<SystemTime>,
-    /// Name of a delayed message. It replaces the delayed message with the same key, and
-    /// `qwer-q cancel` removes it
+    /// Key that identifies a delayed message. Publishing with the same key replaces the message,
+    /// and `qwer-q cancel` removes it
     #[arg(long, value_name = "KEY", value_parser = parse_delay_key)]
     delay_key: Option<String>,
     #[command(flatten)]
     ties: TieArgs,
-    /// Time after which the message expires if nobody has consumed it; it starts when the message
-    /// can be delivered [default: the queue's message_ttl]
+    /// Expire the message if it is not consumed this long after it becomes deliverable [default:
+    /// the queue's message_ttl]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     ttl: Option<Duration>,
     /// Store either all messages or none
@@ -143,9 +144,9 @@ async fn publish(args: PublishArgs) -> Result<(), Failure> {
         (None, Some(path)) => Some(read_raw(path)?),
         (None, None) => None,
     };
-    // What reads stdin may live long enough to see its broker restart; one message is tried once,
-    // unless there are nodes to choose from: then it would be lost or stored for all that its
-    // sender knows, only because another node leads now.
+    // A command that reads stdin may outlive a broker restart, so it reconnects. A single message
+    // is tried once, unless several nodes were given: a mere leader change should not leave its
+    // outcome unknown.
     let body = args.target.body(&args.body);
     let reads_stdin = one.is_none() && body.is_none();
     if !reads_stdin && args.ties.lacks_index() {
@@ -168,7 +169,7 @@ async fn publish(args: PublishArgs) -> Result<(), Failure> {
         (None, None) if args.atomic => publish_all_or_none(&client, &args).await,
         (None, None) => publish_lines(&client, &args).await,
     };
-    // What is not published by now has been reported.
+    // Any unpublished messages have already been reported.
     let _ = client.close().await;
     outcome
 }
@@ -256,14 +257,14 @@ async fn send_lines(
         // has the same parts.
         before = before.saturating_add(1);
         if attempts.send(Attempt { line: number, submitted, room }).await.is_err() {
-            // The report has ended early, so nobody wants more.
+            // Reporting stopped early, so stop publishing.
             return;
         }
     }
 }
 
-/// Says of every line that was not published why, and in the end how many there were. A broker that
-/// is gone for good ends it.
+/// Reports why each failed line was not published, then the total. Stops if the broker stays
+/// unreachable.
 async fn report_attempts(
     mut attempts: mpsc::Receiver<Attempt>,
     args: &PublishArgs,
@@ -271,7 +272,7 @@ async fn report_attempts(
     let mut output = Output::stdout();
     let progress =
         progress::counter("{spinner} {human_pos} messages, {per_sec}", !io::stdin().is_terminal());
-    // Whoever types wants to know of each line.
+    // For interactive input, report every failed line.
     let told_max = if io::stdin().is_terminal() { usize::MAX } else { REASON_TOLD_MAX };
     let (mut tally, mut refusals, mut unknown) =
         (Tally::default(), Refusals::new(told_max), Unknown::default());
@@ -331,7 +332,7 @@ async fn report_attempts(
     match (refusals.count, unknown.count) {
         (0, 0) => Ok(()),
         (0, _) => Err(unknown.add_to(Failure::failed(
-            "the connection was lost before the broker had answered for all messages",
+            "the connection was lost before the broker confirmed all messages",
         ))),
         (refused, _) => {
             let total = tally.published + refused + unknown.count;
@@ -348,13 +349,13 @@ fn gone(error: Error, args: &PublishArgs) -> Failure {
         // It has given up between two lines, or before a line was sent that it had taken.
         Error::Closed | Error::Disconnected { .. } => args
             .broker
-            .unreachable("the connection to the broker was lost, and it did not come back"),
+            .unreachable("the connection to the broker was lost, and reconnecting failed"),
         error => error.into(),
     }
 }
 
-/// Lines that were on their way when a connection was lost. Sent again they might be stored twice,
-/// so it is said which they are.
+/// Lines that were in flight when a connection was lost. Resending could duplicate them, so they
+/// are reported instead.
 #[derive(Debug, Default)]
 struct Unknown {
     count: u64,
@@ -390,8 +391,8 @@ async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), 
                     refusals.rest().into_iter().for_each(output::note_lines);
                     let most = size::format(u64::from(MAX_FRAME_BYTES));
                     return Err(Failure::failed(format!(
-                        "message-too-large: the lines up to {number} have more than {most}, the \
-                         most that can be published at once"
+                        "message-too-large: the lines up to {number} exceed {most}, the limit for \
+                         an atomic publish"
                     ))
                     .next_step("publish fewer messages at once, or leave out --atomic"));
                 }
@@ -401,7 +402,7 @@ async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), 
                         "--atomic takes at most \
                         {PUBLISH_ITEMS_MAX} messages, and there are more lines"
                     ))
-                    .next_step("publish less at once, or without --atomic"));
+                    .next_step("publish fewer messages at once, or omit --atomic"));
                 }
                 places.push(number);
                 messages.push(message(
@@ -461,7 +462,7 @@ fn report_all_or_none(
 fn none_of(refusals: &Refusals, total: u64) -> Failure {
     refusals.rest().into_iter().for_each(output::note_lines);
     Failure::failed(format!(
-        "none of {total} messages was published, because {} of them cannot be",
+        "none of {total} messages was published, because {} of them cannot be accepted",
         refusals.count
     ))
     .next_step("correct these, or publish the others without --atomic")
@@ -512,7 +513,7 @@ impl Encoder {
     }
 }
 
-/// The message that has so many others `before` it in the input.
+/// Builds the message at index `before` in the input.
 fn message(args: &PublishArgs, payload: Vec<u8>, before: u32) -> Message {
     let mut options = PublishOptions {
         headers: args.headers.iter().map(|(name, value)| (name, value)).collect(),

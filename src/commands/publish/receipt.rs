@@ -1,6 +1,6 @@
-//! What became of published messages, for people and for programs.
+//! Formats publish results as text and JSON.
 //!
-//! Publishing itself is `publish.rs`'s; here are only the words.
+//! The parent module does the publishing.
 
 use qwerq::Published;
 use qwerq_json::{self as json, NestedError, durability_word};
@@ -22,7 +22,7 @@ pub(crate) fn object(published: &Published, has_delay_key: bool) -> json::Publis
     }
 }
 
-/// One message for people. `known_by` says what makes a duplicate.
+/// Describes the result of one publish. `known_by` names the key that identifies duplicates.
 pub(crate) fn words(published: &Published, known_by: &str) -> String {
     let durability = durability_word(published.durability);
     if let Some(violation) = &published.dead_lettered {
@@ -51,7 +51,7 @@ pub(crate) fn words(published: &Published, known_by: &str) -> String {
     }
 }
 
-/// Many messages for people.
+/// Summary counts for many published messages.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     /// All that the broker accepted.

@@ -1,5 +1,4 @@
-//! What is said of lines that were not published: each reason in full, but not once a line when
-//! thousands have the same.
+//! Reports lines that were not published, collapsing repeats of the same error.
 
 use std::collections::HashMap;
 
@@ -30,7 +29,7 @@ impl Refusals {
         Refusals { told_max, reasons: HashMap::new(), count: 0 }
     }
 
-    /// What is to be said of the line now, if anything.
+    /// Records a failed line, and returns the text to print immediately, if any.
     pub(super) fn add(&mut self, line: u64, failure: &Failure) -> Option<String> {
         self.count += 1;
         let report = || Some(failure.report_at(&format!("line {line}")).trim_end().to_owned());
@@ -54,7 +53,7 @@ impl Refusals {
         }
     }
 
-    /// What is to be said in the end: the lines that had a reason which was told before.
+    /// Returns the closing summary of lines whose error was already reported.
     pub(super) fn rest(&self) -> Vec<String> {
         let mut reasons: Vec<&Reason> =
             self.reasons.values().filter(|reason| !reason.more.is_empty()).collect();

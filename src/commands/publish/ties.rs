@@ -1,5 +1,4 @@
-//! The flags of `publish` that relate a message to others: a longest delay, a unique key, and sets
-//! of parts.
+//! The flags of `publish` that relate a message to others: maximum delay, unique key, and fan-in.
 
 use std::time::Duration;
 
@@ -12,26 +11,26 @@ use crate::input::message_option::{parse_part_of, parse_unique_key};
 
 #[derive(Debug, Args)]
 pub(super) struct TieArgs {
-    /// Deliver after this time at the latest, however often the message is replaced
+    /// Maximum total delay, however often the message is replaced
     #[arg(long, value_name = "DURATION", requires = "delay_key", value_parser = duration::parse)]
     max_delay: Option<Duration>,
-    /// Store nothing while a message with this key waits and no group has begun it
+    /// Skip the publish if a message with this key is still waiting and no group has started on it
     #[arg(long, value_name = "KEY", value_parser = parse_unique_key)]
     pub(super) unique_key: Option<String>,
-    /// Deliver when this number of parts have ended. --delay is the deadline
+    /// Fan-in: deliver once this many parts have finished. --delay sets the deadline
     #[arg(long, value_name = "N", requires = "delay_key", value_parser = clap::value_parser!(u32).range(..=i64::from(PARTS_MAX)))]
     parts: Option<u32>,
-    /// The consumer group that ends the parts [default: the oldest group of their queue]
+    /// Consumer group that must finish the parts [default: the oldest group of their queue]
     #[arg(long, value_name = "GROUP", requires = "parts")]
     parts_group: Option<String>,
     /// Deliver only if all parts are acknowledged; otherwise the message becomes a dead letter
     #[arg(long, requires = "parts")]
     require_success: bool,
-    /// Publish parts of the message that waits in this queue under this delay key
+    /// Publish as parts of the fan-in message with this queue and delay key
     #[arg(long, value_name = "QUEUE/KEY", value_parser = parse_part_of)]
     part_of: Option<(String, String)>,
-    /// Index of the part, from 0. Further messages of stdin get the next ones [default for stdin:
-    /// 0]
+    /// Zero-based index of the part, incremented for each further message on stdin [default for
+    /// stdin: 0]
     #[arg(long, value_name = "N", requires = "part_of")]
     part: Option<u32>,
 }
@@ -42,7 +41,7 @@ impl TieArgs {
         self.part_of.is_some() && self.part.is_none()
     }
 
-    /// What makes a publish a duplicate, for people.
+    /// Names the keys that can mark a publish as a duplicate.
     pub(super) fn known_by(&self, has_idempotency_key: bool) -> &'static str {
         match (self.unique_key.is_some(), self.parts.is_some(), has_idempotency_key) {
             (true, _, false) => "the unique key",
@@ -55,7 +54,7 @@ impl TieArgs {
         }
     }
 
-    /// Adds the flags to the options of a message that has so many others `before` it in the input.
+    /// Applies the flags to the options of the message at index `before` in the input.
     pub(super) fn add_to(&self, mut options: PublishOptions, before: u32) -> PublishOptions {
         if let Some(delay) = self.max_delay {
             options = options.max_delay(delay);

@@ -18,9 +18,9 @@ use crate::output::{self, Output, progress};
 /// Messages of one request to an older broker.
 const PAGE: u32 = 1_000;
 
-/// What `--help` says below the flags.
-pub(super) const EXAMPLES: &str = "\
-The dump has the messages that the queue holds when it begins, with delayed and leased ones. Stop publishers and consumers first.
+/// Text that `--help` prints after the flags.
+pub(super) const EXAMPLES: &str = "The dump contains the messages that are in the queue when it \
+    starts, including delayed and in-flight ones. Stop publishers and consumers first.
 
 Examples:
   qwer-q queue dump orders > orders.jsonl
@@ -66,8 +66,8 @@ pub(super) async fn run(args: DumpArgs) -> Result<(), Failure> {
         .filter(|_| group.is_none() && !is_stream)
     {
         warnings.push(format!(
-            "the group {} has settled {} of the dump, and would get that again after a load; \
-             --group leaves out what a group has settled",
+            "the group {} has settled {} of the dump, and would receive them again after a load; \
+             --group omits the messages that a group has settled",
             ahead.name,
             messages(stored - ahead.lag)
         ));
@@ -103,7 +103,7 @@ impl DumpFile {
                 client.dump(queue, group, Some(&next)).await.map_err(|error| cut(error, queue))?;
         }
         let later = format!(
-            "the dump lacks {} that came into the queue while it ran",
+            "the dump lacks {} that arrived in the queue while it ran",
             messages(page.later)
         );
         Ok((page.later > 0).then_some(later).into_iter().collect())
@@ -122,8 +122,8 @@ impl DumpFile {
         );
         missing.push("the times to live".to_owned());
         let mut warnings = vec![format!(
-            "the broker is too old for a whole dump. This one lacks {}. Update the broker to get \
-             all",
+            "the broker is too old for a complete dump. This one lacks {}. Upgrade the broker to \
+             dump everything",
             missing.join(" and ")
         )];
         let mut from_seq = 0;
@@ -238,6 +238,6 @@ async fn write(text: String) -> Result<(), Failure> {
 
 fn cut(error: qwerq::Error, queue: &str) -> Failure {
     broker::failure(error, Some(queue))
-        .context("the dump is not whole, and has no end mark")
-        .next_step("make the dump again")
+        .context("the dump is incomplete and has no end mark")
+        .next_step("create a new dump")
 }

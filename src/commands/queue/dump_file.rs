@@ -1,8 +1,8 @@
-//! The file of `queue dump` and `queue load`: a head, one line of JSON for each message, and an end
-//! mark with their number.
+//! The file of `queue dump` and `queue load`: a header, one line of JSON for each message, and an
+//! end mark with the message count.
 //!
-//! It is written in ASCII, so that a shell which converts its text changes no key. This module
-//! knows no broker. docs/moving.md has the format.
+//! The file is ASCII, so that a shell that re-encodes text cannot corrupt keys. docs/moving.md
+//! describes the format.
 
 use std::io;
 use std::time::SystemTime;
@@ -32,7 +32,7 @@ pub(super) struct Head {
     qwerq_dump: u64,
     queue: String,
     dumped_at: String,
-    /// What an older broker could not give. Such a dump has no times to live.
+    /// Data that an older broker could not provide. Such a dump has no times to live.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) missing: Vec<String>,
 }
@@ -60,7 +60,7 @@ pub(super) struct End {
 #[serde(deny_unknown_fields)]
 pub(super) struct Entry {
     id: String,
-    /// Only for people: a loaded message is published anew.
+    /// Informational only: a loaded message is published anew.
     #[serde(default)]
     published_at: String,
     /// Name and value, in their order.
@@ -93,7 +93,7 @@ pub(super) struct Dumped {
     pub(super) message: Message,
     pub(super) expires_at: Option<SystemTime>,
     pub(super) latest_due_at: Option<SystemTime>,
-    /// What the SQS port keeps beside the message.
+    /// SQS-specific data stored with the message.
     pub(super) attachment: Option<Vec<u8>>,
 }
 
@@ -205,7 +205,7 @@ pub(super) fn put_line(out: &mut String, line: &impl Serialize) {
     out.push('\n');
 }
 
-/// What a line of the file is.
+/// A parsed line of a dump.
 pub(super) enum Read {
     Head(Head),
     Message(Box<Dumped>),
@@ -232,7 +232,7 @@ impl Reader {
         self.line = number;
         let wrong = |why: &str| {
             Failure::failed(format!("line {number} of the dump cannot be read: {}", excerpt(why)))
-                .next_step("correct the line, or make the dump again")
+                .next_step("correct the line, or create a new dump")
         };
         let text = text.map_err(|error| match number {
             1 => wrong(&error.to_string()).next_step(
@@ -261,8 +261,8 @@ impl Reader {
                     messages, but the dump has {count}"
             ))
             .next_step(
-                "make the dump again; if you have added or removed lines on \
-                        purpose, correct `end_of_dump`",
+                "create a new dump; if you have added or removed lines on purpose, correct \
+                 `end_of_dump`",
             )),
             Err(_) if error.is_eof() || text.contains("\"qwerq_dump\"") => Err(self.cut()),
             // The position is always in line 1 of this text.
@@ -288,18 +288,18 @@ impl Reader {
                     bytes if bytes.contains(&b'\r') => {
                         "its lines end in CR alone; save it with LF or CRLF"
                     }
-                    [b'{'] => "each line is one object; `jq -c .` writes the file so",
-                    [b'[', ..] => "each line is one object; `jq -c '.[]'` writes the file so",
+                    [b'{'] => "each line must be one object; `jq -c .` converts the file",
+                    [b'[', ..] => "each line must be one object; `jq -c '.[]'` converts the file",
                     [b'{', ..] => {
-                        "make the file with `qwer-q queue dump QUEUE`; `qwer-q publish` takes \
-                         lines that are payloads"
+                        "create the file with `qwer-q queue dump QUEUE`; to publish plain \
+                         payloads, use `qwer-q publish`"
                     }
                     _ => {
                         "give the file as `qwer-q queue dump QUEUE` wrote it: not compressed, and \
                          without lines from stderr"
                     }
                 };
-                Err(Failure::failed(format!("line {} is not the head of a dump", self.line))
+                Err(Failure::failed(format!("line {} is not a dump header", self.line))
                     .context(why)
                     .next_step(next))
             }
@@ -314,7 +314,7 @@ impl Reader {
     pub(super) fn finish(&self) -> Result<(), Failure> {
         match (self.line, self.open) {
             (0, _) => Err(Failure::failed("the input is empty")
-                .next_step("give the output of `qwer-q queue dump QUEUE` on stdin")),
+                .next_step("pipe the output of `qwer-q queue dump QUEUE` to stdin")),
             (_, Some(_)) => Err(self.cut()),
             (_, None) => Ok(()),
         }
@@ -325,6 +325,6 @@ impl Reader {
             "the dump is cut off at line {}: its end mark is missing",
             self.line
         ))
-        .next_step("copy the file again, or make the dump again")
+        .next_step("copy the file again, or create a new dump")
     }
 }

@@ -1,4 +1,4 @@
-//! Sets of parts in the file of a dump. `dump_file.rs` has the rest of a message's line.
+//! The fan-in fields of a dump file. `dump_file.rs` has the rest of a message's line.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -77,8 +77,8 @@ impl DumpedPart {
     }
 }
 
-/// Takes out the headers of a message whose wait is over. Gives the parts of which the broker makes
-/// these headers again.
+/// Removes the fan-in headers of a released message, and returns the parts from which the broker
+/// recreates them.
 pub(super) fn take_headers(
     headers: &mut Vec<(String, String)>,
 ) -> Result<Option<wire::Parts>, String> {
@@ -101,8 +101,8 @@ pub(super) fn take_headers(
             Ok(Some(restored(count, String::new(), ended)))
         }
         _ => Err(format!(
-            "the headers {COUNT_HEADER}, {ACKNOWLEDGED_HEADER} and {FAILED_HEADER} do not fit \
-             each other"
+            "the headers {COUNT_HEADER}, {ACKNOWLEDGED_HEADER} and {FAILED_HEADER} are \
+             inconsistent"
         )),
     }
 }

@@ -14,22 +14,22 @@ use crate::input::queue_arg::OptionalQueueArg;
 use crate::output::table::{Table, age};
 use crate::output::{self, Output};
 
-pub(super) const EXAMPLES: &str = "\
-Without a queue it shows the sums of all queues. A row of the table sums up several steps; --json has each step.
+pub(super) const EXAMPLES: &str = "Without a queue, shows totals for all queues. Each table row \
+    aggregates several intervals; --json includes every interval.
 
 Examples:
   qwer-q queue history orders
   qwer-q queue history --last 7d
   qwer-q queue history orders --json | jq '.steps[].backlog'";
 
-/// About so many rows at most, so that the table fits a screen.
+/// Approximate maximum number of rows, so that the table fits a screen.
 const ROWS: usize = 20;
 
 #[derive(Debug, Args)]
 pub(super) struct HistoryArgs {
     #[command(flatten)]
     queue: OptionalQueueArg,
-    /// How far back, at most 7d. Up to 1h a step has 10s, and otherwise 10m
+    /// Time range, at most 7d. The resolution is 10s for ranges up to 1h, and 10m otherwise
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration::parse)]
     last: Duration,
     /// Print one JSON object
@@ -49,8 +49,8 @@ pub(super) async fn run(args: HistoryArgs) -> Result<(), Failure> {
     if history.steps.is_empty() {
         let step = duration::format_ms(history.step_ms);
         output::note(format!(
-            "no step of {step} has ended yet, or this is not one of the 500 queues whose history \
-             the broker keeps"
+            "no {step} interval has completed yet, or this is not one of the 500 queues whose \
+             history the broker keeps"
         ));
     } else {
         table(&history).print(&mut output)?;

@@ -1,9 +1,9 @@
 //! `qwer-q queue load`: publishes the messages of a dump in their order. `dump_file.rs` reads the
 //! lines.
 //!
-//! One atomic publish is under way at a time, and the first refusal ends the load. So the queue
-//! always has a beginning of the dump, and `--skip` goes on behind it. Idempotency keys cover a
-//! load that could not say how far it came.
+//! Only one atomic publish is in flight at a time, and the first refusal stops the load. The queue
+//! therefore always holds a prefix of the dump, and `--skip` resumes after it. Idempotency keys
+//! prevent duplicates if a load dies before reporting its progress.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -39,9 +39,9 @@ const DEDUP_MAX_KEYS: u64 = 1_000_000;
 /// The names of left-out headers that the warning shows at most.
 const HEADER_NAMES_MAX: usize = 16;
 
-/// What `--help` says below the flags.
-pub(super) const EXAMPLES: &str = "\
-If the load stops, it says how to go on with --skip. Within the queue's dedup window you can also run the same command again.
+/// Text that `--help` prints after the flags.
+pub(super) const EXAMPLES: &str = "If the load stops, it prints the --skip value to resume with. \
+    Within the queue's dedup window you can also run the same command again.
 
 Examples:
   qwer-q queue load orders < orders.jsonl
@@ -52,7 +52,7 @@ Examples:
 pub(super) struct LoadArgs {
     #[command(flatten)]
     queue: QueueArg,
-    /// Leave out the first N messages of the dump, to go on with a load that has stopped
+    /// Skip the first N messages of the dump, to resume an interrupted load
     #[arg(long, value_name = "N", default_value_t = 0)]
     skip: u64,
     /// Print one JSON object: loaded, duplicates, expired, replaced, dead_lettered
@@ -77,7 +77,7 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
         ));
     }
     if io::stdin().is_terminal() {
-        return Err(Failure::usage("the dump must come on stdin")
+        return Err(Failure::usage("the dump must be provided on stdin")
             .next_step(format!("qwer-q queue load {queue} < FILE")));
     }
     check_file().map_err(|failure| failure.context("nothing was loaded"))?;
@@ -127,7 +127,8 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
     output.flush()
 }
 
-/// If stdin is a file, this reads all of it, and goes back. So a cut or damaged file loads nothing.
+/// If stdin is a file, validates all of it and rewinds, so that a truncated or damaged file loads
+/// nothing.
 fn check_file() -> Result<(), Failure> {
     let unreadable = |error: io::Error| Failure::failed(format!("cannot read stdin: {error}"));
     let mut file = File::from(io::stdin().as_fd().try_clone_to_owned().map_err(unreadable)?);
@@ -146,7 +147,7 @@ fn check_file() -> Result<(), Failure> {
     file.seek(SeekFrom::Start(start)).map(drop).map_err(unreadable)
 }
 
-/// What became of the messages.
+/// Message counts by outcome.
 #[derive(Debug, Default, Serialize)]
 struct Counts {
     loaded: u64,
@@ -296,13 +297,13 @@ impl Load {
             Ok(()) => return Ok(*self.takes_attachments.insert(true)),
             Err(error) if error.code() == Some(ErrorCode::Unsupported) => "update the broker",
             Err(error) if error.code() == Some(ErrorCode::Forbidden) => {
-                "use a token with the right `manage`"
+                "use a token with the `manage` permission"
             }
             Err(error) => return Err(broker::failure(error, Some(queue))),
         };
         output::note(format!(
-            "warning: the loaded messages lose what only SQS consumers get, such as binary \
-             attributes and the types of attributes; to keep it, {advice}"
+            "warning: the loaded messages lose their SQS-only data, such as binary attributes and \
+             the types of attributes; to keep it, {advice}"
         ));
         Ok(*self.takes_attachments.insert(false))
     }
@@ -321,8 +322,8 @@ impl Load {
                     messages(self.done)
                 ))
                 .next_step(
-                    "go on with the --skip that the earlier load printed, or load into a \
-                    new queue",
+                    "resume with the --skip that the earlier load printed, or load into a new \
+                     queue",
                 ));
             }
             let length = rest
@@ -375,15 +376,16 @@ impl Load {
     fn stopped(&self, failure: Failure) -> Failure {
         failure
             .context(format!("done: the first {} of the dump", messages(self.done)))
-            .context(format!("to go on, run the load again with --skip {}", self.done))
+            .context(format!("to resume, run the load again with --skip {}", self.done))
     }
 
     fn unreadable(&self, failure: Failure) -> Failure {
         match self.done {
             0 => failure.context("nothing was loaded"),
-            _ => self
-                .stopped(failure)
-                .context("that number fits only this dump; a new dump may have other messages"),
+            _ => self.stopped(failure).context(
+                "that number is valid only for this dump; a new dump may have other \
+                    messages",
+            ),
         }
     }
 
@@ -406,8 +408,7 @@ impl Load {
         let ((last, message), queue) =
             (part.last().expect("a part is not empty"), self.publisher.queue());
         let unknown = format!(
-            "the broker did not answer for messages {} to {last}; it has stored all of them or \
-             none",
+            "the broker did not confirm messages {} to {last}; it has stored all of them or none",
             part[0].0
         );
         let check = format!(
@@ -415,7 +416,7 @@ impl Load {
             id_of(message)
         );
         let check = if is_keyed {
-            format!("within the queue's dedup window that stores nothing twice; later, {check}")
+            format!("within the queue's dedup window this creates no duplicates; later, {check}")
         } else {
             check
         };

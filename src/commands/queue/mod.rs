@@ -1,7 +1,7 @@
 //! `qwer-q queue`: queues, their options and how full they are.
 //!
-//! One file a verb. How a queue is shown is in `view.rs`, and the file of `dump` and `load` in
-//! `dump_file.rs`. Its options are in `input/queue_option.rs`.
+//! Each subcommand has its own file. How a queue is shown is in `view.rs`, and the file of `dump`
+//! and `load` in `dump_file.rs`. Its options are in `input/queue_option.rs`.
 
 mod create;
 mod delete;
@@ -27,7 +27,7 @@ use crate::input::confirmation::ConfirmationArgs;
 use crate::input::queue_arg::QueueArg;
 use crate::output;
 
-/// What `--help` says below the flags.
+/// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "\
 Examples:
   qwer-q queue list
@@ -42,18 +42,18 @@ pub(crate) struct QueueArgs {
 
 #[derive(Debug, Subcommand)]
 enum QueueCommand {
-    /// List all queues, with their consumers and the wait of their oldest message
+    /// List all queues, with their consumers and how long their oldest message has waited
     #[command(
         after_help = "Examples:\n  qwer-q queue list\n  qwer-q queue list --json | jq -r .name"
     )]
     List(list::ListArgs),
-    /// Create a queue; it is no error if the queue exists with the same options
+    /// Create a queue; succeeds if it already exists with the same options
     #[command(after_help = "Examples:\n  qwer-q queue create orders\n  \
         qwer-q queue create audit --mode stream --max-age 7d --max-bytes 10GiB\n  \
         qwer-q queue create jobs --max-deliveries 10 --retry-backoff 2s..5m\n  \
         qwer-q queue create orders --keep-finished 7d --find-by order_id")]
     Create(create::CreateArgs),
-    /// Change options of a queue; the others stay as they are
+    /// Change a queue's options; omitted options keep their values
     #[command(after_help = "Examples:\n  qwer-q queue update jobs --max-deliveries 10\n  \
         qwer-q queue update jobs --visibility-timeout 2m --on-failure drop")]
     Update(update::UpdateArgs),
@@ -63,22 +63,22 @@ enum QueueCommand {
             jq .in_flight"
     )]
     Info(info::InfoArgs),
-    /// Show who has sent messages that a queue refused, and what was wrong with them
+    /// Show which clients sent messages that a queue refused, and why
     #[command(
         after_help = "Examples:\n  qwer-q queue refusals orders\n  qwer-q queue refusals orders \
             --json | jq -r .client"
     )]
     Refusals(refusals::RefusalsArgs),
-    /// Show the backlog, the oldest wait and the rates of the last hour or week
+    /// Show backlog, longest wait and message rates over the last hour or week
     #[command(after_help = history::EXAMPLES)]
     History(history::HistoryArgs),
-    /// Stop the deliveries to all groups. Publishes go on, and consumers keep the messages that
-    /// they have
+    /// Pause delivery to all groups. Publishing continues, and consumers keep their in-flight
+    /// messages
     #[command(
         after_help = "Examples:\n  qwer-q queue pause orders\n  qwer-q queue pause orders --for 1h"
     )]
     Pause(pause::PauseArgs),
-    /// End the pause of a queue. Groups and lanes keep their own pauses
+    /// Resume delivery for a queue. Groups and lanes that were paused separately stay paused
     #[command(after_help = "Examples:\n  qwer-q queue resume orders")]
     Resume(pause::ResumeArgs),
     /// Write all messages of a queue to stdout, for `queue load`; they stay in the queue
@@ -87,8 +87,8 @@ enum QueueCommand {
     /// Publish the messages of a `queue dump` from stdin, with their ids, headers, keys and times
     #[command(after_help = load::EXAMPLES)]
     Load(load::LoadArgs),
-    /// Remove all or some messages of a queue, with delayed and leased ones; groups, options and
-    /// contract stay
+    /// Remove all or some messages of a queue, including delayed and in-flight ones; groups,
+    /// options and contract are kept
     #[command(after_help = "Examples:\n  qwer-q queue purge orders\n  qwer-q queue purge orders \
             --yes      # in a script\n  qwer-q queue purge mails --lane acme --dry-run\n  qwer-q \
             queue purge orders --finished")]
@@ -131,13 +131,13 @@ fn warn_of_age(queue: &QueueInfo, given: bool) {
     let is_stream = queue.options.as_ref().is_some_and(|options| options.mode() == "stream");
     if given && !is_stream {
         output::note(
-            "warning: --max-age holds for streams only; --message-ttl lets the messages of a \
-             queue expire",
+            "warning: --max-age applies to streams only; --message-ttl sets the expiry of \
+             messages in a queue",
         );
     }
 }
 
-/// What `purge` and `delete` take.
+/// Arguments shared by `purge` and `delete`.
 #[derive(Debug, Args)]
 struct DestroyArgs {
     #[command(flatten)]

@@ -19,7 +19,7 @@ pub(super) struct PurgeArgs {
     finished: bool,
     #[command(flatten)]
     selection: Selection,
-    /// Count the messages that --lane or --where selects, and remove none
+    /// Count the messages that --lane or --where selects, without removing them
     #[arg(long, requires = "some")]
     dry_run: bool,
     #[command(flatten)]

@@ -17,7 +17,8 @@ pub(super) struct UpdateArgs {
     queue: QueueArg,
     #[command(flatten)]
     changes: QueueChangeArgs,
-    /// Say how many messages this takes from groups and which records it erases, and change nothing
+    /// Report how many messages groups would lose and which records would be erased, without
+    /// changing anything
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -27,7 +28,7 @@ pub(super) struct UpdateArgs {
 pub(super) async fn run(args: UpdateArgs) -> Result<(), Failure> {
     let changes = *args.changes.0.0;
     if changes == QueueOptions::default() {
-        return Err(Failure::usage("there is no option, so nothing would change")
+        return Err(Failure::usage("no option was specified, so nothing would change")
             .next_step("`qwer-q queue update --help` lists the options"));
     }
     let is_aged = changes.max_age_ms.is_some_and(|age| age > 0);

@@ -1,4 +1,4 @@
-//! How a queue is shown to people: in a table, or with all its facts.
+//! Text output for queues: the list table and the detail view.
 
 use qwerq::{QueueInfo, SchemaVersion};
 use qwerq_broker::timestamp;
@@ -11,7 +11,7 @@ use crate::input::{queue_option, time};
 use crate::output::Output;
 use crate::output::table::{Table, Way, age};
 
-/// Queues in a table, for people. It has a column for pauses only if a queue is paused.
+/// Formats queues as a table. It has a column for pauses only if a queue is paused.
 pub(crate) fn table(queues: &[(QueueInfo, Controls)]) -> Table {
     let ways = [
         ("CONTRACT", Way::KeepEnd(16)),
@@ -58,7 +58,7 @@ pub(crate) fn table(queues: &[(QueueInfo, Controls)]) -> Table {
     table
 }
 
-/// One queue for people: its facts and options, then its groups.
+/// Prints a queue's details and options, then its groups.
 pub(crate) fn print(
     queue: &QueueInfo,
     controls: &Controls,

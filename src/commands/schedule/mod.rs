@@ -14,7 +14,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use crate::broker::{self, BrokerArgs, valid_name};
 use crate::failure::Failure;
 
-/// What `--help` says below the flags.
+/// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "\
 Examples:
   qwer-q schedule create nightly -q reports --cron '0 3 * * *' --body '{}'
@@ -47,8 +47,8 @@ enum ScheduleCommand {
     #[command(group(ArgGroup::new("needs_times").args(["cron", "every"]).required(true)))]
     #[command(group(ArgGroup::new("needs_message").args(["body", "hex", "raw"]).required(true)))]
     Create(Box<set::CreateArgs>),
-    /// Change a schedule; what you leave out stays. It begins anew if its times change, or if the
-    /// broker's clock was set back
+    /// Change a schedule; omitted options keep their values. The schedule restarts if its timing
+    /// changes or the broker's clock was set back
     #[command(after_help = UPDATE_EXAMPLES)]
     Update(Box<set::UpdateArgs>),
     /// List the schedules of a queue, or of all queues
@@ -57,22 +57,22 @@ enum ScheduleCommand {
             jq -r .name"
     )]
     List(list::ListArgs),
-    /// Show a schedule's next times, its last run, and the times that it has missed
+    /// Show a schedule's upcoming runs, last run and missed runs
     #[command(
         after_help = "Examples:\n  qwer-q schedule info nightly -q reports\n  qwer-q schedule \
             info nightly -q reports --json | jq .next"
     )]
     Info(NameArgs),
-    /// Pause a schedule. Its times are dropped until it is resumed
+    /// Pause a schedule. Runs are skipped until it is resumed
     #[command(after_help = "Examples:\n  qwer-q schedule pause nightly -q reports")]
     Pause(NameArgs),
-    /// Let a paused schedule go on with its next time
+    /// Resume a paused schedule from its next run
     #[command(after_help = "Examples:\n  qwer-q schedule resume nightly -q reports")]
     Resume(NameArgs),
-    /// Publish a schedule's message once, now. Its times stay as they are
+    /// Publish a schedule's message once, now. Scheduled runs are not affected
     #[command(after_help = "Examples:\n  qwer-q schedule run nightly -q reports")]
     Run(NameArgs),
-    /// Delete a schedule. The messages that it has published stay
+    /// Delete a schedule. Messages it has already published are kept
     #[command(after_help = "Examples:\n  qwer-q schedule delete nightly -q reports")]
     Delete(control::DeleteArgs),
 }

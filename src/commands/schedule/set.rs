@@ -33,8 +33,8 @@ pub(super) struct UpdateArgs {
     /// Queue or stream
     #[arg(short, long, value_name = "QUEUE", value_parser = valid_name, required_unless_present = "all")]
     queue: Option<String>,
-    /// Let each schedule begin anew that waits for a clock that was set back; with -q only those of
-    /// one queue
+    /// Restart every schedule that is stalled because the clock was set back; -q limits this to one
+    /// queue
     #[arg(long, conflicts_with_all = ["name", "Settings"])]
     all: bool,
     /// Print one JSON object for each schedule
@@ -46,7 +46,7 @@ pub(super) struct UpdateArgs {
 
 #[derive(Debug, Args)]
 struct Settings {
-    /// When it runs: minute, hour, day of the month, month and day of the week, such as '0 3 * *
+    /// Cron expression: minute, hour, day of the month, month and day of the week, such as '0 3 * *
     /// MON-FRI'; or a name such as @daily
     #[arg(long, value_name = "EXPRESSION", conflicts_with = "every")]
     cron: Option<String>,
@@ -56,27 +56,27 @@ struct Settings {
     /// Time zone, such as Europe/Berlin [default: UTC]
     #[arg(long, value_name = "ZONE")]
     tz: Option<String>,
-    /// If several times have waited: `last` publishes the newest, and waits until the previous
-    /// message is settled; `all` publishes each, at most 1,000 [default: last]
+    /// How to handle several overdue runs: `last` publishes the newest, and waits until the
+    /// previous message is settled; `all` publishes each, at most 1,000 [default: last]
     #[arg(long, value_name = "last|all", value_parser = ["last", "all"], hide_possible_values = true)]
     missed: Option<String>,
-    /// Publish later by a fixed delay below this one. It comes from the name, so schedules with the
-    /// same times are spread [default: 0]
+    /// Delay each run by a fixed offset below this duration. The offset is derived from the name,
+    /// which spreads out schedules with the same timing [default: 0]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_ms)]
     jitter: Option<u64>,
-    /// The message: JSON if the queue has a contract, else plain text
+    /// The message: JSON if the queue has a contract, otherwise plain text
     #[arg(long, value_name = "TEXT", group = "source", value_parser = text::argument)]
     body: Option<String>,
-    /// The message: bytes in hexadecimal, sent as they are; '' is zero bytes
+    /// The message: bytes in hexadecimal, sent unchanged; '' is an empty payload
     #[arg(long, value_name = "HEX", group = "source", value_parser = parse_hex)]
     hex: Option<Bytes>,
-    /// The message: a file's bytes, sent as they are
+    /// The message: a file's bytes, sent unchanged
     #[arg(long, value_name = "FILE", group = "source")]
     raw: Option<PathBuf>,
-    /// Header of the message; can be repeated. They replace all former headers
+    /// Header of the message; can be repeated. Replaces all existing headers
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = parse_header)]
     headers: Vec<(String, String)>,
-    /// Give the message no headers
+    /// Remove all headers from the message
     #[arg(long, conflicts_with = "headers")]
     no_headers: bool,
     /// Ordering key of the message; '' lets runs overlap [default: the name of the schedule]
@@ -85,11 +85,11 @@ struct Settings {
     /// Lane of the message, such as a tenant
     #[arg(long, value_name = "LANE", value_parser = parse_lane)]
     lane: Option<String>,
-    /// Priority of the message, from 0 to 9; a higher one goes first [default: 4]
+    /// Priority of the message, from 0 to 9; a higher one is delivered first [default: 4]
     #[arg(long, value_name = "N", value_parser = parse_priority)]
     priority: Option<u8>,
-    /// Time after which the message expires if nobody has consumed it; it starts at the scheduled
-    /// time [default: the queue's message_ttl]
+    /// Expire the message if it is not consumed this long after its scheduled time [default: the
+    /// queue's message_ttl]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_ms)]
     ttl: Option<u64>,
 }
@@ -128,7 +128,7 @@ async fn begin_anew(client: &Client, queue: Option<&str>, json: bool) -> Result<
         client.list_schedules(queue).await.map_err(|error| broker::failure(error, queue))?;
     waiting.retain(|info| info.cause == "clock-set-back");
     if waiting.is_empty() {
-        output::note("no schedule waits for a clock that was set back, so nothing is changed");
+        output::note("no schedule is stalled by a clock that was set back, so nothing is changed");
     }
     let mut refused = 0;
     for wire::ScheduleInfo { queue, name, .. } in &waiting {

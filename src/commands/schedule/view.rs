@@ -1,4 +1,4 @@
-//! How schedules are shown: a line or a table for people, an object for programs.
+//! Text and JSON output for schedules.
 
 use qwerq_json::Schedule;
 use qwerq_proto::duration;
@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::output::table::{Table, Way};
 
-/// Says what a command has done to a schedule, such as `is paused`, and when the schedule runs
+/// Prints what a command has done to a schedule, such as `is paused`, and when the schedule runs
 /// next.
 pub(super) fn report(as_json: bool, info: &ScheduleInfo, done: &str) -> Result<(), Failure> {
     let next = match info.next.first() {
@@ -27,7 +27,7 @@ pub(super) fn report(as_json: bool, info: &ScheduleInfo, done: &str) -> Result<(
     output.flush()
 }
 
-/// Schedules in a table, for people.
+/// Formats schedules as a table.
 pub(super) fn table(schedules: &[ScheduleInfo]) -> Table {
     let columns = ["QUEUE", "SCHEDULE", "TIMES", "TZ", "STATE", "NEXT", ">RUNS", ">MISSED"];
     let ways = [

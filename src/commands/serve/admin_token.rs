@@ -1,7 +1,7 @@
-//! The admin's token as people have it in a file or a variable, and what is odd about one. No
-//! message here quotes the token.
+//! Reads the admin token from a file or variable, and warns about likely mistakes. Messages never
+//! quote the token.
 //!
-//! `sources.rs` decides which source counts.
+//! `sources.rs` decides which source takes precedence.
 
 use std::fs::File;
 use std::io::Read;
@@ -34,8 +34,8 @@ pub(super) fn read(path: &Path) -> Result<Secret, Failure> {
     read.map_err(|error| match qwerq_tls::is_file_name(path) {
         true => Failure::usage(format!("cannot read the token file {shown}: {error}")),
         false => Failure::usage(format!("cannot read the token file: {error}")).next_step(
-            "give --auth-token-file the name of a file; the token itself belongs in \
-                QWERQ_AUTH_TOKEN",
+            "--auth-token-file expects the name of a file; the token itself belongs in \
+             QWERQ_AUTH_TOKEN",
         ),
     })?;
     let token = match bytes.len() > FILE_BYTES_MAX {
@@ -60,17 +60,17 @@ pub(super) fn warning(token: &Secret) -> Option<&'static str> {
     Some(if token.len() > PRESENTED_BYTES_MAX {
         "the token is too long for clients to send it; use one of less than 3,000 characters"
     } else if token.contains(['\r', '\n']) {
-        "the token has several lines, and all of them count; over HTTP, send them joined into one \
-         line"
+        "the token has several lines, and all are part of it; over HTTP, send them joined into \
+         one line"
     } else if is_quoted {
-        "the token has quotes around it, and they count as a part of it; remove them unless \
+        "the token has quotes around it, and they are treated as part of it; remove them unless \
          clients send them too"
     } else if token.starts_with("QWERQ_AUTH_TOKEN=")
         || token.starts_with("export ")
         || token.starts_with("Bearer ")
     {
-        "the token begins with the name of a variable or with `Bearer`, which counts as a part of \
-         it; give the token alone"
+        "the token begins with the name of a variable or with `Bearer`, which is treated as part \
+         of it; remove the prefix"
     } else if token.trim().contains(|c: char| c.is_control() || !c.is_ascii()) {
         "the token has characters that are not printable ASCII, which some clients cannot send; \
          make one with `head -c 32 /dev/urandom | base64`"

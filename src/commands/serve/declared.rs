@@ -1,5 +1,5 @@
-//! `[[token]]` tables of the settings file: tokens for those who keep them in git, where a secret
-//! must not be. They have its hash.
+//! Parses the `[[token]]` tables of the settings file. They hold hashes instead of secrets, so the
+//! file can be kept in git.
 //!
 //! An error names the line and the key. It quotes no value but a name or a queue, because people
 //! write the secret here by mistake.
@@ -71,7 +71,9 @@ fn declared(start: usize, table: &DeTable<'_>, settings: &[String]) -> Result<De
         let (at, key, value): (usize, &str, _) = (key.span().start, key.get_ref(), value.get_ref());
         let wrong = |why: &str| (at, format!("`{key}` {why}"));
         match (key, Right::named(key)) {
-            ("name", _) => name = Some(value.as_str().ok_or_else(|| wrong("is text in quotes"))?),
+            ("name", _) => {
+                name = Some(value.as_str().ok_or_else(|| wrong("must be a quoted string"))?)
+            }
             ("hash", _) => {
                 let why = "its hash is not what `qwer-q token hash` prints: `sha256:` and 64 \
                     hexadecimal digits";
@@ -86,17 +88,18 @@ fn declared(start: usize, table: &DeTable<'_>, settings: &[String]) -> Result<De
                     .or_else(|| value.as_str().map(str::to_owned));
                 let time = time.and_then(|time| timestamp::parse_ms(&time).ok());
                 expires_at_ms = Some(time.ok_or_else(|| {
-                    wrong("is a date with a time and a zone, such as 2030-01-01T00:00:00Z")
+                    wrong("must be a date with a time and a zone, such as 2030-01-01T00:00:00Z")
                 })?);
             }
             (_, Some(Right::Admin)) => {
-                let is_admin =
-                    value.as_bool().ok_or_else(|| wrong("is true or false, without quotes"))?;
+                let is_admin = value
+                    .as_bool()
+                    .ok_or_else(|| wrong("must be true or false, without quotes"))?;
                 rights.extend(is_admin.then_some((Right::Admin, "*")));
             }
             (_, Some(right)) => {
                 let queues = queues(value).ok_or_else(|| {
-                    wrong("is a list of queues, such as [\"orders\", \"invoices.*\"]")
+                    wrong("must be a list of queues, such as [\"orders\", \"invoices.*\"]")
                 })?;
                 rights.extend(queues.into_iter().map(|queues| (right, queues)));
             }
@@ -105,7 +108,7 @@ fn declared(start: usize, table: &DeTable<'_>, settings: &[String]) -> Result<De
             }
             _ => {
                 return Err(wrong(&format!(
-                    "is not a key of a token; the keys are name, hash, expires, {}",
+                    "is not a valid token key; the keys are name, hash, expires, {}",
                     Right::ALL.map(Right::name).join(", ")
                 )));
             }
@@ -163,9 +166,15 @@ mod tests {
             (good.replace("ab", ""), "line 3: the token `ci`: its hash"),
             (good.replace("'*'", "'my orders'"), "`ci`: `my orders`"),
             (good.replace("contract = ['*']", ""), "`ci`: the token has no rights"),
-            (good.replace("contract", "read"), "line 4: the token `ci`: `read` is not a key"),
-            (good.replace("['*']", "[1]"), "line 4: the token `ci`: `contract` is a list"),
-            (good.replace("T00:00:00Z", ""), "line 5: the token `ci`: `expires` is a date with"),
+            (
+                good.replace("contract", "read"),
+                "line 4: the token `ci`: `read` is not a valid token key",
+            ),
+            (good.replace("['*']", "[1]"), "line 4: the token `ci`: `contract` must be a list"),
+            (
+                good.replace("T00:00:00Z", ""),
+                "line 5: the token `ci`: `expires` must be a date with",
+            ),
             (
                 format!("{good}port = 1"),
                 "line 6: the token `ci`: `port` is a setting of the broker",

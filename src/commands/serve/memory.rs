@@ -1,5 +1,5 @@
-//! How much memory this process may use: what its control group says, of either version, or else
-//! what the machine has; and that it keeps to it.
+//! Determines the memory limit of this process (cgroup v1 or v2, or else physical memory), and
+//! helps the process stay within it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,8 +9,8 @@ use qwerq_broker::BUDGET_BYTES;
 /// Where control groups are mounted.
 const GROUPS: &str = "/sys/fs/cgroup";
 
-/// Bytes for requests and answers in progress, unless a setting says otherwise: an eighth of the
-/// memory, within bounds.
+/// Returns the default memory budget for requests and responses: an eighth of available memory,
+/// within bounds.
 pub(super) fn budget() -> u64 {
     let limit = limit_of_groups(
         &fs::read_to_string("/proc/self/cgroup").unwrap_or_default(),

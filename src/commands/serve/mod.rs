@@ -1,4 +1,4 @@
-//! `qwer-q serve`: settings in, a running broker out.
+//! `qwer-q serve`: reads the settings and runs the broker.
 //!
 //! What can be set is in `settings.rs`, where values come from in `sources.rs`; the broker itself
 //! is the crate `qwerq-broker`, and its other ports the crates `qwerq-http` and `qwerq-sqs`.
@@ -38,9 +38,9 @@ use qwerq_cli_support::server::{Server, UNOPTIMISED_WARNING, chain, ready_line};
 use settings::{BROKER_SETTINGS, DurabilityMode, Settings, queue_default_settings};
 use sources::Sources;
 
-/// What `--help` says below the flags.
-pub(super) const EXAMPLES: &str = "\
-Each flag can also be set by its variable, or in the file of --config. Flags override variables, and variables override the file.
+/// Text that `--help` prints after the flags.
+pub(super) const EXAMPLES: &str = "Each flag can also be set by its environment variable or in \
+    the --config file. Flags override variables, and variables override the file.
 RUST_LOG filters the log, such as RUST_LOG=debug.
 
 Examples:
@@ -122,8 +122,8 @@ fn start(settings: Settings, log: &Log) -> Result<(), Failure> {
     let config = config(settings, log.dropped())?;
     let interruption = interruption();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime
-        .map_err(|error| Failure::failed(format!("the system does not start a thread: {error}")))?;
+    let runtime =
+        runtime.map_err(|error| Failure::failed(format!("cannot spawn a thread: {error}")))?;
     let front_ends = front_ends(&config);
     let stop = async {
         interruption.happened().await;
@@ -164,8 +164,8 @@ fn interruption() -> Interruption {
     let noted: Vec<(SignalKind, fn())> = vec![
         (SignalKind::hangup(), || {
             tracing::info!(
-                "SIGHUP: the broker reads the certificate of --tls-cert again. It reads other \
-                 settings only at the start. SIGTERM stops it"
+                "SIGHUP: reloading the --tls-cert certificate. Other settings are read only at \
+                 startup. Use SIGTERM to stop the broker"
             );
         }),
         (SignalKind::user_defined1(), || tracing::info!("SIGUSR1 has no effect")),
@@ -175,19 +175,19 @@ fn interruption() -> Interruption {
 }
 
 fn announce(addresses: qwerq_broker::Addresses) {
-    // The one line on stdout, once all ports answer. A closed pipe is not an error, and one that
-    // nobody reads holds nobody up.
+    // The one line on stdout, once all ports answer. A closed pipe is not an error, and an unread
+    // pipe must not block the broker.
     let line = ready_line(&addresses) + "\n";
     let say = move || drop(std::io::stdout().write_all(line.as_bytes()));
     drop(std::thread::Builder::new().name("ready line".to_owned()).spawn(say));
-    // A node of a cluster says so before there is a leader. Otherwise nodes that are started one
-    // after the other would wait for ever.
+    // A node of a cluster reports readiness before there is a leader. Otherwise nodes that are
+    // started one after the other would wait for ever.
     systemd::notify("READY=1");
     give_back_memory();
 }
 
-/// Gives back to the system what only the start needed, such as the description of the REST routes;
-/// the allocator would keep it.
+/// Returns memory to the system that was needed only at startup, such as the description of the
+/// REST routes; the allocator would keep it.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[expect(unsafe_code, reason = "the call has no preconditions and takes the allocator's own locks")]
 fn give_back_memory() {
@@ -222,7 +222,7 @@ fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Confi
         fields.and_then(|fields| fields.into_iter().find(|(_, path)| !path.is_empty()))
     {
         return Err(Failure::usage(format!(
-            "{flag} names a field of one contract, so it is no default for all queues"
+            "{flag} names a field of one contract, so it cannot be a default for all queues"
         ))
         .next_step(format!("set it for each queue: `qwer-q queue update QUEUE {flag} FIELD`")));
     }
@@ -290,7 +290,8 @@ fn tls(settings: &Settings) -> Result<Option<TlsConfig>, Failure> {
     Ok(Some(TlsConfig { certificate, key, ca: None, optional: settings.tls_is_optional }))
 }
 
-/// What a node shows to others: a certificate of its own, or that for clients.
+/// Returns the TLS configuration between nodes: the cluster certificate, or else the client-facing
+/// one.
 fn tls_of_nodes(settings: &Settings) -> Result<Option<TlsConfig>, Failure> {
     if let (Some(_), None) = (&settings.tls_cluster_key, &settings.tls_cluster_cert) {
         let text =
@@ -370,11 +371,12 @@ pub(crate) fn http_of_variables() -> Result<(Option<IpAddr>, u16), Failure> {
 fn own_variables() -> Result<BTreeMap<String, String>, Failure> {
     let named =
         std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
-    let as_text = |(name, value): (String, std::ffi::OsString)| match value.into_string() {
-        Ok(value) => Ok((name, value)),
-        Err(_) => Err(Failure::usage(format!("{name} is not UTF-8"))
-            .next_step("give it a value that is text")),
-    };
+    let as_text =
+        |(name, value): (String, std::ffi::OsString)| match value.into_string() {
+            Ok(value) => Ok((name, value)),
+            Err(_) => Err(Failure::usage(format!("{name} is not UTF-8"))
+                .next_step("set it to valid UTF-8 text")),
+        };
     named.filter(|(name, _)| name.starts_with("QWERQ_")).map(as_text).collect()
 }
 
@@ -387,7 +389,7 @@ fn warn_if_cluster_is_open(settings: &Settings) {
     {
         tracing::warn!(
             bind = %settings.cluster_bind,
-            "THE CLUSTER'S PORT IS OPEN: everybody who reaches this address can act as a node and \
+            "THE CLUSTER'S PORT IS OPEN: anyone who can reach this address can act as a node and \
              change all data; set the same --auth-token-file on all nodes"
         );
     }

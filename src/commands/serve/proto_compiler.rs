@@ -1,5 +1,5 @@
-//! The compiler of .proto text that the broker is given for what comes over HTTP: the same that
-//! `contract register` uses.
+//! The .proto compiler that the broker uses for contracts submitted over HTTP. `contract register`
+//! uses the same one.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ fn compile(root: &str, files: &BTreeMap<String, String>) -> Result<Compiled, Str
     let words: usize = files.values().map(|text| words(text.as_bytes())).sum();
     if words > WORDS_MAX {
         return Err(format!(
-            "the files have {words} words and signs, and the limit is {WORDS_MAX}; send fewer \
+            "the files have {words} lexical tokens, and the limit is {WORDS_MAX}; send fewer \
              files, or a descriptor set"
         ));
     }

@@ -1,4 +1,4 @@
-//! What `serve` can be told: one table of settings, and the plain values that they become.
+//! The table of `serve` settings, and their parsed values.
 //!
 //! It does not know where a value came from (that is `sources.rs`), nor what the broker does with
 //! it.
@@ -39,7 +39,7 @@ pub(crate) enum DurabilityMode {
     None,
 }
 
-/// What a broker is started with.
+/// The broker's startup settings.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Settings {
     /// TCP port of the protocol; 0 lets the system choose.
@@ -54,24 +54,24 @@ pub(crate) struct Settings {
     /// Address that all ports listen on.
     pub(crate) bind: IpAddr,
     pub(crate) schema_mode: SchemaMode,
-    /// Wait for more publishes before a commit; zero: none.
+    /// How long to wait for more publishes before a commit; zero disables the wait.
     pub(crate) batch_interval: Duration,
-    /// None: no token is needed.
+    /// The admin token, if one is configured.
     pub(crate) auth_token: Option<Secret>,
     /// Read into `auth_token` by `sources.rs`.
     pub(crate) auth_token_file: Option<PathBuf>,
     /// Read by `declared.rs`.
     pub(crate) tokens: Vec<Declared>,
-    /// PEM; none: no TLS.
+    /// PEM certificate file; `None` disables TLS.
     pub(crate) tls_cert: Option<PathBuf>,
-    /// PEM; none: in the file of the certificate.
+    /// PEM key file; `None` if the key is in the certificate file.
     pub(crate) tls_key: Option<PathBuf>,
     /// Whether plain connections are served beside TLS.
     pub(crate) tls_is_optional: bool,
-    /// The same files for the port between nodes; none: those for clients.
+    /// Certificate for the cluster port; defaults to `tls_cert`.
     pub(crate) tls_cluster_cert: Option<PathBuf>,
     pub(crate) tls_cluster_key: Option<PathBuf>,
-    /// PEM: who signs the certificates of nodes.
+    /// PEM file of the CA that signs node certificates.
     pub(crate) tls_cluster_ca: Option<PathBuf>,
     pub(crate) durability: DurabilityMode,
     pub(crate) fsync_interval: Duration,
@@ -81,21 +81,22 @@ pub(crate) struct Settings {
     pub(crate) allowed_hosts: Vec<String>,
     /// Further values of the HTTP header Origin.
     pub(crate) allowed_origins: Vec<String>,
-    /// Whether /metrics tells queues apart; none: while there are not too many.
+    /// Whether /metrics has per-queue series; `None` decides by the number of queues.
     pub(crate) metrics_per_queue: Option<bool>,
     /// HTTP connections at a time, WebSockets included.
     pub(crate) http_connections: usize,
-    /// Bytes for requests and answers in progress; none: a part of the memory that there is.
+    /// Memory for in-progress requests and responses, in bytes; `None` derives it from available
+    /// memory.
     pub(crate) memory_budget: Option<u64>,
-    /// How long clients must have been noted before their word is taken.
+    /// How long clients must have been tracked before compatibility checks rely on that data.
     pub(crate) clients_known_after: Duration,
-    /// None: nothing is traced.
+    /// The OTLP collector; `None` disables tracing.
     pub(crate) otlp_endpoint: Option<Endpoint>,
     /// Makes the broker a node of a cluster.
     pub(crate) cluster_node_id: Option<u64>,
     /// Address for other nodes to connect to.
     pub(crate) cluster_bind: SocketAddr,
-    /// What others are told to connect to, `host` or `host:port`.
+    /// Address advertised to other nodes, as `host` or `host:port`.
     pub(crate) cluster_advertise: Option<String>,
     /// Other nodes and where they are.
     pub(crate) cluster_peers: Vec<(u64, String)>,
@@ -196,7 +197,7 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: Some('p'),
         placeholder: "PORT",
         default: "9876",
-        doc: "TCP port for clients; 0 takes a free one.",
+        doc: "TCP port for clients; 0 picks a free port.",
         set: |s, text| store(&mut s.port, port(text)),
     },
     BrokerSetting {
@@ -204,7 +205,7 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "PORT",
         default: "9877",
-        doc: "TCP port for HTTP: dashboard, REST, metrics, health; 0 takes a free one.",
+        doc: "TCP port for HTTP: dashboard, REST, metrics, health; 0 picks a free port.",
         set: |s, text| store(&mut s.metrics_port, port(text)),
     },
     BrokerSetting {
@@ -212,7 +213,7 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "PORT",
         default: "off",
-        doc: "TCP port for the SDKs of Amazon SQS, such as 9324; 0 takes a free one.",
+        doc: "TCP port for the Amazon SQS-compatible API, such as 9324; 0 picks a free port.",
         set: |s, text| store(&mut s.sqs_port, (text != "off").then(|| port(text)).transpose()),
     },
     BrokerSetting {
@@ -220,8 +221,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "FILE",
         default: "",
-        doc: "Apply this qwerq.toml at each start, as `qwer-q apply` does. The broker is ready \
-            afterwards. It does not start if the file is wrong, or would remove stored messages.",
+        doc: "Apply this qwerq.toml at startup, like `qwer-q apply`, before the broker becomes \
+            ready. Startup fails if the file is invalid or would remove stored messages.",
         set: |s, text| store(&mut s.apply, path(text).map(Some)),
     },
     BrokerSetting {
@@ -272,7 +273,7 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "FILE",
         default: "",
-        doc: "Read the admin token from this file. Line ends around the token are ignored.",
+        doc: "Read the admin token from this file. Newlines around the token are ignored.",
         set: |s, text| store(&mut s.auth_token_file, path(text).map(Some)),
     },
     BrokerSetting {
@@ -280,8 +281,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "FILE",
         default: "",
-        doc: "PEM file with the broker's certificate, and those between it and its authority. All \
-            ports then use TLS. The broker reads the file again when it changes.",
+        doc: "PEM file with the broker's certificate and any intermediates. Enables TLS on all \
+            ports. The file is reloaded when it changes.",
         set: |s, text| store(&mut s.tls_cert, path(text).map(Some)),
     },
     BrokerSetting {
@@ -289,7 +290,7 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "FILE",
         default: "",
-        doc: "PEM file with the private key, if it is not in the file of --tls-cert.",
+        doc: "PEM file with the private key, if it is not in the --tls-cert file.",
         set: |s, text| store(&mut s.tls_key, path(text).map(Some)),
     },
     BrokerSetting {
@@ -297,8 +298,7 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "required|optional",
         default: "required",
-        doc: "optional: the broker also serves clients without TLS. Use it while you change the \
-            clients to TLS.",
+        doc: "optional: also accept plaintext connections, for use while migrating clients to TLS.",
         set: |s, text| {
             store(
                 &mut s.tls_is_optional,
@@ -340,8 +340,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "HOST[,HOST...]",
         default: "",
-        doc: "Host names by which HTTP can be used without a token, besides addresses and \
-            localhost.",
+        doc: "Host names accepted in HTTP requests without a token, in addition to IP addresses \
+            and localhost.",
         set: |s, text| {
             store(
                 &mut s.allowed_hosts,
@@ -354,7 +354,7 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "ORIGIN[,ORIGIN...]",
         default: "",
-        doc: "Other sites whose pages may use HTTP and WebSocket.",
+        doc: "Additional browser origins that may use the HTTP and WebSocket APIs.",
         set: |s, text| {
             store(
                 &mut s.allowed_origins,
@@ -367,8 +367,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "auto|true|false",
         default: "auto",
-        doc: "Whether /metrics has figures for each queue and group, or only sums. auto: for \
-            each, up to 1,000 queues.",
+        doc: "Whether /metrics reports each queue and group, or only totals. auto: report each, \
+            up to 1,000 queues.",
         set: |s, text| store(&mut s.metrics_per_queue, metrics_per_queue(text)),
     },
     BrokerSetting {
@@ -376,8 +376,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "NUMBER",
         default: "4096",
-        doc: "Most HTTP connections at a time, with WebSockets. For further ones the broker \
-            closes connections that have no request.",
+        doc: "Maximum number of concurrent HTTP connections, including WebSockets. At the limit, \
+            idle connections are closed to admit new ones.",
         set: |s, text| store(&mut s.http_connections, connections(text)),
     },
     BrokerSetting {
@@ -385,8 +385,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "auto|SIZE",
         default: "auto",
-        doc: "Memory for requests and answers in progress, such as 64MiB. auto: an eighth of the \
-            memory that the process may use, from 32MiB to 256MiB.",
+        doc: "Memory for requests and responses in progress, such as 64MiB. auto: an eighth of \
+            the memory that the process may use, from 32MiB to 256MiB.",
         set: |s, text| store(&mut s.memory_budget, memory_budget(text)),
     },
     BrokerSetting {
@@ -412,8 +412,7 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "NUMBER",
         default: "",
-        doc: "Run as a node of a cluster, with this number. Each node has its own number. See \
-            docs/clustering.md.",
+        doc: "Run as a cluster node with this unique numeric ID. See docs/clustering.md.",
         set: |s, text| store(&mut s.cluster_node_id, count(text).map(Some)),
     },
     BrokerSetting {
@@ -429,8 +428,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "HOST[:PORT]",
         default: "",
-        doc: "Address by which other nodes reach this one. Clients are sent to the same host. \
-            Needed unless --cluster-bind is a single address.",
+        doc: "Address by which other nodes reach this one. Clients are redirected to the same \
+            host. Required unless --cluster-bind is a specific address.",
         set: |s, text| store(&mut s.cluster_advertise, advertised(text).map(Some)),
     },
     BrokerSetting {
@@ -438,8 +437,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "ID=HOST:PORT[,...]",
         default: "",
-        doc: "Other nodes and their addresses. With --cluster-bootstrap the cluster begins when \
-            all of them answer, and adds them.",
+        doc: "IDs and addresses of the other nodes. With --cluster-bootstrap, the cluster forms \
+            once all of them respond, and adds them as members.",
         set: |s, text| store(&mut s.cluster_peers, peers(text)),
     },
     BrokerSetting {
@@ -455,8 +454,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "true|false",
         default: "false",
-        doc: "Begin a cluster with this node and its data, unless a node of --cluster-peers is in \
-            one. A node that is in a cluster ignores this flag.",
+        doc: "Bootstrap a new cluster from this node and its data, unless a node in \
+            --cluster-peers already belongs to one. Ignored if this node is already a member.",
         set: |s, text| {
             store(&mut s.cluster_bootstrap, one_of(text, &["true", "false"]).map(|t| t == "true"))
         },
@@ -466,9 +465,9 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "FILE",
         default: "",
-        doc: "PEM file with the authority that signed the certificates of all nodes. Two nodes \
-            that connect then check each other's certificate. Without it only the node that \
-            connects checks the other one, by the system's authorities.",
+        doc: "PEM file with the CA that signed all node certificates. Enables mutual TLS between \
+            nodes. Without it, only the connecting node verifies its peer, using the system's \
+            CAs.",
         set: |s, text| store(&mut s.tls_cluster_ca, path(text).map(Some)),
     },
     BrokerSetting {
@@ -476,7 +475,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "FILE",
         default: "",
-        doc: "PEM file with the certificate for other nodes, if not the one of --tls-cert.",
+        doc: "PEM file with the certificate presented to other nodes, if different from \
+            --tls-cert.",
         set: |s, text| store(&mut s.tls_cluster_cert, path(text).map(Some)),
     },
     BrokerSetting {
@@ -484,7 +484,7 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "FILE",
         default: "",
-        doc: "PEM file with the private key of that certificate, if it is not in the same file.",
+        doc: "PEM file with the private key of --tls-cluster-cert, if it is not in the same file.",
         set: |s, text| store(&mut s.tls_cluster_key, path(text).map(Some)),
     },
 ];
@@ -508,9 +508,11 @@ fn port(text: &str) -> Result<u16, String> {
 
 fn path(text: &str) -> Result<PathBuf, String> {
     if text.contains("-----BEGIN") {
-        return Err("this is the text of a key or a certificate; write it into a file, and give \
-            the name of the file"
-            .to_owned());
+        return Err(
+            "expected a file name, but got the text of a key or a certificate; save it to \
+            a file and pass the path"
+                .to_owned(),
+        );
     }
     if text.is_empty() { Err("the path is empty".to_owned()) } else { Ok(PathBuf::from(text)) }
 }
@@ -566,7 +568,7 @@ fn connections(text: &str) -> Result<usize, String> {
     text.parse()
         .ok()
         .filter(|number| *number > 0)
-        .ok_or_else(|| format!("'{text}' is not a number of connections; the smallest is 1"))
+        .ok_or_else(|| format!("'{text}' is not a number of connections; the minimum is 1"))
 }
 
 fn memory_budget(text: &str) -> Result<Option<u64>, String> {
@@ -576,10 +578,9 @@ fn memory_budget(text: &str) -> Result<Option<u64>, String> {
     let least = *qwerq_broker::BUDGET_BYTES.start();
     match size::parse(text)? {
         bytes if bytes >= least => Ok(Some(bytes)),
-        _ => Err(format!(
-            "'{text}' is too little: the largest message needs {}",
-            size::format(least)
-        )),
+        _ => {
+            Err(format!("'{text}' is too small: the largest message needs {}", size::format(least)))
+        }
     }
 }
 
@@ -599,7 +600,7 @@ fn fsync_interval(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// A host without what people copy with it: the scheme, the port and the path.
+/// Strips the scheme, port and path from a host.
 fn host_name(text: &str) -> String {
     let host = text.split_once("://").map_or(text, |(_, rest)| rest);
     let host = host.split('/').next().unwrap_or_default();
@@ -613,7 +614,8 @@ fn host_name(text: &str) -> String {
     }
 }
 
-/// An origin as browsers send it. One without a scheme is meant with both.
+/// Returns the origin as browsers send it. An origin without a scheme expands to both HTTP and
+/// HTTPS.
 fn with_scheme(origin: String) -> Vec<String> {
     if origin.contains("://") {
         vec![origin]

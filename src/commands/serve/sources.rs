@@ -1,8 +1,8 @@
 //! Where the values of `serve`'s settings come from: flags win over `QWERQ_*` variables, variables
 //! over the file of `--config`.
 //!
-//! Every value is text here; `settings.rs` gives it a meaning. Nothing here reads the process's
-//! environment: it is an argument.
+//! Every value is text here; `settings.rs` parses it. Nothing here reads the process's environment:
+//! it is an argument.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -27,17 +27,17 @@ const DEFAULT_DATA_DIR: &str = "QWERQ_DEFAULT_DATA_DIR";
 /// Text values by flag, by variable and by key. One may be the token, so it has no `Debug`.
 #[derive(Clone, Default)]
 pub(crate) struct Sources {
-    /// What the command line says, by flag without dashes.
+    /// Command-line values, by flag name without dashes.
     flags: BTreeMap<String, String>,
     /// The environment variables that start with `QWERQ_`.
     environment: BTreeMap<String, String>,
-    /// What the settings file says, by key.
+    /// Values from the settings file, by key.
     file: BTreeMap<String, String>,
     /// Its tokens.
     tokens: Vec<Declared>,
     /// The settings file, as messages name it.
     file_name: String,
-    /// What the user should know before the broker starts.
+    /// Warnings to log before the broker starts.
     pub(crate) warnings: Vec<String>,
 }
 

@@ -13,9 +13,9 @@ use crate::failure::Failure;
 use crate::input::confirmation::ConfirmationArgs;
 use crate::output;
 
-/// What `--help` says below the flags.
-pub(super) const EXAMPLES: &str = "\
-The first token must be an admin token. From then on the broker refuses everybody
+/// Text that `--help` prints after the flags.
+pub(super) const EXAMPLES: &str = "The first token must be an admin token. From then on the \
+    broker refuses all clients
 without a token.
 
 Examples:
@@ -27,7 +27,7 @@ Examples:
 
 #[derive(Debug, Args)]
 pub(super) struct CreateArgs {
-    /// Name in errors, lists and logs, such as that of the service that uses the token
+    /// Name shown in errors, lists and logs, typically that of the service that uses the token
     name: String,
     /// Time after which the token expires
     #[arg(long, value_name = "DURATION", value_parser = length)]
@@ -53,13 +53,13 @@ pub(super) fn length(text: &str) -> Result<Duration, String> {
 pub(super) async fn run(args: CreateArgs) -> Result<(), Failure> {
     let rights = args.rights.rights();
     if rights.is_empty() {
-        return Err(Failure::usage("the token would have no rights")
-            .next_step("give it a right, such as --consume orders, or --admin"));
+        return Err(Failure::usage("the token would have no permissions")
+            .next_step("grant a permission, such as --consume orders, or --admin"));
     }
     let client = args.broker.connect().await?;
     let is_first = client.list_tokens().await?.open;
     if is_first && rights.iter().any(|right| right.right == "admin") {
-        args.confirmation.ask("refuse everybody without a token, and end their connections")?;
+        args.confirmation.ask("refuse all clients without a token, and close their connections")?;
     }
     let secret = token::new_secret(&args.name);
     client.create_token(&args.name, rights, token::hash_of(secret.expose()), args.expires).await?;

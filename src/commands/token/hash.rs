@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::failure::Failure;
 use crate::output::{Output, secrets};
 
-/// What `--help` says below the flags.
+/// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "\
 Put the hash into the settings file of `serve`, which may be in git. Keep the secret out of git:
 

@@ -29,7 +29,7 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
     output.flush()?;
     if list.open {
         output::note(
-            "note: the broker has no token, so everybody may do everything; `qwer-q token create \
+            "note: the broker has no token, so every client has full access; `qwer-q token create \
              NAME --admin` changes that",
         );
     }

@@ -1,7 +1,7 @@
-//! `qwer-q token`: who may come in, and what each may do.
+//! `qwer-q token`: manages access tokens and their permissions.
 //!
-//! One file a verb. The secret is made here; the broker gets its hash. How a token is shown is in
-//! `view.rs`.
+//! Each subcommand has its own file. Secrets are generated locally, and the broker receives only
+//! the hash. `view.rs` formats the output.
 
 mod create;
 mod hash;
@@ -18,7 +18,7 @@ use qwerq::{Client, Token};
 use crate::broker;
 use crate::failure::Failure;
 
-/// What `--help` says below the flags.
+/// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "\
 Examples:
   qwer-q token create ops --admin
@@ -41,10 +41,10 @@ enum TokenCommand {
         after_help = "Examples:\n  qwer-q token list\n  qwer-q token list --json | jq -r .name"
     )]
     List(list::ListArgs),
-    /// Show what a token may do
+    /// Show a token's permissions
     #[command(after_help = "Examples:\n  qwer-q token show billing")]
     Show(show::ShowArgs),
-    /// Give a token a new secret and print it once
+    /// Replace a token's secret and print the new one once
     #[command(
         after_help = "Examples:\n  qwer-q token rotate billing\n  qwer-q token rotate billing \
             --keep-former 1h"
@@ -53,7 +53,7 @@ enum TokenCommand {
     /// Create a secret and its hash, for a [[token]] table in the settings of `serve`
     #[command(after_help = hash::EXAMPLES)]
     Hash(hash::HashArgs),
-    /// Revoke a token; its connections end at once
+    /// Revoke a token and close its connections immediately
     #[command(
         after_help = "Examples:\n  qwer-q token revoke billing\n  qwer-q token revoke billing \
             --yes    # in a script"

@@ -9,7 +9,7 @@ use crate::output::say;
 
 #[derive(Debug, Args)]
 pub(super) struct RevokeArgs {
-    /// The token
+    /// Name of the token
     name: String,
     #[command(flatten)]
     confirmation: ConfirmationArgs,
@@ -18,7 +18,7 @@ pub(super) struct RevokeArgs {
 }
 
 pub(super) async fn run(args: RevokeArgs) -> Result<(), Failure> {
-    args.confirmation.ask(&format!("revoke the token {} and end its connections", args.name))?;
+    args.confirmation.ask(&format!("revoke the token {} and close its connections", args.name))?;
     args.broker.connect().await?.revoke_token(&args.name).await?;
     say(format!("the token {} is revoked", args.name))
 }

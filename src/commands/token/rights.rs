@@ -1,10 +1,10 @@
-//! The rights of a new token, a flag each.
+//! Permission flags for a new token.
 
 use clap::Args;
 use qwerq::TokenRight;
 
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Rights for queues; * in a name stands for any characters")]
+#[command(next_help_heading = "Queue permissions (* in a name is a wildcard)")]
 pub(super) struct RightsArgs {
     /// Publish messages
     #[arg(long, value_name = "QUEUE[,QUEUE...]", value_delimiter = ',')]
@@ -18,7 +18,7 @@ pub(super) struct RightsArgs {
     /// Answer requests
     #[arg(long, value_name = "QUEUE[,QUEUE...]", value_delimiter = ',')]
     serve: Vec<String>,
-    /// See figures, stored messages, dead letters, and why a message does not move
+    /// View metrics, stored messages, dead letters, and explanations of why a message is waiting
     #[arg(long, value_name = "QUEUE[,QUEUE...]", value_delimiter = ',')]
     look: Vec<String>,
     /// Register contracts, and choose the active version
@@ -27,7 +27,7 @@ pub(super) struct RightsArgs {
     /// Create, change, purge and delete queues, consumer groups and dead letters; includes --look
     #[arg(long, value_name = "QUEUE[,QUEUE...]", value_delimiter = ',')]
     manage: Vec<String>,
-    /// Everything, with tokens and the cluster
+    /// All permissions, including token and cluster management
     #[arg(long)]
     admin: bool,
 }

@@ -11,9 +11,10 @@ use crate::failure::Failure;
 
 #[derive(Debug, Args)]
 pub(super) struct RotateArgs {
-    /// The token
+    /// Name of the token
     name: String,
-    /// How long the old secret stays valid; without this flag its connections end at once
+    /// How long the old secret stays valid; without this flag its connections are closed
+    /// immediately
     #[arg(long, value_name = "DURATION", value_parser = create::length)]
     keep_former: Option<Duration>,
     /// Print one JSON object: name and secret

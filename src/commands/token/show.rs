@@ -9,7 +9,7 @@ use crate::output::Output;
 
 #[derive(Debug, Args)]
 pub(super) struct ShowArgs {
-    /// The token
+    /// Name of the token
     name: String,
     /// Print one JSON object
     #[arg(long)]

@@ -1,4 +1,4 @@
-//! How tokens are shown: a table or facts for people; and a secret, once.
+//! Text output for tokens and newly created secrets.
 
 use std::io::{self, IsTerminal};
 
@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::output::table::{Table, Way};
 use crate::output::{self, Output};
 
-/// Tokens in a table, for people.
+/// Formats tokens as a table.
 pub(super) fn table(tokens: &[Token]) -> Table {
     let ways = [
         ("MADE BY", Way::Out),
@@ -35,7 +35,7 @@ pub(super) fn table(tokens: &[Token]) -> Table {
     table
 }
 
-/// One token, for people.
+/// Formats the details of one token.
 pub(super) fn facts(token: &Token) -> Table {
     let mut table = Table::new(&["FACT", "VALUE"]);
     let mut fact = |name: &str, value: String| table.row(vec![name.to_owned(), value]);

@@ -3,7 +3,7 @@
 //! connection.
 //!
 //! `url.rs` reads the address, `tls.rs` encrypts, `tables.rs` names and checks the tables, and
-//! `problem.rs` words what goes wrong.
+//! `problem.rs` formats errors.
 
 mod problem;
 mod tables;
@@ -37,7 +37,7 @@ const CANCEL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The parameters of a statement, with their types.
 pub(crate) type Parameters<'a> = [(&'a (dyn ToSql + Sync), Type)];
 
-/// Which database.
+/// Flags for connecting to the database.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Database")]
 pub(crate) struct DatabaseArgs {
@@ -51,7 +51,7 @@ pub(crate) struct DatabaseArgs {
 }
 
 impl DatabaseArgs {
-    /// Reads the URL, and says which of its parameters have no effect.
+    /// Parses the URL, and warns about parameters that have no effect.
     pub(crate) fn settings(&self) -> Result<Settings, Failure> {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         let given = self
@@ -60,13 +60,13 @@ impl DatabaseArgs {
             .map(|url| url.expose().to_owned())
             .filter(|url| !url.is_empty());
         let Some(url) = given.or_else(|| variable("DATABASE_URL")) else {
-            return Err(Failure::usage("no database is named")
+            return Err(Failure::usage("no database was specified")
                 .next_step("give --database-url, or set QWERQ_DATABASE_URL or DATABASE_URL"));
         };
         let mut settings = Settings::parse(&url, &variable).map_err(|why| {
             let form = "percent-encode the special characters of its password; `qwer-q outbox \
                 relay --help` shows a URL";
-            Failure::usage(format!("the URL of the database {why}")).next_step(form)
+            Failure::usage(format!("the database URL {why}")).next_step(form)
         })?;
         settings.schema =
             self.schema.clone().filter(|schema| !schema.is_empty()).or(settings.schema.take());
@@ -96,7 +96,7 @@ pub(crate) struct Database {
 }
 
 impl Database {
-    /// Connects to the first server of the URL on which the user may do what `needs` says.
+    /// Connects to the first server of the URL on which the user has the privileges in `needs`.
     pub(crate) async fn open(
         settings: &Settings,
         needs: Needs,

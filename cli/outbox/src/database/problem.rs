@@ -1,4 +1,4 @@
-//! What goes wrong with the database, in words that say what to do. Nothing here sees the password.
+//! Turns database errors into actionable messages. This module never sees the password.
 
 use std::error::Error;
 use std::fmt::Display;
@@ -9,11 +9,11 @@ use qwerq_cli_support::failure::Failure;
 use qwerq_tls::CertificateRefused;
 use tokio_postgres::error::{DbError, SqlState};
 
-/// What to do about tables that are not there.
+/// Advice for missing tables.
 pub(super) const CREATE_TABLES: &str = "create the tables with the statements of `qwer-q outbox \
     sql`; if they are in another schema, name it with --schema";
 
-/// What to do about a server that takes no writes.
+/// Advice for a read-only server.
 pub(super) const NAME_PRIMARY: &str =
     "name the primary server in the URL; after a failover, wait until there is one";
 
@@ -36,20 +36,21 @@ impl Problem {
 
     pub(super) fn unreachable(error: &dyn Display) -> Problem {
         let failure = Failure::unreachable(format!("cannot reach the database: {error}"));
-        Problem::passing(
-            failure.next_step("check that PostgreSQL runs, and the host and the port of the URL"),
-        )
+        Problem::passing(failure.next_step(
+            "check that PostgreSQL is running, and that the URL has the correct \
+                host and port",
+        ))
     }
 
     pub(super) fn silent(waited: Duration) -> Problem {
         let failure =
-            Failure::unreachable(format!("the database does not answer within {waited:?}"));
+            Failure::unreachable(format!("the database did not respond within {waited:?}"));
         Problem::passing(failure.next_step(
-            "check the network, and whether a transaction holds a lock on the tables of the outbox",
+            "check the network, and whether a transaction holds a lock on the outbox tables",
         ))
     }
 
-    /// The same with the server that has it.
+    /// Adds the server's address to the problem.
     pub(super) fn at(self, server: &dyn Display) -> Problem {
         Problem { failure: self.failure.context(format!("server: {server}")), ..self }
     }
@@ -79,15 +80,15 @@ impl From<tokio_postgres::Error> for Problem {
             // The driver has no type for these errors.
             let step = match cause.to_string().as_str() {
                 "server does not support TLS" => {
-                    "switch on `ssl` in PostgreSQL; the URL's sslmode forbids a connection \
-                     without TLS"
+                    "enable `ssl` in PostgreSQL; the URL's sslmode forbids a connection without \
+                     TLS"
                 }
                 "password missing" => "put the password into the URL, or into PGPASSWORD",
                 "server did not use channel binding" => {
                     "use TLS and a SCRAM password, or take channel_binding=require out of the URL"
                 }
                 _ => {
-                    "check that the URL names a server of PostgreSQL with the tables of `qwer-q \
+                    "check that the URL points to a PostgreSQL server with the tables of `qwer-q \
                      outbox sql`"
                 }
             };
@@ -97,8 +98,8 @@ impl From<tokio_postgres::Error> for Problem {
         };
         match cause.get_ref().and_then(|inner| inner.downcast_ref::<CertificateRefused>()) {
             Some(refused) => Problem::lasting(Failure::failed(format!("{} {}", refused.subject, refused.reason)).next_step(
-                "add sslrootcert=FILE with the certificate of its authority to the URL, and use a \
-                 host that the certificate names",
+                "add sslrootcert=FILE with the CA certificate to the URL, and use a host that the \
+                 certificate names",
             )),
             None => Problem::unreachable(cause),
         }
@@ -107,7 +108,7 @@ impl From<tokio_postgres::Error> for Problem {
 
 /// The server has answered with an error.
 fn refused(refusal: &DbError) -> Problem {
-    let failure = Failure::failed(format!("the database says: {}", refusal.message()));
+    let failure = Failure::failed(format!("the database returned an error: {}", refusal.message()));
     let code = refusal.code();
     // PgBouncer has one code for all that it refuses.
     let pooler_says =
@@ -122,13 +123,13 @@ fn refused(refusal: &DbError) -> Problem {
     } else if pooler_says("unsupported startup parameter") {
         "take `options` out of the URL; --schema names the schema"
     } else if *code == SqlState::INSUFFICIENT_PRIVILEGE {
-        "connect as the owner of the tables, or grant the user this right"
+        "connect as the owner of the tables, or grant the user this privilege"
     } else if code.code().starts_with("42") || *code == SqlState::INVALID_SCHEMA_NAME {
         CREATE_TABLES
     } else if *code == SqlState::READ_ONLY_SQL_TRANSACTION {
         return Problem::passing(failure.next_step(NAME_PRIMARY));
     } else {
-        return Problem::passing(failure.next_step("if this goes on, read the log of PostgreSQL"));
+        return Problem::passing(failure.next_step("if this persists, check the PostgreSQL log"));
     };
     Problem::lasting(failure.next_step(step))
 }

@@ -17,7 +17,7 @@ pub(crate) enum Table {
     Lease,
 }
 
-/// The rights that a command needs on each table, with `, ` between them.
+/// The privileges that a command needs on each table, with `, ` between them.
 pub(crate) type Needs = &'static [(Table, &'static str)];
 
 /// The tables as statements name them.
@@ -29,7 +29,7 @@ pub(crate) struct Tables {
 }
 
 impl Tables {
-    /// Those of a schema, or of the search path.
+    /// Returns the table names in `schema`, or on the search path.
     pub(super) fn of(schema: Option<&str>) -> Tables {
         let outbox = schema
             .map_or_else(String::new, |schema| format!("\"{}\".", schema.replace('"', "\"\"")))
@@ -52,7 +52,7 @@ const FACTS: &str = "\
         array_to_string(array(select kind from unnest(string_to_array($2, ', ')) kind where not has_table_privilege(found, kind)), ', ')
     from to_regclass($1) found";
 
-/// Fails unless the tables are there, the user has the rights and sees all rows, and the server
+/// Fails unless the tables are there, the user has the privileges and sees all rows, and the server
 /// takes writes if those are needed.
 pub(super) async fn check(database: &Database, needs: Needs) -> Result<(), Problem> {
     let mut grants = Vec::new();
@@ -70,7 +70,7 @@ pub(super) async fn check(database: &Database, needs: Needs) -> Result<(), Probl
             }
             if !is_there {
                 let failure = Failure::failed(format!(
-                    "the user {user} finds no table {name} in the database {catalog}"
+                    "the user {user} cannot find the table {name} in the database {catalog}"
                 ));
                 return Err(Problem::lasting(failure.next_step(CREATE_TABLES)));
             }
@@ -92,7 +92,7 @@ pub(super) async fn check(database: &Database, needs: Needs) -> Result<(), Probl
     if grants.is_empty() {
         return Ok(());
     }
-    let failure = Failure::failed("the user lacks rights on the tables of the outbox");
+    let failure = Failure::failed("the user lacks privileges on the outbox tables");
     Err(Problem::lasting(
         failure.next_step(format!("run this as their owner: {}", grants.join(" "))),
     ))

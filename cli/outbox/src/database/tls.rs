@@ -1,5 +1,5 @@
 //! TLS to PostgreSQL: what each `sslmode` checks, and the stream that the driver gets. `qwerq-tls`
-//! reads and judges the certificates.
+//! reads and verifies the certificates.
 
 use std::io;
 use std::path::PathBuf;
@@ -29,7 +29,7 @@ pub(super) enum Mode {
     VerifyFull,
 }
 
-/// What the URL says about TLS.
+/// The TLS parameters of the URL.
 #[derive(Debug)]
 pub(super) struct TlsSettings {
     pub(super) mode: Mode,
@@ -70,13 +70,11 @@ impl Encryption {
             Some(file) => Trust::file(file).map_err(of_file),
             None => Trust::system().map_err(|_| {
                 let failure = Failure::usage(
-                    "this system has no authorities by which the \
-                    database's certificate could be checked",
+                    "this system has no CA certificates to verify the database's certificate",
                 );
-                Problem::lasting(failure.next_step(
-                    "add sslrootcert=FILE with the certificate of \
-                    its authority to the URL",
-                ))
+                Problem::lasting(
+                    failure.next_step("add sslrootcert=FILE with the CA certificate to the URL"),
+                )
             }),
         };
         let config = match mode {

@@ -1,5 +1,5 @@
-//! The address of a database as people have it: a URL of libpq, Prisma, SQLAlchemy, JDBC or
-//! node-postgres, or libpq's `key=value` words.
+//! Parses a database connection string: a URL of libpq, Prisma, SQLAlchemy, JDBC or node-postgres,
+//! or libpq's `key=value` pairs.
 //!
 //! The driver's own parser refuses `sslmode=verify-full` and every parameter of another tool. No
 //! error here quotes a value: with a misplaced character, any part may be a piece of the password.
@@ -15,7 +15,7 @@ use tokio_postgres::config::ChannelBinding;
 
 use super::tls::{Mode, TlsSettings};
 
-/// The variables of libpq, for what the URL does not say.
+/// The libpq environment variables that supply parameters missing from the URL.
 const VARIABLES: [(&str, &str); 10] = [
     ("host", "PGHOST"),
     ("port", "PGPORT"),
@@ -339,9 +339,7 @@ fn tls(given: &mut Parameters, binds_channel: bool) -> Result<TlsSettings, Strin
             // Prisma calls the authority `sslcert`.
             (None, authorities, None) | (authorities, None, None) => (authorities, None),
             _ => {
-                return Err(
-                    "needs both sslcert and sslkey for a certificate of the client".to_owned()
-                );
+                return Err("needs both sslcert and sslkey for a client certificate".to_owned());
             }
         };
     let is_strict =

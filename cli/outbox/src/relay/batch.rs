@@ -1,5 +1,5 @@
-//! Publishes the claimed rows of one queue in their order, and says what has become of each. It
-//! knows no database.
+//! Publishes the claimed rows of one queue in their order, and returns the outcome of each. It does
+//! not access the database.
 //!
 //! Publishes are atomic and go one at a time. Otherwise a nearly full queue could refuse a large
 //! message and take the next one of its key.
@@ -16,7 +16,7 @@ use super::rows::{Claimed, Refused};
 /// How long the broker may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What has become of a batch. A row that it does not name stays in the outbox.
+/// The outcome of a batch. Rows that are not listed stay in the outbox.
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
     /// The ids and keys of the rows that the broker has.
@@ -124,7 +124,7 @@ async fn publish(
     }
 }
 
-/// What the answer to one row means.
+/// The classification of the broker's response to one row.
 #[derive(Debug)]
 enum Verdict {
     /// It is in the queue, or among its dead letters.

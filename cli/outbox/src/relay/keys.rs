@@ -1,4 +1,4 @@
-//! The numbered keys by which the broker knows a row that comes twice (docs/protocol.md, "Retried
+//! The numbered keys by which the broker deduplicates a resent row (docs/protocol.md, "Retried
 //! publishes").
 //!
 //! A row gets its key once and keeps it in `sent_as`, so every relay sends it under the same one.
@@ -31,7 +31,7 @@ impl Keys {
         Keys { name, next: LOOK_BACK.cast_signed() }
     }
 
-    /// The first of so many numbers, which are never given again.
+    /// Reserves `count` unique numbers and returns the first.
     pub(super) fn take(&mut self, count: usize) -> i64 {
         let first = self.next;
         self.next += i64::try_from(count).expect("a batch is small");

@@ -1,8 +1,7 @@
-//! Which relay works: the one that the table of the lease names. It is a row and no advisory lock,
-//! which PgBouncer would lose.
+//! Elects the active relay through a lease row. An advisory lock would not survive PgBouncer.
 //!
-//! The database's clock decides who gets it. The holder counts its own time from before it has
-//! asked, so it stops first.
+//! Expiry uses the database's clock. The holder starts its own timer before requesting the lease,
+//! so it stops before the lease expires.
 
 use std::time::Duration;
 
@@ -19,13 +18,13 @@ pub(super) const LENGTH_MS_MAX: u64 = 60_000;
 const ATTEMPTS: u32 = 5;
 
 pub(super) struct Lease {
-    /// Names this process for people, and differs from the name of any other.
+    /// A unique, human-readable name for this process.
     holder: String,
     length: Duration,
     due: Instant,
     /// `None`: this relay does not have it.
     until: Option<Instant>,
-    /// Whether this relay works, as the log has last said it.
+    /// The last logged state: whether this relay is active.
     said: Option<bool>,
 }
 
@@ -71,9 +70,9 @@ impl Lease {
         self.until = works.then(|| asked + self.length);
         self.due = asked + self.length / ATTEMPTS;
         match (self.said.replace(works) != Some(works), works) {
-            (true, true) => tracing::info!(name = %self.holder, "this relay works"),
+            (true, true) => tracing::info!(name = %self.holder, "this relay is active"),
             (true, false) => {
-                tracing::info!(name = %self.holder, "another relay works; this one stands by")
+                tracing::info!(name = %self.holder, "another relay is active; this one stands by")
             }
             (false, _) => {}
         }

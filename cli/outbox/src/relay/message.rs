@@ -1,4 +1,5 @@
-//! From a row to a message: its options, and its JSON body by the queue's contract.
+//! Converts a row to a message: parses its options, and encodes its JSON body with the queue's
+//! contract.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
@@ -109,7 +110,7 @@ pub(super) fn of_row(row: Claimed, active: Option<&Active>) -> Result<Outgoing, 
         (None, _) => (row.payload.unwrap_or_default(), contract),
         (Some(_), _) if contract.is_some() => {
             return Err(invalid(
-                "`contract` belongs to a `payload`; set it to null beside a `body`",
+                "`contract` applies only to a `payload`; set it to null when using `body`",
             ));
         }
         (Some(body), None) => (body.into_bytes(), None),

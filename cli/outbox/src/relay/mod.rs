@@ -1,9 +1,8 @@
-//! `qwer-q outbox relay`: its flags, and its connections, which it opens again for as long as it
-//! runs.
+//! `qwer-q outbox relay`: flags, and the loop that connects and reconnects.
 //!
-//! Read on in `rounds.rs`, which goes through the queues while `lease.rs` lets it. `rows.rs` has
-//! the statements, `keys.rs` what makes a repeat harmless, `message.rs` turns a row into a message,
-//! `batch.rs` publishes, and `monitor.rs` answers HTTP.
+//! `rounds.rs` processes the queues while `lease.rs` holds the lease. `rows.rs` has the statements,
+//! `keys.rs` deduplicates resends, `message.rs` turns a row into a message, `batch.rs` publishes,
+//! and `monitor.rs` answers HTTP.
 
 mod batch;
 mod keys;
@@ -33,10 +32,10 @@ use lease::Lease;
 use monitor::Figures;
 use rounds::Rounds;
 
-/// What `--help` says below the flags.
-pub(crate) const EXAMPLES: &str = "\
-Several relays may run. One works, and another takes over when that one stops. At the start a wrong password or a missing table ends \
-the relay; later it waits until the cause is gone.
+/// Text that `--help` prints after the flags.
+pub(crate) const EXAMPLES: &str = "Several relays can run at once: one is active, and a standby \
+    takes over if it stops. At startup, a wrong password or missing table makes the relay exit; \
+    after that, it retries until the problem is fixed.
 
 Examples:
   qwer-q outbox relay --database-url postgres://shop@localhost/shop
@@ -66,7 +65,7 @@ pub(crate) struct RelayArgs {
     #[arg(long, value_name = "DURATION", env = "QWERQ_OUTBOX_POLL", default_value = "20ms", hide_env_values = true,
           value_parser = |text: &str| within(text, 1..=60_000))]
     poll: Duration,
-    /// How long the other relays wait for one that has died
+    /// How long standby relays wait before taking over from a failed relay
     #[arg(long, value_name = "DURATION", env = "QWERQ_OUTBOX_LEASE", default_value = "10s", hide_env_values = true,
           value_parser = |text: &str| within(text, 1_000..=lease::LENGTH_MS_MAX))]
     lease: Duration,
@@ -79,7 +78,8 @@ pub(crate) struct RelayArgs {
         hide_env_values = true
     )]
     bind: IpAddr,
-    /// Their TCP port; 0 lets the system choose [default: 9879, or any port if that one is taken]
+    /// TCP port for /metrics, /readyz and /healthz; 0 lets the system choose [default: 9879, or any
+    /// port if that one is taken]
     #[arg(long, value_name = "PORT", env = "QWERQ_METRICS_PORT", hide_env_values = true)]
     metrics_port: Option<u16>,
     #[command(flatten)]
@@ -105,7 +105,7 @@ pub(crate) fn run(args: &RelayArgs) -> Result<(), Failure> {
     log::to_stderr()?;
     let stop = Interruption::catch_within(
         STOP_TIMEOUT,
-        "the last batch has not ended in time; the next relay sends it again",
+        "the last batch did not finish in time; the next relay will resend it",
     );
     block_on(async {
         let figures = Arc::new(Figures::default());

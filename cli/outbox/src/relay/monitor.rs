@@ -1,4 +1,4 @@
-//! The relay's figures, and its HTTP port: /metrics, /readyz and /healthz. They need no token, so
+//! The relay's metrics, and its HTTP port: /metrics, /readyz and /healthz. They need no token, so
 //! they name no queue and no host.
 
 use std::convert::Infallible;
@@ -27,7 +27,7 @@ const DEFAULT_PORT: u16 = 9879;
 const CONNECTIONS_MAX: usize = 64;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What the relay tells about itself.
+/// The relay's metrics.
 #[derive(Debug, Default)]
 pub(super) struct Figures {
     pub(super) has_database: AtomicBool,
@@ -110,7 +110,7 @@ impl Figures {
     }
 }
 
-/// Begins to answer HTTP, and says where.
+/// Starts the HTTP server and returns its address.
 pub(super) async fn serve(
     host: IpAddr,
     port: Option<u16>,

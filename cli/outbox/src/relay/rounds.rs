@@ -1,5 +1,5 @@
-//! The relay's work. A round gives each queue that has rows one batch, in the order of their names,
-//! so no queue holds up another.
+//! The relay's main loop. Each round sends one batch per non-empty queue, in name order, so that no
+//! queue starves another.
 //!
 //! It decides what is sent when. `rows.rs` speaks to the database, and `batch.rs` to the broker.
 
@@ -60,7 +60,7 @@ struct Round {
     oldest_ms: u64,
 }
 
-/// What the relay remembers of a queue.
+/// The relay's per-queue state.
 struct Queue {
     keys: Keys,
     contract: Option<Active>,
@@ -214,11 +214,11 @@ impl Queue {
         self.hold.as_ref().is_some_and(|hold| now < hold.until)
     }
 
-    /// Lets the queue wait, after a batch of which it took so many rows. The wait grows while it
-    /// takes none.
+    /// Backs off from a queue that accepted only `rows_sent` rows of a batch. The delay grows while
+    /// it accepts none.
     fn hold(&mut self, name: &str, reason: String, rows_sent: usize) {
         if self.warned_at.is_none_or(|at| at.elapsed() >= REMINDER) {
-            tracing::warn!(queue = %name, "the rows of this queue wait: {reason}");
+            tracing::warn!(queue = %name, "the rows of this queue are on hold: {reason}");
             self.warned_at = Some(Instant::now());
         }
         let wait = self

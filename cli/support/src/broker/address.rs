@@ -1,19 +1,18 @@
-//! Addresses as users type them: `HOST` or `HOST:PORT`, with `qwerqs://` in front where the broker
-//! speaks TLS. What is something else is answered with what to write.
+//! Parses broker addresses: `HOST` or `HOST:PORT`, prefixed with `qwerqs://` for TLS. Errors
+//! suggest the correct form.
 
 use std::net::Ipv6Addr;
 
-/// What stands in front of an address whose broker speaks TLS.
+/// Address prefix that selects TLS.
 const TLS_SCHEME: &str = "qwerqs://";
 
-/// The address without what says that its broker speaks TLS, and whether it did.
+/// Strips the TLS scheme from an address, and returns whether it was present.
 pub fn bare(address: &str) -> (&str, bool) {
     address.strip_prefix(TLS_SCHEME).map_or((address, false), |bare| (bare, true))
 }
 
-/// A value parser for `--broker`: one address, or those of some nodes with commas in between. Ports
-/// that are not given are the broker's usual one. An empty text, as compose files leave a variable,
-/// means this machine.
+/// Parses `--broker`: one or more comma-separated addresses. A missing port defaults to the
+/// standard broker port. An empty string, as Compose passes for an unset variable, means localhost.
 pub fn brokers(text: &str) -> Result<String, String> {
     without_secret(text).map_err(|why| format!("{why}{}", origin(text)))?;
     let given = text.split(',').map(str::trim).filter(|address| !address.is_empty());
@@ -28,13 +27,13 @@ pub fn brokers(text: &str) -> Result<String, String> {
     })
 }
 
-/// Refuses an address with a user, a password or a query, and does not repeat it. Other brokers
-/// take their secrets so.
+/// Rejects an address that contains a user, password or query. The error omits the address, which
+/// may contain a secret.
 pub fn without_secret(text: &str) -> Result<&str, String> {
     match text.contains(['@', '?']) {
         true => {
-            Err("an address has no user, password or query; write HOST:PORT, and give a token \
-            by QWERQ_AUTH_TOKEN"
+            Err("an address must contain no user, password or query; write HOST:PORT, and set \
+                the token in QWERQ_AUTH_TOKEN"
                 .to_owned())
         }
         false => Ok(text),
@@ -62,12 +61,15 @@ fn broker(text: &str) -> Result<String, String> {
     let rest = rest.split(['/', '#']).next().unwrap_or_default();
     let host = rest.strip_suffix(&format!(":{}", qwerq_proto::HTTP_PORT)).unwrap_or(rest);
     match with_port(host, qwerq_proto::BROKER_PORT) {
-        Ok(address) => Err(format!("a broker's address has no `{scheme}://`; write {address}")),
-        Err(_) => Err("a broker's address is not a URL; write HOST:PORT".to_owned()),
+        Ok(address) => Err(format!(
+            "a broker's address must not start with `{scheme}://`; write \
+            {address}"
+        )),
+        Err(_) => Err("a broker's address must not be a URL; write HOST:PORT".to_owned()),
     }
 }
 
-/// The address with a port, which is `port` unless it says another one.
+/// Validates an address, and appends `port` if it has none.
 pub fn with_port(text: &str, port: u16) -> Result<String, String> {
     without_secret(text)?;
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {

@@ -18,13 +18,13 @@ pub struct JsonContract {
 }
 
 impl JsonContract {
-    /// Whether a JSON array is one message of its type.
+    /// Returns whether the message type is represented as a JSON array.
     pub fn takes_arrays(&self) -> bool {
         matches!(self.message.full_name(), "google.protobuf.ListValue" | "google.protobuf.Value")
     }
 
-    /// Fetches a version, the active one if `version` is none. A queue that has no contract, or
-    /// does not exist yet, has none.
+    /// Fetches a contract version, by default the active one. Returns `None` if the queue does not
+    /// exist or has no contract.
     pub async fn fetch(
         client: &Client,
         queue: &str,
@@ -35,8 +35,7 @@ impl JsonContract {
         JsonContract::fetch_type(client, queue, version, |version| &version.message_type).await
     }
 
-    /// Fetches the type of the replies to calls of a queue, in a version. `None`: nobody can say
-    /// any more what they are.
+    /// Fetches the reply type of a contract version. Returns `None` if the type is no longer known.
     pub async fn fetch_reply(
         client: &Client,
         queue: &str,
@@ -45,7 +44,7 @@ impl JsonContract {
         JsonContract::fetch_type(client, queue, Some(version), |version| &version.reply_type).await
     }
 
-    /// The same for the results in acks.
+    /// Fetches the type of the results that handlers return with their acks.
     pub async fn fetch_result(
         client: &Client,
         queue: &str,
@@ -66,7 +65,7 @@ impl JsonContract {
                 .map(Some)
                 .map_err(|why| {
                     Failure::failed(format!("cannot read the contract of {queue}: {why}"))
-                        .next_step("publish bytes as they are with --hex or --raw")
+                        .next_step("publish raw bytes with --hex or --raw")
                 }),
             Err(error) => match error.code() {
                 Some(ErrorCode::SchemaNotFound | ErrorCode::QueueNotFound) => Ok(None),
@@ -90,14 +89,13 @@ impl JsonContract {
         self.message.full_name()
     }
 
-    /// The payload of a message written as protobuf JSON. Fields that the type does not have are
-    /// errors: they would be lost.
+    /// Encodes protobuf JSON as a payload. Unknown fields are errors, because they would be lost.
     pub fn encode(&self, text: &str) -> Result<Vec<u8>, String> {
         let payload = json::decode(&self.message, text.as_bytes());
         payload.map(Vec::from).map_err(|error| format!("not a {}: {error}", self.message_type()))
     }
 
-    /// A payload as protobuf JSON.
+    /// Decodes a payload as protobuf JSON.
     pub fn decode(&self, payload: &[u8]) -> Result<Json, JsonError> {
         json::encode(&self.message, payload)
     }

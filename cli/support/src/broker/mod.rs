@@ -1,7 +1,6 @@
-//! Reaching a broker: the flags that client commands have for it, and what a failed connection
-//! looks like to the user.
+//! Broker connection flags and connection errors, shared by client commands.
 //!
-//! The protocol is the crate `qwerq`'s; this file turns its errors into [`Failure`]s.
+//! The `qwerq` crate implements the protocol; this file turns its errors into [`Failure`]s.
 
 pub mod address;
 pub mod contract;
@@ -27,7 +26,7 @@ use crate::input::text;
 
 const DEFAULT_BROKER: &str = "localhost:9876";
 
-/// Which broker, and who we are.
+/// Flags for connecting and authenticating to a broker.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Broker")]
 pub struct BrokerArgs {
@@ -36,25 +35,25 @@ pub struct BrokerArgs {
     #[arg(short, long, value_name = "HOST:PORT", env = "QWERQ_BROKER", default_value = DEFAULT_BROKER, hide_env_values = true,
           value_parser = address::brokers)]
     broker: String,
-    /// Token, if the broker needs one
+    /// Access token, if the broker requires one
     #[arg(long, value_name = "TOKEN", env = "QWERQ_AUTH_TOKEN", hide_env_values = true)]
     auth_token: Option<Secret>,
-    /// PEM file with the authority that signed the broker's certificate; without it, the system's
-    /// authorities are trusted [env: QWERQ_TLS_CA]
+    /// PEM file with the CA that signed the broker's certificate; without it, the system's CAs are
+    /// trusted [env: QWERQ_TLS_CA]
     #[arg(long, value_name = "FILE")]
     tls_ca: Option<PathBuf>,
-    /// Name in the broker's certificate, if it is not the host of the address
+    /// Name to expect in the broker's certificate, if it differs from the host in the address
     #[arg(long, value_name = "NAME")]
     tls_server_name: Option<String>,
 }
 
 impl BrokerArgs {
-    /// How to connect, for callers that have more to say.
+    /// Returns a client builder configured from the flags, for callers that set further options.
     pub fn builder(&self) -> ClientBuilder {
         self.builder_for(&self.broker)
     }
 
-    /// The same for another address than the one that was given.
+    /// Like [`Self::builder`], but connects to `address`.
     pub fn builder_for(&self, address: &str) -> ClientBuilder {
         let mut builder = Client::builder(address)
             .name(COMMAND_LINE)
@@ -76,19 +75,19 @@ impl BrokerArgs {
         )
     }
 
-    /// Connects once; a broker that is not there is exit code 3.
+    /// Connects without retrying. Fails with exit code 3 if the broker is unreachable.
     pub async fn connect(&self) -> Result<Client, Failure> {
         Ok(self.builder().connect().await?)
     }
 
-    /// No broker at that address (any more): exit code 3.
+    /// Returns the failure for an unreachable broker (exit code 3).
     pub fn unreachable(&self, what: &str) -> Failure {
         let failure = Failure::unreachable(what).context(format!("broker: {}", self.broker));
         failure.next_step("start one with `qwer-q serve`, or give another address with --broker")
     }
 
-    /// A command that the broker suggests, with the flags that lead it to the same broker from this
-    /// shell. It never shows the token.
+    /// Adds this invocation's connection flags to a suggested command, so that it targets the same
+    /// broker. The token is never included.
     pub fn for_same_broker(&self, command: &str) -> String {
         let implied = std::env::var("QWERQ_BROKER").unwrap_or_else(|_| DEFAULT_BROKER.to_owned());
         let flags = [
@@ -114,22 +113,22 @@ impl BrokerArgs {
         self.auth_token.is_some()
     }
 
-    /// The addresses that were given, one by one.
+    /// Returns the individual addresses in `--broker`.
     pub fn addresses(&self) -> Vec<String> {
         self.broker.split(',').map(|address| address::bare(address).0.to_owned()).collect()
     }
 
-    /// Whether several nodes were given, as those of a cluster are.
+    /// Returns whether `--broker` lists several addresses.
     pub fn is_a_list(&self) -> bool {
         self.broker.contains(',')
     }
 }
 
-/// What a command that goes on for long does about a lost connection.
+/// Reconnect flags for long-running commands.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Broker")]
 pub struct ReconnectArgs {
-    /// How often to try again after a lost connection; 20 attempts take about a minute
+    /// Number of reconnect attempts after a lost connection; 20 attempts take about a minute
     #[arg(long, value_name = "N", default_value_t = 20)]
     reconnect_attempts: u32,
 }
@@ -150,7 +149,7 @@ pub fn block_on<T>(command: impl Future<Output = Result<T, Failure>>) -> Result<
     let runtime =
         runtime.map_err(|error| Failure::failed(format!("cannot start the runtime: {error}")))?;
     let outcome = runtime.block_on(command);
-    // A name that is still being looked up holds nobody up.
+    // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     outcome
 }
@@ -161,12 +160,12 @@ pub fn valid_name(text: &str) -> Result<String, String> {
         return Ok(text.to_owned());
     }
     Err(format!(
-        "a name is 1 to {} of A-Z a-z 0-9 . _ - and does not start with . _ or -",
+        "a name must be 1 to {} characters from A-Z a-z 0-9 . _ - and must not start with . _ or -",
         name::NAME_BYTES_MAX
     ))
 }
 
-/// What the client says about a request to `queue`, for the user.
+/// Converts a client error from a request to `queue` into a user-facing failure.
 pub fn failure(error: qwerq::Error, queue: Option<&str>) -> Failure {
     if let Some(refusal) = error.refusal() {
         return Failure::refused(refusal, queue);
@@ -181,17 +180,16 @@ pub fn failure(error: qwerq::Error, queue: Option<&str>) -> Failure {
                     .next_step(&refused.remedy);
             }
             if let Some(file) = unusable_file(&connect.source) {
-                return Failure::usage(file.to_string()).next_step(
-                    "give a PEM file with the authority that signed the broker's certificate",
-                );
+                return Failure::usage(file.to_string())
+                    .next_step("pass a PEM file with the CA that signed the broker's certificate");
             }
             let no_leader =
                 connect.tried.iter().any(|tried| tried.contains(ErrorCode::NotLeader.name()));
             let (cause, next) = match no_leader {
                 true => (
-                    "cannot reach a node that leads",
-                    "try again in a few seconds; `qwer-q cluster status` shows who leads and who \
-                     answers",
+                    "cannot reach the cluster leader",
+                    "try again in a few seconds; `qwer-q cluster status` shows the leader and the \
+                     reachable nodes",
                 ),
                 false => (
                     "cannot reach a broker",
@@ -217,7 +215,7 @@ fn certificate_refused(error: &io::Error) -> Option<&CertificateRefused> {
     error.get_ref()?.downcast_ref()
 }
 
-/// The file of certificates that cannot be used, if that is why nobody was connected to.
+/// Returns the certificate file error that caused a connection failure, if any.
 fn unusable_file(error: &io::Error) -> Option<&FileError> {
     error.get_ref()?.downcast_ref()
 }

@@ -1,5 +1,5 @@
 //! The predefined rules of contracts. A fingerprint lacks their expressions, so `apply` and
-//! `export` compare these besides.
+//! `export` compare them separately.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -11,12 +11,13 @@ use qwerq_contracts::{Answer, StoredFiles};
 /// The name of each rule that a contract uses, with a hash of its expressions.
 pub type Rules = Vec<(String, [u8; 32])>;
 
-/// Reads the rules. Many contracts may have the same files, which are linked once.
+/// Extracts predefined rules from contracts, and caches the linked files that contracts share.
 #[derive(Default)]
 pub struct Predefined(RefCell<BTreeMap<Bytes, Option<StoredFiles>>>);
 
 impl Predefined {
-    /// Files that cannot be read have no rules. Whoever compiles them reports that.
+    /// Returns the predefined rules of a contract. Unreadable descriptors yield no rules; compiling
+    /// them reports the error.
     pub fn of(&self, set: &Bytes, message_type: &str, answer: Answer<'_>) -> Rules {
         let mut linked = self.0.borrow_mut();
         let files =

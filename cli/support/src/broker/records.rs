@@ -1,5 +1,5 @@
-//! Reads the records of a queue's finished messages page by page, the newest first. On stderr it
-//! says how far a search is, and why there is nothing to read.
+//! Reads the records of a queue's finished messages page by page, the newest first. Reports search
+//! progress, and the reason for an empty result, on stderr.
 
 use qwerq::Client;
 use qwerq_json::Findings;
@@ -12,7 +12,7 @@ use crate::output::search::SearchReport;
 /// Records of one request.
 const PAGE: u32 = 256;
 
-/// The pages of one listing.
+/// A paginated listing of finished-message records.
 pub struct RecordPages {
     /// `None`: the last page was read.
     list: Option<wire::RecordList>,
@@ -23,12 +23,13 @@ pub struct RecordPages {
 }
 
 impl RecordPages {
-    /// At most `count` of the records that `list` selects.
+    /// Starts a listing of at most `count` of the records that `list` selects.
     pub fn new(list: wire::RecordList, count: u64) -> RecordPages {
         RecordPages { list: Some(list), left: count, report: SearchReport::new() }
     }
 
-    /// `None` at the end. A page of a search may be empty.
+    /// Fetches the next page, or returns `None` at the end. A filtered page may be empty even if
+    /// more follow.
     pub async fn next_page(
         &mut self,
         client: &Client,
@@ -59,7 +60,7 @@ impl RecordPages {
         Ok(Some(page.records))
     }
 
-    /// Whether the count has ended the listing before the oldest record.
+    /// Returns whether the listing reached its count limit before the oldest record.
     pub fn has_more(&self) -> bool {
         self.list.is_some()
     }

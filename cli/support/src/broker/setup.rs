@@ -16,24 +16,24 @@ use crate::failure::Failure;
 /// The group that keeps the messages of a queue while `apply` creates its first groups.
 pub const HOLDING_GROUP: &str = "qwer-q.apply";
 
-/// So many requests wait for their replies at once.
+/// Maximum number of requests in flight.
 const AT_ONCE: usize = 64;
 
-/// What the token may look at.
+/// The broker configuration that is visible to the token.
 #[derive(Debug, Default)]
 pub struct Found {
-    /// The wanted queues.
+    /// The selected queues, by name.
     pub queues: BTreeMap<String, Setup>,
     /// The names of the other queues.
     pub others: Vec<String>,
-    /// How many schedules all queues have.
+    /// Total number of schedules across all queues.
     pub schedules: usize,
-    /// The options that a new queue gets. `None`: the broker is too old to give them, and to give
+    /// Default options for new queues. `None` if the broker is too old to report defaults and
     /// labels.
     pub defaults: Option<wire::QueueOptions>,
 }
 
-/// One queue.
+/// The configuration of one queue.
 #[derive(Debug, Clone, Default)]
 pub struct Setup {
     pub info: wire::QueueInfo,
@@ -46,17 +46,17 @@ pub struct Setup {
 
 #[derive(Debug, Clone, Default)]
 pub struct Group {
-    /// Its own options.
+    /// Options set on the group itself.
     pub options: wire::QueueOptions,
-    /// Empty: it has none.
+    /// The group's filter expression; empty if it has none.
     pub filter: String,
-    /// It has a pause of its own.
+    /// Whether the group itself is paused.
     pub is_paused: bool,
 }
 
 #[derive(Debug, Clone)]
 pub struct Schedule {
-    /// The request that would create it.
+    /// The request that would create this schedule.
     pub set: wire::ScheduleSet,
     pub is_paused: bool,
 }
@@ -66,7 +66,7 @@ pub async fn pipelined<T>(requests: impl IntoIterator<Item = impl Future<Output 
     stream::iter(requests).buffered(AT_ONCE).collect().await
 }
 
-/// Reads the broker. `wants` chooses the queues by their names.
+/// Reads the broker's configuration for the queues whose names satisfy `wants`.
 pub async fn read(client: &Client, wants: impl Fn(&str) -> bool) -> Result<Found, Failure> {
     let wire::QueueListResponse { queues, controls, labels, defaults, .. } =
         client.list_queues_with_setup().await?;

@@ -1,7 +1,6 @@
-//! A queue that is not there may be one whose name was mistyped: asks the broker for its queues and
-//! names those that are alike.
+//! Suggests similar names when a queue is not found.
 //!
-//! Mistyped commands and flags are clap's.
+//! clap handles mistyped commands and flags.
 
 use clap::{ArgMatches, FromArgMatches};
 use similar::get_close_matches;
@@ -15,7 +14,8 @@ const NAMES_MAX: usize = 3;
 /// How alike, from 0 to 1: one letter of four may be wrong.
 const ALIKE_MIN: f32 = 0.75;
 
-/// The failure with what may have been meant. `matches` are of the command line that failed.
+/// Adds similar queue names to a failure about a missing queue. `matches` holds the arguments of
+/// the failed command.
 pub fn add_to(failure: Failure, matches: &ArgMatches) -> Failure {
     let Some(missing) = failure.missing_queue().map(str::to_owned) else {
         return failure;
@@ -28,7 +28,7 @@ pub fn add_to(failure: Failure, matches: &ArgMatches) -> Failure {
     }
 }
 
-/// The failure about a group that is not there, with those of `groups` that may have been meant.
+/// Adds similar names from `groups` to a failure about a missing group.
 pub fn of_group(failure: Failure, missing: &str, groups: &[qwerq::GroupInfo]) -> Failure {
     let names: Vec<String> = groups.iter().map(|group| group.name.clone()).collect();
     alike(missing, &names)
@@ -42,7 +42,7 @@ pub fn no_group(queue: &str, missing: &str, groups: &[qwerq::GroupInfo]) -> Fail
         "group-not-found: the queue {queue} has no consumer group {missing}"
     ));
     of_group(
-        failure.next_step(format!("`qwer-q group list -q {queue}` shows those that it has")),
+        failure.next_step(format!("`qwer-q group list -q {queue}` shows its groups")),
         missing,
         groups,
     )
@@ -61,7 +61,7 @@ fn deepest(matches: &ArgMatches) -> &ArgMatches {
     matches.subcommand().map_or(matches, |(_, inner)| deepest(inner))
 }
 
-/// Those of `names` that may have been meant.
+/// Returns a formatted list of the `names` that resemble `missing`, if any.
 pub fn alike(missing: &str, names: &[String]) -> Option<String> {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let close = get_close_matches(missing, &names, NAMES_MAX, ALIKE_MIN);

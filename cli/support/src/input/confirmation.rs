@@ -1,5 +1,4 @@
-//! The question before something is destroyed. Asks on a terminal; without one, only `--yes`
-//! answers.
+//! Confirmation prompts for destructive actions. Without a terminal, `--yes` is required.
 
 use std::io::{self, IsTerminal};
 
@@ -16,8 +15,8 @@ pub struct ConfirmationArgs {
 }
 
 impl ConfirmationArgs {
-    /// Returns when the user wants it. `deed` completes "this would ...", such as
-    /// `delete queue jobs`.
+    /// Prompts for confirmation, and fails unless the user confirms or passed `--yes`. `deed`
+    /// completes "this would ...", such as `delete queue jobs`.
     pub fn ask(self, deed: &str) -> Result<(), Failure> {
         if self.yes {
             return Ok(());
@@ -31,26 +30,26 @@ impl ConfirmationArgs {
         ask(deed)
     }
 
-    /// The same for deeds that scripts do without further ado: only a terminal is asked.
+    /// Like [`Self::ask`], but proceeds without confirmation if there is no terminal.
     pub fn ask_people(self, deed: &str) -> Result<(), Failure> {
         if self.yes || !on_a_terminal() { Ok(()) } else { ask(deed) }
     }
 }
 
-/// Asks for `what` on a terminal; `flag` gives it where there is none.
+/// Prompts for `what`. Without a terminal, fails with a hint to use `flag`.
 pub fn ask_for(what: &str, flag: &str) -> Result<String, Failure> {
     if !on_a_terminal() {
         return Err(Failure::usage(format!(
             "this needs {what}, and there is no terminal to type it"
         ))
-        .next_step(format!("give it with {flag}")));
+        .next_step(format!("pass it with {flag}")));
     }
     let mut answer = String::new();
     output::prompt(&format!("Type {what}:"))
         .and_then(|()| io::stdin().read_line(&mut answer))
         .map_err(|error| {
-            Failure::failed(format!("cannot ask: {error}"))
-                .next_step(format!("give it with {flag}"))
+            Failure::failed(format!("cannot prompt for input: {error}"))
+                .next_step(format!("pass it with {flag}"))
         })?;
     Ok(answer.trim().to_owned())
 }
@@ -64,7 +63,7 @@ fn ask(deed: &str) -> Result<(), Failure> {
     output::prompt(&format!("This will {deed}. Continue? [y/N]"))
         .and_then(|()| io::stdin().read_line(&mut answer))
         .map_err(|error| {
-            Failure::failed(format!("cannot ask: {error}"))
+            Failure::failed(format!("cannot prompt for input: {error}"))
                 .next_step("add --yes to skip the question")
         })?;
     match answer.trim().to_ascii_lowercase().as_str() {

@@ -2,8 +2,8 @@
 
 use qwerq_proto::controls::NO_FILTER;
 
-/// Refuses an empty expression. It mostly is a variable of the shell that is not set, and must not
-/// stand for all messages.
+/// Parses a filter expression. An empty one is rejected: it usually comes from an unset shell
+/// variable, and must not match all messages.
 pub fn parse(text: &str) -> Result<String, String> {
     match text.trim() {
         "" => Err("it is empty; write an expression such as 'total_cents > 100'".to_owned()),
@@ -11,7 +11,7 @@ pub fn parse(text: &str) -> Result<String, String> {
     }
 }
 
-/// The new filter of a group, as CONTROL has it: empty removes the filter.
+/// Parses a group's new filter for a CONTROL request, in which an empty string removes the filter.
 pub fn parse_change(text: &str) -> Result<String, String> {
     match text {
         NO_FILTER | "" => Ok(String::new()),

@@ -1,8 +1,9 @@
-//! Signals that end what runs until it is told to stop: `serve`, `consume` and `bench`. Those who
-//! heed the first one may take their time; the second one ends the process at once. Two SIGTERM
-//! within a second are one, as in the clients: `timeout` and some shells send two.
+//! Signal handling for long-running commands such as `serve`, `consume` and `bench`. The first
+//! signal starts a graceful shutdown, and the second exits immediately. As in the clients, two
+//! SIGTERMs within a second count as one, because `timeout` and some shells send two.
 //!
-//! They have a thread of their own, so that they are heard whatever the command is at.
+//! Signals are handled on a dedicated thread, so they are noticed even while the command is
+//! blocked.
 
 use std::future::Future;
 use std::sync::mpsc::sync_channel;
@@ -16,13 +17,13 @@ use crate::output;
 /// The signals that ask a command to end.
 const ENDING: [SignalKind; 2] = [SignalKind::terminate(), SignalKind::interrupt()];
 
-/// A SIGTERM that follows another signal so soon says nothing new.
+/// A SIGTERM within this interval of another signal is treated as a duplicate.
 const SAME_SIGNAL: Duration = Duration::from_secs(1);
 
 /// How long the last line may take to be written.
 const LAST_WORDS: Duration = Duration::from_millis(300);
 
-/// Whether the user has asked the command to end.
+/// Tracks whether a shutdown signal has been received.
 #[derive(Debug, Clone)]
 pub struct Interruption(watch::Receiver<bool>);
 
@@ -32,14 +33,13 @@ impl Interruption {
         Interruption::by(&ENDING, Vec::new(), None)
     }
 
-    /// The same for a command that may hang, since nobody answers it or nobody reads what it
-    /// prints: then it ends all the same, with `why`.
+    /// Like [`Self::catch`], but prints `why` and exits if shutdown takes longer than `patience`.
     pub fn catch_within(patience: Duration, why: &'static str) -> Interruption {
         Interruption::by(&ENDING, Vec::new(), Some((patience, why)))
     }
 
-    /// Catches the signals that end the process in order, and others that only have something said.
-    /// `overdue`: how long the end may take, and what is said if it takes longer.
+    /// Installs handlers for shutdown signals and for signals that are only logged. `overdue` holds
+    /// the shutdown timeout and the message to print when it expires.
     pub fn by(
         ending: &[SignalKind],
         noted: Vec<(SignalKind, fn())>,
@@ -58,7 +58,7 @@ impl Interruption {
                 let listen = |kinds: Vec<SignalKind>| kinds.into_iter().map(signal).collect::<Result<Vec<Signal>, _>>();
                 let (kinds, notes): (Vec<_>, Vec<_>) = noted.into_iter().unzip();
                 let (Ok(mut signals), Ok(mut noted)) = (listen(ending.clone()), listen(kinds)) else { return };
-                // Whoever waits for it knows that no signal is missed.
+                // Tell the caller that the signal handlers are installed.
                 let _ = ready.send(());
                 let mut interrupted: Option<Instant> = None;
                 let is_overdue = async {
@@ -78,7 +78,7 @@ impl Interruption {
                         at = any(&mut signals) => {
                             let is_same = ending[at] == SignalKind::terminate() && interrupted.is_some_and(|last| last.elapsed() < SAME_SIGNAL);
                             if !is_same && interrupted.replace(Instant::now()).is_some() {
-                                end_at_once("interrupted again: the process ends at once");
+                                end_at_once("interrupted again: exiting immediately");
                             }
                             tell.send_replace(true);
                         }
@@ -90,7 +90,10 @@ impl Interruption {
         };
         let spawned = std::thread::Builder::new().name("signals".to_owned()).spawn(listen);
         if spawned.is_err() || is_ready.recv().is_err() {
-            output::note("warning: signals cannot be handled here; only a kill ends this process");
+            output::note(
+                "warning: cannot install signal handlers; this process must be killed to \
+                stop it",
+            );
         }
         Interruption(interrupted)
     }
@@ -106,7 +109,7 @@ impl Interruption {
 }
 
 fn end_at_once(why: &'static str) -> ! {
-    // Whoever should read this may hang, too.
+    // Writing to stderr may block too.
     let (said, is_said) = sync_channel(1);
     let say = move || {
         output::note(why);
@@ -119,7 +122,7 @@ fn end_at_once(why: &'static str) -> ! {
     std::process::exit(1)
 }
 
-/// Completes at the next of these signals, and says which one it was.
+/// Waits for the next of these signals, and returns its index.
 async fn any(signals: &mut [Signal]) -> usize {
     std::future::poll_fn(|context| {
         let heard = signals.iter_mut().position(|signal| signal.poll_recv(context).is_ready());

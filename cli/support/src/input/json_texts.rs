@@ -1,8 +1,8 @@
 //! The JSON values in lines of text: one on each line, indented over several, or as the elements of
-//! an array. Each value is given as soon as its last line is read.
+//! an array. Each value is yielded as soon as its last line is read.
 //!
-//! A broken value is given as one text, and never as the lines in it. It does not know what a value
-//! means.
+//! A malformed value is yielded as one item rather than as separate lines. Values are not
+//! interpreted.
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 /// A text, and the number of the line on which it begins.
 pub type Numbered = (u64, io::Result<String>);
 
-/// What the reader expects of the lines.
+/// The expected format of the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
     /// Each line stands alone.
@@ -61,8 +61,9 @@ impl<L: Iterator<Item = Numbered>> JsonTexts<L> {
         let line = match (line, &mut self.open) {
             (Ok(line), _) => line,
             (Err(error), Some(open)) if error.kind() == io::ErrorKind::InvalidData => {
-                open.failure
-                    .get_or_insert(invalid(format!("line {number} is a part of it: {error}")));
+                open.failure.get_or_insert(invalid(format!(
+                    "line {number} is part of this JSON value: {error}"
+                )));
                 return;
             }
             (Err(error), _) => {
@@ -97,7 +98,7 @@ impl<L: Iterator<Item = Numbered>> JsonTexts<L> {
                 self.ready.push_back((
                     number,
                     Err(invalid(format!(
-                        "it is a part of the broken JSON that begins on line {first}"
+                        "it is part of the invalid JSON that begins on line {first}"
                     ))),
                 ));
             }

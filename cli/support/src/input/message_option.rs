@@ -35,7 +35,10 @@ pub fn parse_part_of(text: &str) -> Result<(String, String), String> {
 pub fn parse_priority(text: &str) -> Result<u8, String> {
     let priority = text.parse().ok().filter(|priority| *priority <= PRIORITY_MAX);
     priority.ok_or_else(|| {
-        format!("use a whole number from 0 to {PRIORITY_MAX}, where {PRIORITY_MAX} goes first")
+        format!(
+            "use a whole number from 0 to {PRIORITY_MAX}, where {PRIORITY_MAX} is the highest \
+            priority"
+        )
     })
 }
 

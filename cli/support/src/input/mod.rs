@@ -1,6 +1,6 @@
-//! What users type and how it is parsed. A parser's error is a sentence for the user.
+//! Parsers for user input. Their errors are user-facing messages.
 //!
-//! Which command takes what is in `commands/`.
+//! The commands that use them are in `src/commands/`.
 
 pub mod confirmation;
 pub mod filter;

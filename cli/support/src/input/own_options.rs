@@ -12,7 +12,7 @@ use qwerq_proto::wire::{OptionChanges, QueueOptions};
 use crate::failure::Failure;
 use crate::input::setting::Setting;
 
-/// The flags of a group, or with `OF_LANE` those of a lane.
+/// The option flags of a group, or with `OF_LANE` those of a lane.
 #[derive(Debug, Clone, Default)]
 pub struct OwnOptionArgs<const OF_LANE: bool>(pub Box<OptionChanges>);
 
@@ -23,7 +23,7 @@ impl<const OF_LANE: bool> OwnOptionArgs<OF_LANE> {
         Self::SCOPE.options().filter(|option| option.flag.is_some())
     }
 
-    /// The changes of an update, which must have one.
+    /// Returns the option changes, or a usage error if there are none.
     pub fn required(self) -> Result<OptionChanges, Failure> {
         let help = format!(
             "`qwer-q {} update --help` lists the options",
@@ -31,7 +31,8 @@ impl<const OF_LANE: bool> OwnOptionArgs<OF_LANE> {
         );
         match *self.0 == OptionChanges::default() {
             true => {
-                Err(Failure::usage("there is no option, so nothing would change").next_step(help))
+                Err(Failure::usage("no option was specified, so nothing would change")
+                    .next_step(help))
             }
             false => Ok(*self.0),
         }

@@ -16,17 +16,17 @@ use crate::failure::Failure;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bytes(pub Vec<u8>);
 
-/// The bytes of the file that `--raw` names, as they are.
+/// Reads the file passed to `--raw` as raw bytes.
 pub fn read_raw(path: &Path) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
-    // One byte more than a message can have says that there are too many.
+    // Read one byte past the limit to detect an oversized file.
     let limit = MESSAGE_BYTES_MAX as u64 + 1;
     let read = File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes));
     read.map_err(|error| Failure::failed(format!("cannot read {}: {error}", path.display())))?;
     if bytes.len() > MESSAGE_BYTES_MAX {
         let most = size::format(MESSAGE_BYTES_MAX as u64);
         return Err(Failure::failed(format!(
-            "{} has more than {most}, the most that a message can have",
+            "{} has more than {most}, the maximum message size",
             path.display()
         )));
     }
@@ -37,7 +37,7 @@ pub fn read_raw(path: &Path) -> Result<Vec<u8>, Failure> {
 pub fn parse_hex(text: &str) -> Result<Bytes, String> {
     let digits: Vec<u8> = text.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
     if !digits.len().is_multiple_of(2) {
-        return Err("the number of digits is odd, and each byte has two".to_owned());
+        return Err("the number of digits is odd, but each byte needs two".to_owned());
     }
     digits
         .chunks(2)

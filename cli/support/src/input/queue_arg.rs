@@ -16,7 +16,7 @@ use clap::{Arg, ArgGroup, ArgMatches, Args, Command, FromArgMatches};
 use super::text;
 use crate::broker::valid_name;
 
-/// What the arguments are called within clap.
+/// The clap argument IDs.
 mod id {
     pub(super) const FLAG: &str = "queue";
     pub(super) const POSITION: &str = "queue_by_position";
@@ -28,15 +28,15 @@ mod id {
 
 const QUEUE_HELP: &str = "Name of the queue";
 
-/// A queue that must be named.
+/// A required queue argument.
 #[derive(Debug, Clone)]
 pub struct QueueArg(String);
 
-/// A queue that may be named.
+/// An optional queue argument.
 #[derive(Debug, Clone)]
 pub struct OptionalQueueArg(pub Option<String>);
 
-/// A queue, and a consumer group that may be named. A command describes its group with
+/// A required queue and an optional consumer group. A command describes its group with
 /// [`group_help`].
 #[derive(Debug, Clone)]
 pub struct QueueAndGroupArgs {
@@ -44,7 +44,7 @@ pub struct QueueAndGroupArgs {
     pub group: Option<String>,
 }
 
-/// A consumer group that must be named, and its queue.
+/// A required consumer group and its queue.
 #[derive(Debug, Clone)]
 pub struct GroupOfQueueArgs {
     queue: String,
@@ -63,8 +63,8 @@ pub fn group_help(help: &'static str) -> impl FnOnce(Arg) -> Arg {
     move |flag| flag.help(help)
 }
 
-/// A queue, and one message for it if it is not given in another way. It must be the first of a
-/// command's fields: others are taken out of the matches, and it looks at them.
+/// A queue and an optional positional message body. This must be the command's first field, because
+/// it inspects arguments that clap removes from the matches while parsing the other fields.
 #[derive(Debug, Clone)]
 pub struct QueueAndBodyArgs {
     pub queue: String,
@@ -72,7 +72,7 @@ pub struct QueueAndBodyArgs {
 }
 
 impl QueueAndBodyArgs {
-    /// The message, by its position or by `--body`.
+    /// Returns the message body, from the positional argument or `--body`.
     pub fn body<'a>(&'a self, flag: &'a Option<String>) -> Option<&'a str> {
         self.body.as_deref().or(flag.as_deref())
     }
@@ -118,7 +118,7 @@ fn add_queue_and_group(command: Command) -> Command {
         .value_name("GROUP")
         .help("Name of the consumer group")
         .value_parser(valid_name);
-    add_queue(command, true, "Name of the queue; beside -q, the name of the group").arg(flag)
+    add_queue(command, true, "Name of the queue, or of the group if -q is used").arg(flag)
 }
 
 /// The queue and the group, in either order.
@@ -139,12 +139,11 @@ fn queue_and_group(matches: &ArgMatches) -> Result<(String, Option<String>), cla
 
 fn checked(noun: &str, name: &str) -> Result<String, clap::Error> {
     valid_name(name).map_err(|why| {
-        error(ErrorKind::ValueValidation, format!("'{name}' is not the name of a {noun}: {why}"))
+        error(ErrorKind::ValueValidation, format!("'{name}' is not a valid {noun} name: {why}"))
     })
 }
 
-/// The queue that was named. `how` says how to write what may have been meant, if it was named in
-/// both ways.
+/// Returns the queue argument. `how` builds the error message if it was given both ways.
 fn queue(
     matches: &ArgMatches,
     how: impl Fn(&str, &str) -> String,
@@ -167,7 +166,7 @@ fn one_queue(word: &str, queue: &str) -> String {
     format!("there are two queues, '{word}' and `-q {queue}`; give only one")
 }
 
-/// What clap checks before; the error is for a command line that was made by hand.
+/// Fails if the queue is missing. clap normally checks this first.
 fn required(queue: Option<String>) -> Result<String, clap::Error> {
     queue
         .ok_or_else(|| error(ErrorKind::MissingRequiredArgument, "the queue is missing".to_owned()))
@@ -262,7 +261,7 @@ impl FromArgMatches for QueueAndBodyArgs {
     fn from_arg_matches(matches: &ArgMatches) -> Result<QueueAndBodyArgs, clap::Error> {
         let how = |word: &str, queue: &str| {
             format!(
-                "it is not clear what '{word}' is beside -q {queue}; write `{queue} BODY` or `-q \
+                "'{word}' is ambiguous together with -q {queue}; write `{queue} BODY` or `-q \
                  {queue} --body BODY` to send it, or give only one queue"
             )
         };
@@ -318,7 +317,7 @@ mod tests {
         for (line, part) in [
             (&["look"][..], "<QUEUE|--queue <QUEUE>>"),
             (&["look", "jobs", "-q", "orders"], "there are two queues, 'jobs' and `-q orders`"),
-            (&["look", "../etc"], "'../etc' is not the name of a queue: a name is"),
+            (&["look", "../etc"], "'../etc' is not a valid queue name: a name must be"),
         ] {
             let error = Look::try_parse_from(line).expect_err("no one queue").to_string();
             assert!(error.contains(part), "{error}");
@@ -348,7 +347,7 @@ mod tests {
                 "there are two messages, one after the queue and one in --body",
             ),
         ] {
-            let error = Send::try_parse_from(line).expect_err("it is not clear").to_string();
+            let error = Send::try_parse_from(line).expect_err("is ambiguous").to_string();
             assert!(error.contains(part), "{error}");
         }
     }

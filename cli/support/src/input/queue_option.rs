@@ -1,8 +1,7 @@
 //! The options of a queue as flags: `queue create` takes them for that queue, `serve` for the
 //! queues that it will make.
 //!
-//! Which options there are, with their words in the help, is in the table of
-//! [`qwerq_proto::queue_option`].
+//! The options and their help text are defined in [`qwerq_proto::queue_option`].
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use qwerq_proto::duration;
@@ -80,7 +79,7 @@ fn number(kind: ValueKind, text: &str) -> Result<u64, String> {
     }
 }
 
-/// The flags of the table, as `queue create` takes them.
+/// The queue option flags of `queue create`.
 #[derive(Debug, Clone, Default)]
 pub struct QueueOptionArgs(pub Box<QueueOptions>);
 
@@ -113,7 +112,7 @@ impl FromArgMatches for QueueOptionArgs {
     }
 }
 
-/// The flags of the table, as `queue update` takes them: what is left out stays.
+/// The queue option flags of `queue update`. Omitted options keep their values.
 #[derive(Debug, Clone, Default)]
 pub struct QueueChangeArgs(pub QueueOptionArgs);
 
@@ -159,7 +158,7 @@ fn retry_backoff(options: &mut QueueOptions, text: &str) -> Result<(), String> {
         None => (duration::parse_ms(text)?, None),
     };
     if max.is_some_and(|max| max < first) {
-        return Err(format!("'{text}': the longest wait is shorter than the first"));
+        return Err(format!("'{text}': the maximum delay is shorter than the initial delay"));
     }
     options.retry_backoff_first_ms = Some(first);
     // A first wait beyond the default longest one would otherwise never be kept.

@@ -1,5 +1,5 @@
-//! Lines of stdin, read ahead by a thread of its own. What is read and not yet published has a
-//! limit in lines and one in bytes.
+//! Reads stdin ahead on a dedicated thread. Unpublished input is bounded both in lines and in
+//! bytes.
 
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use super::json_texts::{Form, JsonTexts};
 use super::text;
 
-/// Lines that are read ahead of the publisher.
+/// Maximum number of lines read ahead of the publisher.
 pub const LINES_AHEAD: usize = 1024;
 
 /// Bytes of lines that are read and not yet done with. One line may have as many.
@@ -18,23 +18,23 @@ const BYTES_AHEAD: u32 = 64 << 20;
 
 /// A line that is not blank, or a JSON value that begins on it.
 pub struct Line {
-    /// Its number, from 1.
+    /// The 1-based line number.
     pub number: u64,
     pub text: io::Result<String>,
     pub room: Room,
 }
 
-/// The memory that a line takes. Dropped, it is there for other lines.
+/// A line's share of the read-ahead memory budget, released on drop.
 pub struct Room {
     _bytes: Option<OwnedSemaphorePermit>,
 }
 
-/// Reads until the input ends or nobody listens.
+/// Reads lines on a background thread until the input ends or the receiver is dropped.
 pub fn lines(input: impl Read + Send + 'static, bytes_max: usize) -> mpsc::Receiver<Line> {
     texts(input, Form::Lines, bytes_max)
 }
 
-/// The same for input of any form.
+/// Like [`lines`], but splits the input according to the given format.
 pub fn texts(
     input: impl Read + Send + 'static,
     form: Form,

@@ -1,5 +1,5 @@
 //! A setting, defined once: its flag, its variable, its key in the settings file, its parser and
-//! its words in the help.
+//! its help text.
 //!
 //! The settings of `serve` are in `commands/serve/settings.rs`, where their values come from in
 //! `commands/serve/sources.rs`. The options of a queue are settings, too: `input/queue_option.rs`.
@@ -8,7 +8,7 @@ use clap::Arg;
 
 /// One setting of a `Target`.
 pub trait Setting: Sync + 'static {
-    /// What it is a setting of.
+    /// The type that this setting configures.
     type Target: Default;
 
     /// The flag without its dashes, in kebab case.
@@ -19,13 +19,13 @@ pub trait Setting: Sync + 'static {
         None
     }
 
-    /// What stands for the value in the help.
+    /// The value name shown in the help.
     fn placeholder(&self) -> &'static str;
 
-    /// The value in force when nobody sets it, as the user would write it; empty: none.
+    /// The default value as the user would write it; empty if there is none.
     fn default(&self) -> &'static str;
 
-    /// What it does, one or two sentences.
+    /// The help text, in one or two sentences.
     fn doc(&self) -> &'static str;
 
     /// Parses the text and stores the value; the error is a sentence for the user.
@@ -68,7 +68,7 @@ fn argument<S: Setting + ?Sized>(setting: &'static S, help: String) -> Arg {
         .value_name(setting.placeholder())
         .help(help)
         .value_parser(check);
-    // The flag alone says yes.
+    // The flag without a value means true.
     let is_switch = setting.placeholder() == "true|false" && setting.default() == "false";
     let argument = if is_switch {
         argument.num_args(0..=1).require_equals(true).default_missing_value("true")
@@ -81,7 +81,7 @@ fn argument<S: Setting + ?Sized>(setting: &'static S, help: String) -> Arg {
     }
 }
 
-/// A parser for one of a few words.
+/// Parses a value that must be one of `words`.
 pub fn one_of(text: &str, words: &[&str]) -> Result<String, String> {
     if words.contains(&text) {
         return Ok(text.to_owned());
@@ -89,9 +89,9 @@ pub fn one_of(text: &str, words: &[&str]) -> Result<String, String> {
     Err(format!("'{text}' is not one of {}", words.join(", ")))
 }
 
-/// A parser for whole numbers from 1.
+/// Parses a positive integer.
 pub fn count<N: TryFrom<u64>>(text: &str) -> Result<N, String> {
-    let wrong = || format!("'{text}' is not a whole number from 1, or it is too large");
+    let wrong = || format!("'{text}' is not a positive whole number, or it is too large");
     let number: u64 = text.parse().map_err(|_| wrong())?;
     if number == 0 {
         return Err(wrong());

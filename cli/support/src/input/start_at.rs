@@ -1,11 +1,11 @@
-//! Where a consumer group or a reader begins, as `--from` takes it.
+//! Parses `--from`, the start position of a consumer group or reader.
 
 use qwerq::StartAt;
 use qwerq_proto::wire::start_at::At;
 
 use crate::input::time;
 
-/// What `--from` takes, for the help.
+/// The accepted forms of `--from`, as shown in the help.
 pub const FORMS: &str = "beginning|end|offset=N|time=T";
 
 /// Reads `beginning`, `end`, `offset=N` or `time=2026-12-01T11:48:03Z`; the error is a sentence for

@@ -1,8 +1,7 @@
-//! Text as users have it: files, standard input and arguments. Whatever a text was saved as, its
-//! reader gets UTF-8 without a byte order mark.
+//! Decodes text from files, stdin and arguments into UTF-8 without a byte order mark (BOM).
 //!
-//! Notepad and Excel write a mark in front, and Windows PowerShell writes UTF-16. Bytes that are no
-//! text do not come by here: `--raw`, `--hex`.
+//! Notepad and Excel write a BOM, and Windows PowerShell writes UTF-16. Binary input (`--raw`,
+//! `--hex`) bypasses this module.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
@@ -10,14 +9,14 @@ use std::path::Path;
 
 use qwerq_proto::{FRAME_OVERHEAD_BYTES, MAX_FRAME_BYTES, size};
 
-/// U+FEFF, which in front of a text only says how it is encoded.
+/// The byte order mark.
 const MARK: char = '\u{feff}';
 
-/// The most bytes that a message can have.
+/// Maximum message size in bytes.
 pub const MESSAGE_BYTES_MAX: usize = (MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES) as usize;
 
-/// The most bytes of JSON that are read for one message: names and numbers take more room in JSON
-/// than in protobuf.
+/// Maximum size of one message's JSON input in bytes. It exceeds the message limit because JSON is
+/// larger than protobuf.
 pub const JSON_BYTES_MAX: usize = 4 * MESSAGE_BYTES_MAX;
 
 /// Bytes that are read at once.
@@ -28,7 +27,7 @@ pub fn argument(text: &str) -> Result<String, String> {
     Ok(unmarked(text).to_owned())
 }
 
-/// A token as its file or variable has it: without a mark, and without the line ends around it.
+/// Strips the byte order mark and surrounding newlines from a token.
 pub fn token(text: &str) -> &str {
     unmarked(text).trim_matches(['\r', '\n'])
 }
@@ -37,12 +36,12 @@ fn unmarked(text: &str) -> &str {
     text.trim_start_matches(MARK)
 }
 
-/// The text of a file.
+/// Reads a text file and converts it to UTF-8.
 pub fn file(path: &Path) -> io::Result<String> {
     all(File::open(path)?, usize::MAX)
 }
 
-/// All of a text, if it has no more than `bytes_max` bytes.
+/// Reads all of `input` as text. Fails if it exceeds `bytes_max` bytes.
 pub fn all(input: impl Read, bytes_max: usize) -> io::Result<String> {
     let mut bytes = Vec::new();
     let limit = u64::try_from(bytes_max).unwrap_or(u64::MAX).saturating_add(1);
@@ -53,8 +52,8 @@ pub fn all(input: impl Read, bytes_max: usize) -> io::Result<String> {
     utf8(bytes)
 }
 
-/// The lines of a text, without their ends. A line that cannot be read is an error, and the next
-/// one follows.
+/// An iterator over lines, without line endings. An unreadable line yields an error, and iteration
+/// continues.
 pub struct Lines {
     input: io::Result<Box<dyn BufRead>>,
     bytes_max: usize,
@@ -63,7 +62,7 @@ pub struct Lines {
 }
 
 impl Lines {
-    /// Of a line with more bytes than `bytes_max` nothing is kept.
+    /// Creates a line reader. Lines longer than `bytes_max` are discarded and yield an error.
     pub fn new(input: impl Read + 'static, bytes_max: usize) -> Lines {
         Lines { input: decoded(input), bytes_max, is_over: false }
     }
@@ -111,7 +110,7 @@ impl Iterator for Lines {
 
     fn next(&mut self) -> Option<io::Result<String>> {
         let line = self.next_bytes().and_then(|line| line.map(utf8).transpose()).transpose()?;
-        // Of files that were joined each has its mark.
+        // Concatenated files can each have a byte order mark.
         Some(line.map(|line| unmarked(line.strip_suffix('\r').unwrap_or(&line)).to_owned()))
     }
 }
@@ -120,7 +119,7 @@ fn too_long(bytes_max: usize) -> io::Error {
     let most = size::format(u64::try_from(bytes_max).unwrap_or(u64::MAX));
     io::Error::new(
         io::ErrorKind::InvalidData,
-        format!("it is longer than {most}, the most that a message can have"),
+        format!("it is longer than {most}, the maximum message size"),
     )
 }
 
@@ -146,8 +145,8 @@ fn utf8(bytes: Vec<u8>) -> io::Result<String> {
     Ok(if text.starts_with(MARK) { unmarked(&text).to_owned() } else { text })
 }
 
-/// The text in UTF-8. Its first bytes say what it is in; only as many are waited for as the
-/// shortest line has.
+/// Converts the input to UTF-8. Detects the encoding from the first bytes, without waiting for more
+/// than the shortest possible line.
 fn decoded<'a>(mut input: impl Read + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
     let mut start = Vec::new();
     let mut is_over = input.by_ref().take(2).read_to_end(&mut start)? < 2;
@@ -162,7 +161,7 @@ fn decoded<'a>(mut input: impl Read + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
         [0, 1..=255, 0, 1..=255] => (Some(Order::Big), 0),
         _ => (None, 0),
     };
-    // A terminal that has said its end would be asked again.
+    // Do not read from a terminal again after EOF.
     let rest = input.take(if is_over { 0 } else { u64::MAX });
     let rest =
         BufReader::with_capacity(CHUNK_BYTES, Cursor::new(start.split_off(mark)).chain(rest));
@@ -187,7 +186,7 @@ struct Utf16<R> {
     order: Order,
     /// The unit behind half a character.
     next: Option<u16>,
-    /// Bytes of a character that had no room.
+    /// Bytes of a character that did not fit into the caller's buffer.
     ready: Vec<u8>,
 }
 

@@ -1,4 +1,4 @@
-//! Points in time as users name them: by RFC 3339, or as so long ago.
+//! Parses and formats timestamps, written in RFC 3339 or as a duration before now.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -27,7 +27,7 @@ fn before(text: &str, now: SystemTime) -> Result<SystemTime, String> {
     })
 }
 
-/// `2026-12-01T11:48:03.250Z`.
+/// Formats a time as RFC 3339, such as `2026-12-01T11:48:03.250Z`.
 pub fn format(time: SystemTime) -> String {
     timestamp::format_ms(to_ms(time))
 }
@@ -38,17 +38,17 @@ pub fn to_ms(time: SystemTime) -> u64 {
         .unwrap_or(u64::MAX)
 }
 
-/// `11:48:03` in UTC, with the date if that is not today's.
+/// Formats Unix milliseconds as `11:48:03` in UTC, adding the date unless it is today.
 pub fn to_the_second(ms: u64) -> String {
     of_day(ms, SystemTime::now(), "11:48:03".len())
 }
 
-/// The same without the seconds.
+/// Like [`to_the_second`], but omits the seconds.
 pub fn to_the_minute(ms: u64) -> String {
     of_day(ms, SystemTime::now(), "11:48".len())
 }
 
-/// How long ago a time was, by this machine's clock; 0 for a later one.
+/// Returns the milliseconds elapsed since `ms` on the local clock, or 0 if it is in the future.
 pub fn ms_since(ms: u64) -> u64 {
     at_ms(ms).elapsed().map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }

@@ -1,4 +1,4 @@
-//! Workflow commands of GitHub, which marks the lines of a pull request with them.
+//! GitHub Actions workflow commands that annotate lines in a pull request.
 //!
 //! https://docs.github.com/actions/reference/workflow-commands-for-github-actions
 
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::ValueEnum;
 
-/// Who shows annotations.
+/// The CI system to format annotations for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Where {
     Github,
@@ -26,7 +26,7 @@ pub struct Annotator {
 }
 
 impl Annotator {
-    /// `top` finds the top folder of the repository outside of a workflow.
+    /// Creates an annotator. `top` locates the repository root when running outside a workflow.
     pub fn new(top: impl FnOnce() -> Option<PathBuf>) -> Annotator {
         let workspace =
             std::env::var_os("GITHUB_WORKSPACE").filter(|path| !path.is_empty()).map(PathBuf::from);
@@ -38,7 +38,7 @@ impl Annotator {
         }
     }
 
-    /// One annotation. `kind` is `error`, `warning` or `notice`.
+    /// Formats one annotation. `kind` is `error`, `warning` or `notice`.
     pub fn line(&self, kind: &str, spot: Option<Spot>, title: &str, text: &str) -> String {
         let mut place = String::new();
         if let Some(Spot { file, line, column }) = spot {
@@ -61,8 +61,8 @@ impl Annotator {
 }
 
 impl Spot {
-    /// The place of a finding, which is `FILE:LINE:COLUMN` or `FILE`. `find` gives the file that
-    /// imports call so.
+    /// Parses a finding's location, `FILE:LINE:COLUMN` or `FILE`. `find` resolves an import path to
+    /// a file.
     pub fn of_finding(place: &str, find: impl FnOnce(&str) -> Option<PathBuf>) -> Option<Spot> {
         let mut parts = place.rsplitn(3, ':');
         let (column, line, file) = match (parts.next(), parts.next(), parts.next()) {

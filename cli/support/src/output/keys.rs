@@ -9,10 +9,11 @@ use toml::Value;
 use crate::broker::contract::JsonContract;
 use crate::input::setting::Setting;
 
-/// Keys with their values.
+/// TOML key-value pairs, in order.
 pub type Keys = Vec<(String, Value)>;
 
-/// The options that have a value. A backoff without its longest wait has `longest_wait_ms`.
+/// Returns the options that are set, as TOML keys. `longest_wait_ms` is used for a backoff that has
+/// no maximum.
 pub fn of_options(options: &wire::QueueOptions, longest_wait_ms: u64) -> Keys {
     let with_flag = given(options).into_iter().filter(|(option, _)| option.flag.is_some());
     let value = |kind: ValueKind, value: &OptionValue| match (kind, value) {
@@ -39,7 +40,7 @@ pub fn of_options(options: &wire::QueueOptions, longest_wait_ms: u64) -> Keys {
     with_flag.map(|(option, of)| (option.key(), value(option.kind, &of))).collect()
 }
 
-/// The attributes and tags of SQS, each as a table if there are any.
+/// Returns the SQS attributes and tags as TOML tables, omitting empty ones.
 pub fn of_sqs(sqs: &Declared) -> Keys {
     let tables = [("sqs_attributes", &sqs.attributes), ("sqs_tags", &sqs.tags)]
         .into_iter()
@@ -47,7 +48,7 @@ pub fn of_sqs(sqs: &Declared) -> Keys {
     tables.map(|(key, table)| (key.to_owned(), table.clone().into())).collect()
 }
 
-/// The same with a dotted key for each attribute and tag.
+/// Like [`of_sqs`], but with a dotted key for each attribute and tag.
 pub fn of_each_in_sqs(sqs: &Declared) -> Keys {
     let tables = [("sqs_attributes", &sqs.attributes), ("sqs_tags", &sqs.tags)].into_iter();
     tables
@@ -59,7 +60,8 @@ pub fn of_each_in_sqs(sqs: &Declared) -> Keys {
         .collect()
 }
 
-/// All of a schedule but its name. `set` has a value for each field.
+/// Returns a schedule's fields, except its name, as TOML keys. Every field of `set` must be
+/// populated.
 pub fn of_schedule(set: &wire::ScheduleSet, contract: Option<&JsonContract>) -> Keys {
     let headers: toml::Table = set
         .headers
@@ -83,7 +85,7 @@ pub fn of_schedule(set: &wire::ScheduleSet, contract: Option<&JsonContract>) -> 
     keys.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
 }
 
-/// The same without what a new schedule has anyway.
+/// Like [`of_schedule`], but omits default values.
 pub fn of_new_schedule(set: &wire::ScheduleSet, contract: Option<&JsonContract>) -> Keys {
     let is_default = |key: &str| match key {
         "tz" => set.tz() == "UTC",
@@ -98,7 +100,7 @@ pub fn of_new_schedule(set: &wire::ScheduleSet, contract: Option<&JsonContract>)
     of_schedule(set, contract).into_iter().filter(|(key, _)| !is_default(key)).collect()
 }
 
-/// The most readable form that gives exactly this payload again.
+/// Returns the most readable representation that round-trips to this payload.
 fn message(payload: &[u8], contract: Option<&JsonContract>) -> (&'static str, Value) {
     let body = match contract {
         None => str::from_utf8(payload).ok().filter(|text| !text.contains('\0')).map(Value::from),
@@ -120,8 +122,8 @@ fn message(payload: &[u8], contract: Option<&JsonContract>) -> (&'static str, Va
     body.map_or_else(|| ("hex", hex::encode(payload).into()), |body| ("body", body))
 }
 
-/// A value as one line of TOML. It has no character that acts on a terminal, and an editor that
-/// changes line ends does not change it.
+/// Formats a value as one line of TOML. Control characters are escaped, so it is safe to print and
+/// unaffected by line-ending conversion.
 pub fn written(value: &Value) -> String {
     let field = |(key, value): (&String, &Value)| format!("{} = {}", key_of(key), written(value));
     match value {

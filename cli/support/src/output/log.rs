@@ -1,6 +1,6 @@
-//! The log of a broker or a relay. It never holds the process up: lines wait in a short queue for a
-//! thread that writes them, and while nobody reads them further lines are dropped. The log says how
-//! many once it goes on.
+//! Non-blocking logging for the broker and relay. Lines pass through a bounded queue to a writer
+//! thread, and are dropped while the queue is full. The number of dropped lines is logged when
+//! writing resumes.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -51,7 +51,7 @@ struct Lines {
 }
 
 impl Lines {
-    /// A line that says how many are missing, if some are.
+    /// Returns a notice with the number of dropped lines, if any.
     fn notice(&mut self) -> Option<Vec<u8>> {
         let missing = std::mem::take(&mut self.missing);
         (missing > 0).then(|| {
@@ -67,7 +67,7 @@ impl Lines {
 }
 
 impl Log {
-    /// Begins the log of this process.
+    /// Starts the log writer thread.
     ///
     /// # Errors
     /// The system refuses a thread.
@@ -83,7 +83,7 @@ impl Log {
         Ok(log)
     }
 
-    /// Lines that nobody could read, counted on.
+    /// Returns the counter of dropped log lines.
     pub fn dropped(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.0.dropped)
     }
@@ -102,7 +102,7 @@ impl Log {
         self.0.changed.notify_all();
     }
 
-    /// Waits for the lines that are there to be written, for as long as somebody reads them.
+    /// Waits for pending lines to be written, unless the reader has stalled.
     fn flush(&self) {
         let mut lines = self.0.lock();
         while lines.writing || !lines.waiting.is_empty() || lines.missing > 0 {
@@ -147,8 +147,7 @@ impl Shared {
             drop(lines);
             let written = out.write_all(&line);
             let mut lines = self.lock();
-            // A disk that is full loses the line; so does a reader that is gone. It is said with
-            // the next one.
+            // A full disk or closed pipe loses the line. The loss is reported with the next line.
             if written.is_err() {
                 self.dropped.fetch_add(1, Ordering::Relaxed);
                 lines.lost += 1;
@@ -163,11 +162,11 @@ impl Shared {
     }
 }
 
-/// `RUST_LOG` filters the log; without it everything from `info` up is shown, but what openraft
-/// thinks aloud: the cluster says the rest.
+/// Starts logging to stderr, filtered by `RUST_LOG`. The default is `info` and above, except for
+/// openraft, whose relevant events the cluster logs itself.
 pub fn to_stderr() -> Result<Log, Failure> {
-    let log = Log::begin()
-        .map_err(|error| Failure::failed(format!("the system does not start a thread: {error}")))?;
+    let log =
+        Log::begin().map_err(|error| Failure::failed(format!("cannot spawn a thread: {error}")))?;
     let filter = tracing_subscriber::EnvFilter::try_from_default_env()
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info,openraft=off"));
     let lines = log.clone();
@@ -178,7 +177,7 @@ pub fn to_stderr() -> Result<Log, Failure> {
     Ok(log)
 }
 
-/// What is written at once is a line.
+/// Each write is treated as one line.
 impl Write for Log {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         self.line(secrets::hidden(&String::from_utf8_lossy(line)).as_bytes());
@@ -216,7 +215,8 @@ pub(super) fn note(text: &str) {
     }
 }
 
-/// Before the process ends: waits for the last lines, for as long as somebody reads them.
+/// Waits for pending log lines to be written, unless the reader has stalled. Call it before
+/// exiting.
 pub fn flush() {
     if let Some(log) = LOG.get() {
         log.flush();

@@ -1,4 +1,4 @@
-//! Messages of the Rust client as lines of JSON, with the objects of REST.
+//! Messages of the Rust client as lines of JSON, in the same format as the REST API.
 //!
 //! It fetches each version of a contract once, to decode the payloads that this version has
 //! accepted.
@@ -17,7 +17,7 @@ use crate::broker::contract::JsonContract;
 use crate::failure::Failure;
 use crate::input::time;
 
-/// The contracts of one queue, by version.
+/// Formats a queue's messages as JSON, caching its contracts by version.
 #[derive(Debug, Default)]
 pub struct MessageLines {
     known: HashMap<u32, Option<JsonContract>>,
@@ -44,7 +44,7 @@ macro_rules! delivered {
 }
 
 impl MessageLines {
-    /// The line of `delivery`, without its line end.
+    /// Formats `delivery` as a JSON line, without a trailing newline.
     pub async fn delivery_line(
         &mut self,
         client: &Client,
@@ -53,7 +53,8 @@ impl MessageLines {
         Ok(line(&self.delivery(client, delivery).await?))
     }
 
-    /// The same with the lease's id, for a lease that is left to others.
+    /// Like [`Self::delivery_line`], but includes the lease id so that another client can settle
+    /// the message.
     pub async fn leased_line(
         &mut self,
         client: &Client,
@@ -63,7 +64,7 @@ impl MessageLines {
         Ok(line(&Message { lease_id, ..self.delivery(client, delivery).await? }))
     }
 
-    /// The line of a message of `queue` that nobody leased.
+    /// Formats a peeked message of `queue` as a JSON line.
     pub async fn peeked_line(
         &mut self,
         client: &Client,
@@ -77,7 +78,7 @@ impl MessageLines {
         )))
     }
 
-    /// The line of a delayed message of `queue`.
+    /// Formats a delayed message of `queue` as a JSON line.
     pub async fn delayed_line(
         &mut self,
         client: &Client,
@@ -88,7 +89,7 @@ impl MessageLines {
         Ok(line(&delayed_object(queue, delayed, descriptor)))
     }
 
-    /// The object of a message of `queue` in one group, with its result.
+    /// Returns the JSON object for a message's state in one group, including its result.
     pub async fn tracked(
         &mut self,
         client: &Client,
@@ -115,7 +116,7 @@ impl MessageLines {
         ))
     }
 
-    /// The same as a line.
+    /// Like [`Self::tracked`], but serialized as a line.
     pub async fn tracked_line(
         &mut self,
         client: &Client,
@@ -125,8 +126,8 @@ impl MessageLines {
         Ok(line(&self.tracked(client, queue, tracked).await?))
     }
 
-    /// The line of the message in a record, as `peek` printed it. It has no payload if the record
-    /// has none.
+    /// Formats the message in a record the way `peek` does. It has no payload if the record has
+    /// none.
     pub async fn recorded_line(
         &mut self,
         client: &Client,
@@ -170,12 +171,13 @@ impl MessageLines {
     }
 }
 
-/// A stored message as on the wire, of which the objects are made.
+/// Converts a peeked message to its wire form, from which the JSON objects are built.
 pub fn on_wire(message: &Peeked) -> wire::Delivered {
     delivered!(message)
 }
 
-/// A delayed message of `queue`. `descriptor` is its type, if it has a contract.
+/// Returns the JSON object for a delayed message of `queue`. `descriptor` is its type, if it has a
+/// contract.
 pub fn delayed_object(
     queue: &str,
     delayed: &StoredMessage,

@@ -1,12 +1,11 @@
-//! What goes to stdout: lines of JSON, text and tables; and what stdout is: whether it may carry
-//! colour, how wide it is.
+//! Writes JSON, text and tables to stdout, and detects terminal width and colour support.
 //!
 //! Everything else goes to stderr. A failed write becomes a [`Failure`], a closed pipe a silent
 //! one.
 //!
-//! Sentences and cells hold names, reasons and errors that clients have chosen. So everything that
-//! prints text for people spells out its control characters ([`printable`]), and a command need not
-//! think of it. Only [`Output::json`] and the methods for bytes change nothing.
+//! Output can contain names, reasons and errors supplied by clients, so all text output escapes
+//! control characters ([`printable`]). Only [`Output::json`] and the byte methods write their input
+//! unchanged.
 
 pub mod annotation;
 pub mod keys;
@@ -38,31 +37,31 @@ impl Output {
         Output { out: io::BufWriter::with_capacity(64 * 1024, io::stdout()) }
     }
 
-    /// One JSON object as one line.
+    /// Writes `object` as one line of JSON.
     pub fn json(&mut self, object: &impl Serialize) -> Result<(), Failure> {
         serde_json::to_writer(&mut self.out, object)
             .map_err(|error| Failure::stdout(&io::Error::from(error)))?;
         self.bytes(b"\n")
     }
 
-    /// One line for people. A line end in `text` is shown as `\n`.
+    /// Writes one line of text. A newline in `text` is shown as `\n`.
     pub fn line(&mut self, text: impl AsRef<str>) -> Result<(), Failure> {
         self.bytes_line(&*printable::line(text.as_ref()))
     }
 
-    /// Several lines for people, such as a diff. Names in `text` must be [`printable::line`]s
+    /// Writes several lines of text, such as a diff. Names in `text` must be [`printable::line`]s
     /// already, or they can add lines.
     pub fn lines(&mut self, text: &str) -> Result<(), Failure> {
         self.bytes_line(printable::lines(text))
     }
 
-    /// A payload, a contract or JSON as it is, and a line end.
+    /// Writes `bytes` unescaped, followed by a newline.
     pub fn bytes_line(&mut self, bytes: impl AsRef<[u8]>) -> Result<(), Failure> {
         self.bytes(bytes.as_ref())?;
         self.bytes(b"\n")
     }
 
-    /// A payload or a contract as it is.
+    /// Writes `bytes` unescaped.
     pub fn bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         self.out.write_all(bytes).map_err(|error| Failure::stdout(&error))
     }
@@ -72,8 +71,8 @@ impl Output {
     }
 }
 
-/// An object of REST with one more field. REST has that fact in the page around the object, or does
-/// not need it.
+/// Adds a field to a REST object, for values that the REST API omits or reports in the enclosing
+/// page.
 pub fn with_field(
     object: &impl Serialize,
     name: &str,
@@ -84,15 +83,15 @@ pub fn with_field(
     object
 }
 
-/// Prints one line of text, which is all that a command has to say.
+/// Prints one line of text to stdout and flushes it.
 pub fn say(text: impl AsRef<str>) -> Result<(), Failure> {
     let mut output = Output::stdout();
     output.line(text)?;
     output.flush()
 }
 
-/// A line of JSON that a command prints without `--json`. For a terminal it also escapes the
-/// controls that JSON lets stand, so the values stay the same.
+/// Prepares a JSON line for output without `--json`. On a terminal, also escapes the control
+/// characters that JSON permits, without changing any value.
 pub fn json_for_stdout(json: String) -> String {
     if json.contains(printable::is_control) && io::stdout().is_terminal() {
         printable::line(&json).into_owned()
@@ -101,7 +100,7 @@ pub fn json_for_stdout(json: String) -> String {
     }
 }
 
-/// Completes when whoever read our stdout has gone, with the failure that says so. Without it a
+/// Completes when the reader closes stdout, and returns the corresponding failure. Without it a
 /// command that waits for messages would learn of that only when it writes the next one.
 pub async fn stdout_closed() -> Failure {
     let (gone, closed) = oneshot::channel();
@@ -125,8 +124,7 @@ pub fn colour() -> bool {
     io::stdout().is_terminal() && !no_color()
 }
 
-/// How many columns a line has on stdout; `None` if it is no terminal, and lines may have any
-/// length.
+/// Returns the terminal width, or `None` if stdout is not a terminal.
 pub fn columns() -> Option<usize> {
     let stdout = io::stdout();
     if !stdout.is_terminal() {
@@ -145,18 +143,18 @@ fn no_color() -> bool {
     std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
 }
 
-/// One line on stderr that is neither result nor failure.
+/// Prints an informational line to stderr.
 pub fn note(text: impl AsRef<str>) {
     log::note(&printable::line(text.as_ref()));
 }
 
-/// Several lines on stderr, such as [`Failure::report`]. As for [`Output::lines`], names in `text`
-/// must be one line each.
+/// Prints several lines to stderr, such as [`Failure::report`]. As for [`Output::lines`], names in
+/// `text` must be one line each.
 pub fn note_lines(text: impl AsRef<str>) {
     log::note(&printable::lines(text.as_ref()));
 }
 
-/// A question on stderr, whose answer is typed in the same line.
+/// Prints a prompt to stderr, without a trailing newline.
 pub fn prompt(question: &str) -> io::Result<()> {
     write!(io::stderr(), "{} ", printable::line(question))
 }

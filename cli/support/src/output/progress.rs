@@ -1,13 +1,13 @@
-//! Progress on stderr, for work that may take long: on a terminal only; hidden, it costs nothing.
-//! It goes away with the work.
+//! Progress indicators on stderr. They appear only on a terminal, and are cleared when the work
+//! finishes.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
-/// Shows that something goes on, for work whose end cannot be told. `template` is indicatif's, such
-/// as `{spinner} redriving ({elapsed})`.
+/// Creates a spinner for work of unknown length. `template` is an indicatif template, such as
+/// `{spinner} redriving ({elapsed})`.
 pub fn spinner(template: &str) -> ProgressBar {
     let is_shown = io::stderr().is_terminal();
     let spinner = bar(template, is_shown);
@@ -17,8 +17,8 @@ pub fn spinner(template: &str) -> ProgressBar {
     spinner
 }
 
-/// Counts what was done; `is_wanted` is false where a terminal is busy otherwise, with what is
-/// typed for instance.
+/// Creates a progress counter. It is hidden if `is_wanted` is false, for example while the user is
+/// typing input.
 pub fn counter(template: &str, is_wanted: bool) -> ProgressBar {
     bar(template, is_wanted && io::stderr().is_terminal())
 }

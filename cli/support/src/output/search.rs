@@ -1,5 +1,5 @@
-//! What a command with `--where` says on stderr: on a terminal how far its search is, and at the
-//! end what it could not evaluate.
+//! Reports on a `--where` search on stderr: progress on a terminal, and finally the messages that
+//! could not be evaluated.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -9,20 +9,21 @@ use qwerq::Searched;
 use super::{Output, note, progress};
 use crate::failure::Failure;
 
-/// Adds up the steps of a search. It gives its account when it is dropped, so also after an error.
+/// Accumulates search statistics. The summary is printed on drop, so it also appears after an
+/// error.
 pub struct SearchReport {
     bar: ProgressBar,
     total: Mutex<Searched>,
 }
 
 impl SearchReport {
-    /// It shows nothing before the first step.
+    /// Creates a report that stays hidden until the first search step.
     #[expect(clippy::new_without_default, reason = "it begins to draw on the terminal")]
     pub fn new() -> SearchReport {
         SearchReport::on(progress::counter("{spinner} searching ({elapsed}){msg}", true))
     }
 
-    /// Shows the progress as the `{msg}` of a bar that the command has anyway.
+    /// Shows the progress as the `{msg}` of an existing progress bar.
     pub fn on(bar: ProgressBar) -> SearchReport {
         SearchReport { bar, total: Mutex::default() }
     }
@@ -51,7 +52,7 @@ impl SearchReport {
         if lines.is_empty() || self.total().read == 0 { print() } else { self.bar.suspend(print) }
     }
 
-    /// Reports now. Returns the sum of all steps, if the broker has read a message.
+    /// Prints the summary and returns the totals, or `None` if the broker read no messages.
     pub fn end(self) -> Option<qwerq_json::Searched> {
         let mut sum = None;
         qwerq_json::Searched::add(
@@ -73,7 +74,7 @@ impl Drop for SearchReport {
     }
 }
 
-/// Says how many messages the broker could not evaluate, if there were any.
+/// Reports how many messages the broker could not evaluate, if there were any.
 pub fn note_unevaluated(Searched { unevaluated, reason, .. }: &Searched) {
     match unevaluated {
         0 => {}

@@ -1,8 +1,8 @@
 //! Keeps secrets out of errors and the log. People put them where a name, a file or an address
 //! belongs, and errors quote those.
 //!
-//! Hidden are the tokens that this process was given, and what has [the form of a
-//! secret](qwerq_proto::secret::hidden). Results on stdout do not pass here.
+//! Redacts the tokens passed to this process, and any text that has [the form of a
+//! secret](qwerq_proto::secret::hidden). Results on stdout are not redacted.
 
 use std::sync::{LazyLock, PoisonError, RwLock};
 
@@ -24,19 +24,19 @@ static GIVEN: LazyLock<RwLock<Vec<Secret>>> = LazyLock::new(|| {
     RwLock::new(after_flag.chain(in_flag).chain(variable.as_deref()).map(Secret::from).collect())
 });
 
-/// Hides this token too from now on.
+/// Registers a token to be redacted from errors and logs.
 pub fn remember(token: &Secret) {
     GIVEN.write().unwrap_or_else(PoisonError::into_inner).push(token.clone());
 }
 
-/// The text without secrets.
+/// Returns `text` with secrets redacted.
 pub fn hidden(text: &str) -> String {
     let given = GIVEN.read().unwrap_or_else(PoisonError::into_inner);
     let text = given.iter().fold(text.to_owned(), |text, token| token.hidden_in(&text));
     secret::hidden(&text).into_owned()
 }
 
-/// What clap says about a wrong command line, if that has a secret to hide.
+/// Returns clap's error message with secrets redacted, or `None` if it contains none.
 pub fn hidden_in_usage(error: &clap::Error) -> Option<String> {
     let said = error.render().to_string();
     let mut shown = said.clone();

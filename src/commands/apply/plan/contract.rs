@@ -1,5 +1,4 @@
-//! The contract of a queue: whether it differs, and whether the new version keeps the rule that the
-//! queue has afterwards.
+//! Plans a queue's contract change, and checks it against the queue's final compatibility rule.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -159,7 +158,7 @@ impl Planner<'_> {
             return Ok(false);
         };
         let what = format!(
-            "the predefined rule {rule} has another expression than in version {version} of \
+            "the predefined rule {rule} has a different expression than in version {version} of \
              `{queue}`, which cannot change"
         );
         let place = self.place_of_contract();
@@ -173,7 +172,7 @@ impl Planner<'_> {
 
     fn readable<T>(&mut self, outcome: Option<Result<T, String>>) -> Option<T> {
         let place = self.place_of_contract();
-        let help = "use the version of `qwer-q` that the broker has";
+        let help = "use the same `qwer-q` version as the broker";
         outcome?
             .map_err(|why| {
                 self.plan.mistakes.note(&place, format!("the contract cannot be read: {why}"), help)
@@ -276,7 +275,8 @@ impl Planner<'_> {
                 false => format!("the rule {}", self.options.compatibility),
             };
             let help = format!(
-                "change it as `instead` says, or use `--force {queue}` if nobody is left to break"
+                "follow the `instead` suggestion, or use `--force {queue}` if no remaining client \
+                 is affected"
             );
             self.plan.mistakes.note(
                 &place,
@@ -300,7 +300,7 @@ impl Planner<'_> {
                 .is_some_and(|typed| !typed.contract.value_rules().senseless().is_empty())
     }
 
-    /// What the broker would find under the final options.
+    /// Computes the compatibility findings that the broker would report under the final options.
     async fn compare(
         &mut self,
         client: &Client,

@@ -1,5 +1,4 @@
-//! The filters of a queue as a whole: they change in one step, and the plan counts the messages
-//! that a change takes from groups.
+//! Combines a queue's filter changes into one step, and counts the messages that groups would lose.
 //!
 //! `groups.rs` has planned each group alone. An older broker gets those steps as they are.
 

@@ -1,4 +1,4 @@
-//! The groups of a queue, with their own options and filters. No step moves a group.
+//! Plans a queue's groups, including their options and filters. Group positions never change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -137,7 +137,7 @@ impl Planner<'_> {
             .collect()
     }
 
-    /// Changes `own` as the file says, and returns what differed.
+    /// Applies the file's options to `own`, and returns the differences.
     fn own_options(
         &mut self,
         wanted: &wanted::Group,
@@ -304,7 +304,8 @@ impl Planner<'_> {
         let Some(change) = self.plan.changes.iter_mut().rfind(has_new_filter) else { return };
         if filters.iter().map(|filter| filter.len()).sum::<usize>() > GROUP_FILTERS_BYTES_MAX {
             let what = format!(
-                "the filters of a queue's groups may have {GROUP_FILTERS_BYTES_MAX} bytes together"
+                "the filters of a queue's groups are limited to {GROUP_FILTERS_BYTES_MAX} bytes \
+                 in total"
             );
             self.plan.mistakes.note(&change.place, what, "shorten or remove some");
         }

@@ -1,8 +1,8 @@
 //! Compares one queue of the file with the broker: what differs, the steps that change it, and what
 //! the broker would refuse.
 //!
-//! It changes nothing. Each part judges its subject against the final options and the final
-//! contract, and clears the way for that contract.
+//! Planning is read-only. Each submodule validates its settings against the final options and
+//! contract, and plans any steps that must precede the contract change.
 
 mod contract;
 mod filters;
@@ -33,7 +33,7 @@ use super::wanted;
 use crate::broker::setup::{Found, Setup};
 use crate::failure::Failure;
 
-/// What a change is about.
+/// The kind of object that a change affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     Queue,
@@ -65,7 +65,7 @@ pub(super) struct Difference {
     pub(super) after: Option<Value>,
 }
 
-/// What users see of a plan.
+/// One change, as displayed in the plan.
 #[derive(Debug, Clone)]
 pub(super) struct Change {
     pub(super) action: Action,
@@ -118,9 +118,9 @@ pub(super) struct Plan {
     pub(super) changes: Vec<Change>,
     /// In their order.
     pub(super) steps: Vec<(Phase, Step)>,
-    /// What the file does not name, and stays.
+    /// Settings that are not in the file and are left unchanged.
     pub(super) undeclared: Vec<Undeclared>,
-    /// What it is afterwards, as far as dead letter queues depend on it.
+    /// The queue's final state, for validating dead letter queues.
     pub(super) link: Link,
     /// How many bytes the messages of its schedules have afterwards.
     pub(super) schedule_bytes: usize,
@@ -129,12 +129,12 @@ pub(super) struct Plan {
     pub(super) mistakes: Mistakes,
 }
 
-/// What all queues of a run share.
+/// State shared by all queues in a run.
 pub(super) struct Run<'a> {
     pub(super) client: &'a Client,
     pub(super) compiled: Compiled,
     pub(super) forced: &'a [String],
-    /// A dry run needs only the right to look.
+    /// A dry run needs only the `look` permission.
     pub(super) is_dry: bool,
     /// It resets or removes what the file does not name.
     pub(super) prunes: bool,
@@ -190,8 +190,8 @@ impl Run<'_> {
         if let Err(error) = self.fill(&mut planner, broker).await {
             let help = match error.code() {
                 Some(ErrorCode::Forbidden) => {
-                    "use a token with that right: `apply` needs look, manage and contract, and \
-                     publish for schedules"
+                    "use a token with that permission: `apply` needs look, manage and contract, \
+                     and publish for schedules"
                 }
                 Some(ErrorCode::Unsupported) => {
                     "or remove the newer keys: lanes, limits, rules, declared groups, options of \
@@ -255,7 +255,7 @@ impl Planner<'_> {
         self.options.schema_mode == Some(SchemaMode::Strict)
     }
 
-    /// What the queue says to unknown fields afterwards.
+    /// The queue's policy for unknown fields after the run.
     fn unknown(&self) -> Unknown {
         if self.is_strict() { Unknown::Refuse } else { Unknown::Accept }
     }

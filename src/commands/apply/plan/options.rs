@@ -92,7 +92,7 @@ impl Planner<'_> {
             match now.map(|now| part(now, &value)) {
                 Some(before) if before == value => continue,
                 Some(before) if before == wire::QueueOptions::default() => {
-                    // An older broker does what the default says.
+                    // An older broker always behaves like the default.
                     if value != part(&on_wire(&defaults), &value) {
                         let what = format!("the broker is too old for `{}`", option.key());
                         self.plan.mistakes.note(
@@ -157,7 +157,7 @@ impl Planner<'_> {
             );
         }
         let Some(found) = self.found else {
-            // A registration creates its queue, and needs no right to manage.
+            // A registration creates its queue, and needs no `manage` permission.
             if !self.has_new_contract || changes != wire::QueueOptions::default() {
                 self.step(Phase::Queue, Step::CreateQueue(Box::new(changes)));
             }
@@ -262,7 +262,7 @@ impl Planner<'_> {
         let place =
             self.wanted.place_of("rules").cloned().unwrap_or_else(|| self.place_of_contract());
         for rule in typed.contract.value_rules().senseless() {
-            let what = format!("the queue cannot enforce a value rule that makes no sense: {rule}");
+            let what = format!("the queue cannot enforce an invalid value rule: {rule}");
             self.plan.mistakes.note(&place, what, "correct the rule, or set `rules = \"warn\"`");
         }
     }

@@ -60,7 +60,7 @@ impl Planner<'_> {
             ..wire::ScheduleSet::default()
         };
         let before = found.map_or_else(new, |found| found.set.clone());
-        // The payload that is there stays if the file's body says the same.
+        // Keep the existing payload if the file's body is equivalent.
         let has_body = wanted.keys.iter().any(|key| matches!(key.value, ScheduleKey::Body(_)));
         let base = if self.prunes {
             wire::ScheduleSet { payload: before.payload.clone().filter(|_| has_body), ..new() }
@@ -232,7 +232,7 @@ impl Planner<'_> {
             Some(Some(why)) => {
                 return of_message(format!(
                     "the queue would refuse the message: {why}; give the schedule a `body` that \
-                     keeps the contract"
+                     satisfies the contract"
                 ));
             }
             None if self.is_strict() => {
@@ -246,8 +246,8 @@ impl Planner<'_> {
         if schedule.message_bytes > max {
             let (bytes, max) = (schedule.message_bytes, size::format(max));
             return of_message(format!(
-                "the message has {bytes} bytes with its headers, and the queue takes {max}; raise \
-                 `max_message_bytes`"
+                "the message is {bytes} bytes including headers, but the queue's limit is {max}; \
+                 raise `max_message_bytes`"
             ));
         }
         if self.options.mode == Mode::Stream

@@ -1,5 +1,5 @@
-//! What a declared queue has on the broker and not in the file. The plan lists it, or `--prune`
-//! adds its default to what the file says.
+//! Finds settings of a declared queue that exist on the broker but not in the file. The plan lists
+//! them, or with `--prune` resets them to their defaults.
 //!
 //! It plans no step. `schedules.rs` and `sqs.rs` prune their subjects themselves.
 

@@ -1,5 +1,4 @@
-//! What `--against` names: a git ref, a folder, a qwerq.toml or a qwerq.lock; and the contracts
-//! that were there.
+//! Resolves `--against` (a git ref, directory, qwerq.toml or qwerq.lock) and loads its contracts.
 
 use std::path::{Path, PathBuf};
 
@@ -21,7 +20,7 @@ pub(super) struct Base {
     pub(super) doubt: Option<String>,
 }
 
-/// What is compared, as the command line names it.
+/// The project to compare, as given on the command line.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Project<'a> {
     /// A qwerq.toml, or where it would be.
@@ -57,11 +56,13 @@ pub(super) fn find(text: &str, project: Project<'_>, now: &Source) -> Result<Bas
         };
     }
     match (path.exists(), Revision::find(project.folder(), text)) {
-        (true, Ok(revision)) => Err(Failure::failed(format!("`{text}` is a path and a git ref"))
-            .next_step(format!(
-                "write `--against ./{text}` for the path, `--against {}` for the ref",
-                revision.full_name
-            ))),
+        (true, Ok(revision)) => Err(Failure::failed(format!(
+            "`{text}` is both a path and a git ref"
+        ))
+        .next_step(format!(
+            "write `--against ./{text}` for the path, `--against {}` for the ref",
+            revision.full_name
+        ))),
         (true, Err(_)) => of_path(path, project, now),
         (false, Ok(revision)) => of_revision(&revision, None, project, now),
         (false, Err(missing)) => {
@@ -70,20 +71,22 @@ pub(super) fn find(text: &str, project: Project<'_>, now: &Source) -> Result<Bas
             {
                 return of_revision(&revision, Some(inside), project, now);
             }
-            let failure = Failure::failed(format!("there is no git ref, folder or lock `{text}`"));
+            let failure =
+                Failure::failed(format!("there is no git ref, directory or lock `{text}`"));
             Err(match missing {
                 Missing::Repository(reason) => failure.excerpt(reason).next_step(
-                    "run it in a clone that git can read, or name a folder or a lock by its path",
+                    "run it in a clone that git can read, or name a directory or a lock by its \
+                     path",
                 ),
                 Missing::Commit { is_shallow } => failure
-                    .context(format!("git knows no commit `{text}`"))
+                    .context(format!("git cannot find the commit `{text}`"))
                     .next_step(how_to_fetch(text, is_shallow)),
             })
         }
     }
 }
 
-/// What brings a commit that a clone does not have.
+/// Returns advice on fetching a commit that the clone lacks.
 fn how_to_fetch(text: &str, is_shallow: bool) -> String {
     let name = text.split(':').next().unwrap_or(text);
     let name = name.strip_prefix("origin/").unwrap_or(name);
@@ -92,14 +95,14 @@ fn how_to_fetch(text: &str, is_shallow: bool) -> String {
     // To fetch a single commit cuts off the history of a clone that has all of it.
     match (is_plain, is_shallow) {
         (true, true) => format!(
-            "a clone in CI has one commit: fetch the other first, `git fetch --depth 1 origin \
-             {name}:{name}`, or a tag by `git fetch --depth 1 origin tag {name}`"
+            "this is a shallow clone; fetch the branch with `git fetch --depth 1 origin \
+             {name}:{name}`, or a tag with `git fetch --depth 1 origin tag {name}`"
         ),
         (true, false) => {
             format!("correct the name, or fetch it first, `git fetch origin {name}:{name}`")
         }
         (false, true) => {
-            "a clone in CI has one commit: clone more of them, on GitHub by `fetch-depth: 2`"
+            "this is a shallow clone; fetch more history, on GitHub with `fetch-depth: 2`"
                 .to_owned()
         }
         (false, false) => "correct the name".to_owned(),
@@ -114,10 +117,10 @@ fn of_path(path: &Path, project: Project<'_>, now: &Source) -> Result<Base, Fail
     Ok(Base { name: path.display().to_string(), contracts, doubt: None })
 }
 
-/// What a path on the disk leads to.
+/// Resolves a file system path to a contract source.
 fn source_at(path: &Path, project: Project<'_>, now: &Source) -> Result<Source, Failure> {
     if path.is_dir() {
-        // Of another checkout its root may be named.
+        // The path may be the root of another checkout.
         let same = path.join(project.path());
         let config =
             if project.path().is_relative() && same.is_file() { same } else { path.join(CONFIG) };
@@ -134,7 +137,7 @@ fn source_at(path: &Path, project: Project<'_>, now: &Source) -> Result<Source, 
                 .ok_or_else(|| Failure::failed(format!("there is no {}", path.display())))
         }
         _ => Err(Failure::failed(format!("{} is neither a {LOCK} nor a {CONFIG}", path.display()))
-            .next_step("name the folder that it is in, or a git ref")),
+            .next_step("specify its directory, or a git ref")),
     }
 }
 
@@ -167,7 +170,7 @@ fn of_revision(
     };
     let contracts = match source {
         Some(source) => read(&checkout, &source, revision, project).map_err(|failure| {
-            // What git calls the file, not the copy of it.
+            // Show the git path instead of the temporary copy.
             let copy = format!("{}/", checkout.folder().display());
             failure.reworded(|text| text.replace(&copy, &format!("{}:", revision.name)))
         })?,
@@ -207,7 +210,8 @@ fn same_place(
         [] => {}
         [first, ..] => {
             let failure = Failure::failed(format!(
-                "{} has no {}, and several that were removed",
+                "{} does not contain {}, but contains several candidates that have since been \
+                 removed",
                 revision.shown(),
                 project.path().display()
             ));
@@ -226,7 +230,7 @@ fn same_place(
     there.map(|dir| Source::of_folder(&dir, &includes, excluded(now))).transpose()
 }
 
-/// Reads what was written down. Where the .proto files cannot be compiled, or are not in the
+/// Reads the contracts of a source. Where the .proto files cannot be compiled, or are not in the
 /// repository, the lock beside them has the contracts that code was generated from.
 fn read(
     checkout: &Checkout,
@@ -268,8 +272,9 @@ fn read(
     let missing = checkout
         .missing
         .iter()
-        .map(|module| format!("the submodule {module} is not here; fetch it"));
-    Err(missing
-        .fold(failure, Failure::context)
-        .next_step("compare with a commit whose .proto files compile, or with a folder or a lock"))
+        .map(|module| format!("the submodule {module} is missing; fetch it"));
+    Err(missing.fold(failure, Failure::context).next_step(
+        "compare with a commit whose .proto files compile, or with a directory or a \
+            lock",
+    ))
 }

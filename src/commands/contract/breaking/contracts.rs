@@ -1,5 +1,5 @@
-//! The contracts of one state of a repository: from its .proto files, or from qwerq.lock where they
-//! are a broker's.
+//! Loads the contracts of one revision: from its .proto files, or from qwerq.lock if they came from
+//! a broker.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -43,8 +43,8 @@ pub(super) struct Snapshot {
 }
 
 impl Source {
-    /// What a qwerq.toml names, or the lock in its folder where there is no such file. `None`:
-    /// there is neither.
+    /// Returns the source configured in a qwerq.toml, or else the lock in its directory. Returns
+    /// `None` if neither exists.
     pub(super) fn of_config(path: &Path) -> Result<Option<Source>, Failure> {
         let folder = path
             .parent()
@@ -94,7 +94,7 @@ impl Source {
                 Ok(lock.map(of))
             }
             Source::Files { folder, dir, includes, queues } => {
-                // What no queue needs may be broken, as for `gen`.
+                // As in `gen`, ignore errors in files that no queue needs.
                 let read =
                     if queues.names_queues() { folder::read_queues } else { folder::read_with };
                 let read = read(dir, includes, queues).map_err(|found| wrong(dir, &found))?;
@@ -169,9 +169,9 @@ impl Snapshot {
         Some((path, line + 1))
     }
 
-    /// Each contract beside the earlier one: name, before, after. Where one state names no queues,
-    /// a queue's contract is found there by its type; where neither does, every type is a contract
-    /// of its own.
+    /// Pairs each contract with its earlier version: name, before, after. Where one state names no
+    /// queues, a queue's contract is found there by its type; where neither does, every type is a
+    /// contract of its own.
     pub(super) fn beside(
         &self,
         base: &Snapshot,
@@ -219,7 +219,7 @@ struct RawFiles {
     file: Vec<Bytes>,
 }
 
-/// Of a FileDescriptorProto what leads to the files that a type needs.
+/// The fields of a FileDescriptorProto that are needed to find a type's files.
 #[derive(Clone, PartialEq, Message)]
 struct FileHead {
     #[prost(string, tag = "1")]
@@ -232,7 +232,7 @@ struct FileHead {
     message_type: Vec<MessageHead>,
 }
 
-/// Of a DescriptorProto what names it.
+/// The naming fields of a DescriptorProto.
 #[derive(Clone, PartialEq, Message)]
 struct MessageHead {
     #[prost(string, tag = "1")]

@@ -1,5 +1,5 @@
-//! `contract breaking`: what the contracts of a repository would break, compared with an earlier
-//! state of them. No broker is asked.
+//! `contract breaking`: checks a repository's contracts for breaking changes against an earlier
+//! revision, without a broker.
 //!
 //! `against` finds the earlier state, `revision` takes it out of git, `contracts` reads either
 //! state, `annotation` is for pull requests.
@@ -35,25 +35,26 @@ use crate::output::annotation::Where;
 
 #[derive(Debug, Args)]
 pub(super) struct BreakingArgs {
-    /// What to compare with: a git ref, a folder, or a qwerq.lock. For a branch, this is the last
-    /// commit that it shares with yours
+    /// Baseline to compare with: a git ref, a directory, or a qwerq.lock. For a branch, the merge
+    /// base is used
     #[arg(long, value_name = "REF|PATH")]
     against: String,
-    /// File that gives each queue its message; without it, qwerq.lock in the same folder
+    /// File that maps queues to message types; if it is missing, qwerq.lock in the same directory
+    /// is used
     #[arg(long, value_name = "FILE", default_value = CONFIG)]
     config: PathBuf,
-    /// Folder of .proto files to compare instead. If it has no qwerq.toml, each message type is a
-    /// contract
+    /// Directory of .proto files to compare instead. If it has no qwerq.toml, each message type is
+    /// a contract
     #[arg(long, value_name = "DIR", conflicts_with = "config")]
     from: Option<PathBuf>,
-    /// Folder to search for imports of --from; can be repeated
+    /// Directory to search for imports of --from; can be repeated
     #[arg(short = 'I', long = "include", value_name = "DIR", requires = "from")]
     includes: Vec<PathBuf>,
-    /// Rule of the queues, LEVEL[,DIRECTION], as in their option `compatibility`; QUEUE=RULE is for
-    /// one queue. Can be repeated [default: as in qwerq.toml, else wire-json,full]
+    /// Compatibility rule as LEVEL[,DIRECTION], like the `compatibility` queue option; QUEUE=RULE
+    /// applies to one queue. Can be repeated [default: as in qwerq.toml, else wire-json,full]
     #[arg(long, value_name = "[QUEUE=]RULE")]
     compatibility: Vec<QueueRule>,
-    /// Also print annotations that mark the lines in a pull request
+    /// Also print CI annotations that mark the affected lines in a pull request
     #[arg(long, value_enum, value_name = "WHERE", conflicts_with = "json")]
     annotations: Option<Where>,
     /// Print one JSON object per queue
@@ -109,7 +110,7 @@ impl Standing {
     }
 }
 
-/// What is said of a queue.
+/// The result of checking one queue.
 struct Checked {
     queue: String,
     standing: Standing,
@@ -118,7 +119,7 @@ struct Checked {
 }
 
 pub(super) fn run(args: &BreakingArgs) -> Result<(), Failure> {
-    // Whoever reads the exit code must be able to tell a break from a comparison that was not made.
+    // The exit code must distinguish a breaking change from a failed comparison.
     let (now, base, checked) = compare(args).map_err(Failure::into_usage)?;
     let mut output = Output::stdout();
     if args.json {
@@ -148,8 +149,8 @@ pub(super) fn run(args: &BreakingArgs) -> Result<(), Failure> {
     ));
     let failure = base.doubt.into_iter().fold(failure, Failure::context);
     Err(failure.next_step(
-        "change it as `instead` says; if nobody uses the old version any more, \
-        register the contract with --force",
+        "follow the `instead` suggestion; if nobody uses the old version any more, register the \
+         contract with --force",
     ))
 }
 
@@ -185,12 +186,12 @@ fn compare(args: &BreakingArgs) -> Result<(Snapshot, against::Base, Vec<Checked>
 
 fn nothing(args: &BreakingArgs) -> Failure {
     let failure = Failure::failed(format!(
-        "there is neither {} nor a {LOCK} in its folder, so the contracts are not known",
+        "there is neither {} nor a {LOCK} in its directory, so the contracts are not known",
         args.config.display()
     ));
     failure.next_step(
-        "give a folder of .proto files with --from, or run `qwer-q gen` with a \
-        qwerq.toml once and commit what it writes",
+        "give a directory of .proto files with --from, or run `qwer-q gen` with a qwerq.toml once \
+         and commit the result",
     )
 }
 
@@ -254,8 +255,8 @@ fn print(checked: &[Checked], output: &mut Output) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What is found, in the order of the queues; the same change of a type that several queues carry
-/// is one finding.
+/// Returns the findings in queue order; the same change of a type that several queues carry is one
+/// finding.
 fn by_finding(checked: &[Checked]) -> Vec<(&SchemaFinding, Vec<&str>)> {
     let mut found: Vec<(&SchemaFinding, Vec<&str>)> = Vec::new();
     let mut places: BTreeMap<_, usize> = BTreeMap::new();

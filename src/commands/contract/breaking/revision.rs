@@ -1,7 +1,6 @@
-//! An earlier state of the repository: which commit a git ref means, and the files of that commit
-//! from which contracts are made.
+//! Resolves a git ref to a commit and extracts that commit's contract sources.
 //!
-//! It asks the program `git`, which knows every kind of checkout. Nothing in the repository is
+//! Runs the `git` executable, which supports every kind of checkout. Nothing in the repository is
 //! changed.
 
 use std::fs::{self, File};
@@ -42,7 +41,7 @@ pub(super) enum Missing {
 pub(super) struct Checkout {
     folder: TempDir,
     top: PathBuf,
-    /// Those that were taken out, relative to the folder.
+    /// The extracted files, relative to the folder.
     files: Vec<PathBuf>,
     /// Submodules whose commit is not here.
     pub(super) missing: Vec<String>,
@@ -55,7 +54,7 @@ pub(crate) fn top(folder: &Path) -> Option<PathBuf> {
 }
 
 impl Revision {
-    /// What `name` means in the repository of `folder`; a branch that is only at `origin` is found
+    /// Resolves `name` in the repository of `folder`; a branch that is only at `origin` is found
     /// too.
     ///
     /// # Errors
@@ -101,8 +100,8 @@ impl Revision {
     /// # Errors
     /// Why that is not possible.
     pub(super) fn check_out(&self) -> Result<Checkout, String> {
-        let folder =
-            TempDir::new().map_err(|error| format!("cannot make a temporary folder: {error}"))?;
+        let folder = TempDir::new()
+            .map_err(|error| format!("cannot create a temporary directory: {error}"))?;
         let mut checkout =
             Checkout { folder, top: self.top.clone(), files: Vec::new(), missing: Vec::new() };
         checkout.take(&self.top, &self.commit, Path::new(""))?;
@@ -124,8 +123,8 @@ fn shared_commit(folder: &Path, name: &str, tip: &str) -> (String, Option<String
         .take_while(|line| !line.is_empty())
         .filter_map(|line| line.strip_prefix("parent "));
     let doubt = format!(
-        "this clone does not have the commit where the branch left {name}: what {name} has got \
-         since then looks as if it were removed"
+        "this clone lacks the merge base with {name}, so later additions to {name} will appear as \
+         removals"
     );
     (tip.to_owned(), (!parents.any(|parent| parent == tip)).then_some(doubt))
 }
@@ -207,7 +206,7 @@ impl Checkout {
         let contents = contents(from, &files)?;
         for (at, ((_, path), bytes)) in files.iter().zip(contents).enumerate() {
             let (relative, written) = (to.join(path), self.folder().join(to).join(path));
-            let parent = written.parent().expect("it is below the folder");
+            let parent = written.parent().expect("it is below the directory");
             let done = fs::create_dir_all(parent).and_then(|()| {
                 if at < count { fs::write(&written, bytes) } else { link(&bytes, &written) }
             });
@@ -218,7 +217,7 @@ impl Checkout {
     }
 }
 
-/// Whether contracts can be made from the file, or it says from which ones.
+/// Returns whether the file is a contract source or configures one.
 fn matters(path: &Path) -> bool {
     let extension = path.extension().and_then(|extension| extension.to_str());
     matches!(extension, Some("proto" | "binpb" | "toml"))
@@ -239,7 +238,7 @@ fn link(target: &[u8], at: &Path) -> std::io::Result<()> {
 
 /// The bytes of objects, in their order.
 fn contents(folder: &Path, objects: &[(String, PathBuf)]) -> Result<Vec<Vec<u8>>, String> {
-    let cannot = |error: std::io::Error| format!("cannot ask git for files: {error}");
+    let cannot = |error: std::io::Error| format!("cannot read files from git: {error}");
     // A file and no pipe: git writes while it reads.
     let mut names: File = tempfile::tempfile().map_err(cannot)?;
     let text: String = objects.iter().map(|(object, _)| format!("{object}\n")).collect();
@@ -261,7 +260,7 @@ fn contents(folder: &Path, objects: &[(String, PathBuf)]) -> Result<Vec<Vec<u8>>
     Ok(contents)
 }
 
-/// What git prints, without the last line end; or what it complains about.
+/// Runs git and returns its output without the final newline, or its error message.
 fn git(folder: &Path, args: &[&str]) -> Result<String, String> {
     let output = run(folder, args, Stdio::null())?;
     Ok(String::from_utf8_lossy(&output).trim_end_matches(['\r', '\n']).to_owned())

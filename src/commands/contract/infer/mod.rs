@@ -1,5 +1,5 @@
-//! `contract infer`: a .proto for samples of JSON. The text goes to stdout, and what the user must
-//! know about it to stderr.
+//! `contract infer`: infers a .proto file from JSON samples. The file goes to stdout, and warnings
+//! go to stderr.
 //!
 //! `samples` reads them, and `qwerq_codegen::infer` makes and checks the contract.
 
@@ -29,20 +29,20 @@ pub(super) struct InferArgs {
     /// A file of JSON lines, or a queue if there is no such file [default: standard input]
     #[arg(value_name = "FILE|QUEUE", conflicts_with_all = ["queue", "file"])]
     source: Option<PathBuf>,
-    /// Take the stored messages of this queue, without consuming them
+    /// Sample the stored messages of this queue, without consuming them
     #[arg(short, long, value_name = "QUEUE", value_parser = valid_name, conflicts_with = "file")]
     queue: Option<String>,
-    /// Take the JSON lines of this file; - is standard input
+    /// Sample the JSON lines of this file; - is standard input
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
     /// Full name of the message, such as shop.v1.Order [default: from the name of the queue or
     /// file]
     #[arg(short, long = "message", value_name = "NAME", value_parser = parse_message)]
     message_type: Option<String>,
-    /// Take only the first N samples
+    /// Use only the first N samples
     #[arg(short = 'n', long = "count", value_name = "N", value_parser = setting::count::<usize>)]
     count: Option<usize>,
-    /// Leave out samples that are not JSON, or that no contract takes
+    /// Skip samples that are not JSON or that no contract could accept
     #[arg(long)]
     skip_invalid: bool,
     /// Print one JSON object
@@ -55,10 +55,10 @@ pub(super) struct InferArgs {
 fn parse_message(name: &str) -> Result<String, String> {
     match is_message_name(name) {
         true => Ok(name.to_owned()),
-        false => Err(
-            "a name has letters, digits and `_`, and dots between its parts, such as shop.v1.Order"
-                .to_owned(),
-        ),
+        false => {
+            Err("use letters, digits and `_`, with dots between components, such as shop.v1.Order"
+                .to_owned())
+        }
     }
 }
 
@@ -107,8 +107,7 @@ pub(super) async fn run(args: InferArgs) -> Result<(), Failure> {
                 .next_step(next));
         }
         output::note(format!(
-            "warning: invalid samples are left out: {refused} of {all}; the first is {place}: \
-             {why}"
+            "warning: skipped invalid samples: {refused} of {all}; the first is {place}: {why}"
         ));
     }
     let mut output = Output::stdout();
@@ -126,16 +125,16 @@ fn explain(inferred: &Inferred, samples: &Samples, taken: usize, queue: Option<&
     let message_type = &inferred.message_type;
     if let Some(at) = inferred.first_non_object {
         output::note(format!(
-            "warning: {} is no JSON object, so the type is {message_type}, which has no fields",
+            "warning: {} is not a JSON object, so the type is {message_type}, which has no fields",
             samples.place(at)
         ));
     }
     let all = if taken == 1 { "the sample".to_owned() } else { format!("all {taken} samples") };
-    output::note(format!("checked: {message_type} takes {all}; nothing is registered"));
+    output::note(format!("checked: {message_type} accepts {all}; nothing is registered"));
     if inferred.text.contains("int32") {
         output::note(
-            "note: int32 ends at 2,147,483,647 and uint32 at twice that; write int64 for a field \
-             that can grow beyond it",
+            "note: int32 is limited to 2,147,483,647 and uint32 to twice that; write int64 for a \
+             field that can grow beyond it",
         );
     }
     if !inferred.differences.is_empty() {

@@ -1,5 +1,4 @@
-//! Samples of JSON: the stored messages of a queue, or the values in a text. Whether a sample is
-//! JSON is judged later.
+//! Reads JSON samples from a queue or from text. They are validated later.
 
 use std::fs::File;
 use std::io::{self, IsTerminal as _};
@@ -14,7 +13,7 @@ use crate::failure::Failure;
 use crate::input::text::Lines;
 use crate::output;
 
-/// Reading ends after so many bytes, or so many samples.
+/// Reading stops at this many bytes, or at the sample limit.
 const BYTES_MAX: usize = 64 << 20;
 const SAMPLES_MAX: usize = 1_000_000;
 
@@ -67,12 +66,13 @@ impl Samples {
                 }
                 if message.schema_version != 0 {
                     return Err(Failure::failed(format!(
-                        "the message at position {} of {queue} is protobuf by a contract, not JSON",
+                        "the message at position {} of {queue} is protobuf encoded under a \
+                         contract, not JSON",
                         message.seq
                     ))
                     .next_step(format!(
-                        "`qwer-q contract get {queue}` prints the contract; -n {} takes the \
-                         messages before it",
+                        "`qwer-q contract get {queue}` prints the contract; -n {} samples only \
+                         the messages before it",
                         samples.texts.len()
                     )));
                 }
@@ -98,7 +98,7 @@ impl Samples {
                 );
             }
             None if io::stdin().is_terminal() => {
-                return Err(Failure::usage("no samples are given").next_step(HOW));
+                return Err(Failure::usage("no samples were provided").next_step(HOW));
             }
             None => Lines::new(io::stdin(), BYTES_MAX),
         };
@@ -153,7 +153,7 @@ impl Samples {
     fn warn_of_limit(&self) {
         let (count, source, most) = (self.texts.len(), &self.source, BYTES_MAX >> 20);
         output::note(format!(
-            "warning: only the first {count} samples of {source} are taken; the limits are {most} \
+            "warning: only the first {count} samples of {source} are used; the limits are {most} \
              MiB and {SAMPLES_MAX} samples"
         ));
     }

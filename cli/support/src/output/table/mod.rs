@@ -1,9 +1,8 @@
-//! Tables for people: aligned columns, a bold head on a terminal, nothing for programs to parse
-//! (they have `--json`).
+//! Human-readable tables with aligned columns and, on a terminal, a bold header. Programs should
+//! use `--json`.
 //!
-//! It knows nothing of what the cells mean. On a terminal that is too narrow columns give way, as
-//! [`room`] works it out; whoever makes a table says in which order. What is piped is never
-//! shortened.
+//! On a narrow terminal, [`room`] shrinks or hides columns in the order that the caller specifies.
+//! Piped output is never truncated.
 
 mod room;
 
@@ -15,7 +14,7 @@ use crate::output::{self, Output};
 pub use room::Way;
 use room::{GAP, Shown};
 
-/// Rows under a head; all rows have as many cells as the head.
+/// A table with a header. Every row has one cell per column.
 pub struct Table {
     head: Vec<&'static str>,
     right: Vec<bool>,
@@ -36,7 +35,7 @@ impl Table {
         }
     }
 
-    /// Which columns give way on a narrow terminal, the least important one first.
+    /// Sets the columns to shrink or hide on a narrow terminal, least important first.
     pub fn giving_way(mut self, ways: &[(&'static str, Way)]) -> Table {
         let column = |name: &str| {
             self.head
@@ -48,14 +47,13 @@ impl Table {
         self
     }
 
-    /// Adds a row. Control characters in its cells are spelled out, so a cell cannot leave its
-    /// place.
+    /// Adds a row. Control characters in its cells are escaped, so they cannot break the layout.
     pub fn row(&mut self, cells: Vec<String>) {
         debug_assert_eq!(cells.len(), self.head.len());
         self.rows.push(cells.into_iter().map(|cell| printable::line(&cell).into_owned()).collect());
     }
 
-    /// Prints the table; on a terminal coloured, and no wider than that where columns can give way.
+    /// Prints the table. On a terminal it is coloured and, where possible, fitted to the width.
     pub fn print(&self, output: &mut Output) -> Result<(), Failure> {
         for line in self.lines(output::colour(), output::columns()) {
             output.bytes_line(line)?;
@@ -102,7 +100,7 @@ impl Table {
     }
 }
 
-/// A length of time in its largest unit that has two or more.
+/// Formats a duration in the largest unit in which it is at least 2.
 pub fn age(ms: u64) -> String {
     let units = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000)];
     let (unit, unit_ms) =

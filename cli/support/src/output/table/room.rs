@@ -1,9 +1,8 @@
-//! The room that a terminal has for a table, and which of its columns give way when that is too
-//! little.
+//! Fits a table to the terminal width by shrinking or hiding columns.
 //!
-//! It knows widths and an order of importance, neither cells nor what columns mean.
+//! The layout depends only on column widths and priorities.
 
-/// What becomes of a column when there is no room for it as it is.
+/// How a column is reduced when the table is too wide.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Way {
     /// It is left out.
@@ -19,16 +18,16 @@ pub enum Way {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Shown {
     pub(super) width: usize,
-    /// What was shortened keeps its end.
+    /// Whether truncation keeps the end of the text.
     pub(super) keeps_end: bool,
 }
 
 /// Characters between two columns.
 pub(super) const GAP: usize = 2;
 
-/// How each column is shown in `room` characters; `None` is left out. `ways` are gone in their
-/// order, and no further than needed; what is then left of the room goes to what was shortened, the
-/// last one first. A table for which all ways are too few is as narrow as they make it.
+/// Fits columns into `room` characters; `None` marks a hidden column. Applies `ways` in order until
+/// the table fits, then returns spare width to truncated columns, last first. The table may still
+/// be too wide after all `ways`.
 pub(super) fn fit(natural: &[usize], ways: &[(usize, Way)], room: usize) -> Vec<Option<Shown>> {
     let mut shown: Vec<_> =
         natural.iter().map(|width| Some(Shown { width: *width, keeps_end: false })).collect();
