@@ -1,11 +1,11 @@
-//! The replies to CHANGE_PREVIEW: how its steps add up, and what the counts mean for people.
+//! Sums the replies to CHANGE_PREVIEW and describes the totals for users.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::{duration, size, wire};
 
-/// Adds the reply of a step to `sum`, and makes `request` that of the next step. Says whether there
-/// is one.
+/// Adds one reply to `sum` and advances `request` to the next step. Returns whether more steps
+/// remain.
 pub fn add_step(
     sum: &mut wire::ChangeEffect,
     step: wire::ChangeEffect,
@@ -31,7 +31,7 @@ fn messages(count: u64, kind: &str) -> String {
     format!("{count} {kind}message{}", if count == 1 { "" } else { "s" })
 }
 
-/// A sentence for each count of new filters that is not 0.
+/// Describes the messages affected by new filters, one sentence per nonzero count.
 #[must_use]
 pub fn of_filters(effect: &wire::ChangeEffect) -> Vec<String> {
     let losses = effect.losses.iter().filter(|loss| loss.filtered > 0);
@@ -49,7 +49,7 @@ pub fn of_filters(effect: &wire::ChangeEffect) -> Vec<String> {
     taken.chain((effect.unmatched > 0).then_some(unmatched)).collect()
 }
 
-/// A sentence for each count of new limits that is not 0.
+/// Describes the messages removed by new limits, one sentence per nonzero count.
 #[must_use]
 pub fn of_limits(effect: &wire::ChangeEffect) -> Vec<String> {
     let removed = (effect.removed > 0)
@@ -58,7 +58,7 @@ pub fn of_limits(effect: &wire::ChangeEffect) -> Vec<String> {
     removed
         .into_iter()
         .chain(losses.map(|loss| {
-            format!("group {} loses {} by that", loss.group, messages(loss.removed, "waiting "))
+            format!("group {} loses {} as a result", loss.group, messages(loss.removed, "waiting "))
         }))
         .collect()
 }
@@ -78,7 +78,8 @@ pub fn may_erase_records(changes: &wire::QueueOptions) -> bool {
     changes.keep_finished_ms.is_some() || changes.keep_finished_bytes.is_some()
 }
 
-/// A sentence for each of `changes` that erases records. `queue` is the queue before the change.
+/// Returns a warning for each of `changes` that erases records. `queue` is the queue before the
+/// change.
 #[must_use]
 pub fn of_records(
     changes: &wire::QueueOptions,
@@ -113,7 +114,7 @@ pub fn of_records(
     });
     let by_size = by_size.map(|bytes| {
         format!(
-            "of {all}, the change erases the oldest, until the rest keeps the limit of {}",
+            "of {all}, the change erases the oldest, until the rest fits the limit of {}",
             size::format(bytes)
         )
     });

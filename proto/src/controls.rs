@@ -1,8 +1,7 @@
-//! Pauses and own options as users see them: what is in force for a group, and how sentences name a
-//! lane. The command line, REST and the dashboard share this.
+//! Computes a group's effective options and pauses, and formats them for the CLI, REST API and
+//! dashboard.
 //!
-//! It needs only replies of the broker, and knows no clock. The options are in
-//! [`queue_option`](crate::queue_option).
+//! It works from broker replies alone. The options are in [`queue_option`](crate::queue_option).
 
 use std::borrow::Cow;
 
@@ -10,32 +9,32 @@ use crate::printable;
 use crate::queue_option::{Scope, ValueKind, given};
 use crate::wire::{Controls, GroupControls, Pause, QueueInfo, QueueOptions};
 
-/// The word that users write to give an option the value of the wider scope again.
+/// The option value that removes an override, so that the parent scope's value applies.
 pub const INHERIT: &str = "inherit";
 
-/// The word that users write to remove the filter of a group.
+/// The value that removes a group's filter.
 pub const NO_FILTER: &str = "none";
 
-/// The controls of a group, if it has a filter.
+/// Returns the controls of a group, if it has a filter.
 #[must_use]
 pub fn filtered_group<'a>(controls: &'a Controls, group: &str) -> Option<&'a GroupControls> {
     let at = controls.groups.binary_search_by(|known| known.name.as_str().cmp(group)).ok()?;
     Some(&controls.groups[at]).filter(|found| !found.filter.is_empty())
 }
 
-/// The options and pauses that hold for a group.
+/// The effective options and pauses of a consumer group.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct InForce {
     /// Every option that a group can have, with the group's value or else the queue's.
     pub options: QueueOptions,
-    /// The names of the options whose value is the group's own.
+    /// The names of the options that the group overrides.
     pub own: Vec<&'static str>,
     /// The queue's pause and the group's, if they have one.
     pub pauses: Vec<Pause>,
 }
 
 impl InForce {
-    /// What holds for a group of `queue`.
+    /// Computes the effective settings for a group of `queue`.
     #[must_use]
     pub fn of(queue: &QueueInfo, controls: &Controls, group: &str) -> InForce {
         let found = controls.groups.binary_search_by(|known| known.name.as_str().cmp(group));
@@ -56,8 +55,7 @@ impl InForce {
     }
 }
 
-/// Gives each queue of a `QueueListResponse` its controls, which are empty if the response has none
-/// for it.
+/// Pairs each queue in a `QueueListResponse` with its controls, which default to empty.
 pub fn paired(
     queues: Vec<QueueInfo>,
     controls: Vec<Controls>,
@@ -71,7 +69,7 @@ pub fn paired(
     })
 }
 
-/// The limits among `options` and all own values, for a cell of a table: `max_in_flight 5`,
+/// Formats the limits and overrides in `options` for a table cell, as in `max_in_flight 5` or
 /// `rate 100/s (own)`.
 #[must_use]
 pub fn summary(options: &QueueOptions, own: &[impl AsRef<str>]) -> Vec<String> {
@@ -92,8 +90,8 @@ pub fn summary(options: &QueueOptions, own: &[impl AsRef<str>]) -> Vec<String> {
     shown.collect()
 }
 
-/// A lane's name for people. The unnamed lane is `''`. A name that could be mistaken for another
-/// one is written as a string of JSON.
+/// Formats a lane name for display. The unnamed lane is `''`, and ambiguous names are quoted as
+/// JSON strings.
 #[must_use]
 pub fn lane_name(name: &str) -> Cow<'_, str> {
     let is_odd = |character: char| {
@@ -111,8 +109,8 @@ pub fn lane_name(name: &str) -> Cow<'_, str> {
     }
 }
 
-/// How a sentence names a queue, a group or a lane: `lane acme of group crm of orders`. An empty
-/// `group` stands for all groups.
+/// Formats a queue, group or lane for use in a sentence, as in `lane acme of group crm of orders`.
+/// An empty `group` stands for all groups.
 #[must_use]
 pub fn named(queue: &str, group: &str, lane: Option<&str>) -> String {
     match (group, lane.map(lane_name)) {

@@ -1,7 +1,6 @@
 //! Durations as users write them: `500ms`, `30s`, `5m`, `2h`, `7d`, and a bare `0`.
 //!
-//! One number and one unit; it knows no clock and no setting. The dashboard reads them with
-//! `assets/units.js`.
+//! A duration is one number and one unit. The dashboard's parser is in `assets/units.js`.
 
 use std::time::Duration;
 
@@ -9,18 +8,18 @@ use std::time::Duration;
 const UNITS: [(&str, u64); 5] =
     [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
 
-/// Reads a duration.
+/// Parses a duration.
 ///
 /// # Errors
-/// A sentence for the user.
+/// Returns a user-facing message if `text` is malformed or out of range.
 pub fn parse(text: &str) -> Result<Duration, String> {
     parse_ms(text).map(Duration::from_millis)
 }
 
-/// Reads a duration in milliseconds.
+/// Parses a duration in milliseconds.
 ///
 /// # Errors
-/// A sentence for the user.
+/// Returns a user-facing message if `text` is malformed or out of range.
 pub fn parse_ms(text: &str) -> Result<u64, String> {
     if text == "0" {
         return Ok(0);
@@ -33,7 +32,7 @@ pub fn parse_ms(text: &str) -> Result<u64, String> {
     number.checked_mul(*unit_ms).ok_or_else(|| format!("'{text}' is too long"))
 }
 
-/// Writes milliseconds in the largest unit that divides them.
+/// Formats milliseconds in the largest unit that divides them.
 #[must_use]
 pub fn format_ms(ms: u64) -> String {
     if ms == 0 {

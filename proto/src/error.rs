@@ -1,5 +1,5 @@
-//! Stable error codes. The thousands are the class, so that a client that does not know a code
-//! still knows what to do.
+//! Stable error codes. The thousands digit is the class, so clients can handle codes that they do
+//! not know.
 //!
 //! Every code has a page `docs/errors/<name>.md`; a test in the root package compares the two.
 
@@ -7,27 +7,27 @@ use std::fmt;
 
 use crate::{Excerpt, wire};
 
-/// Longest message of an error, in bytes.
+/// The maximum length of an error message, in bytes.
 const MESSAGE_BYTES_MAX: usize = 8 << 10;
 
-/// Longest value of a detail, in bytes.
+/// The maximum length of a value of a detail, in bytes.
 const DETAIL_BYTES_MAX: usize = 4 << 10;
 
-/// Who must act on an error.
+/// The category of an error, which determines how to handle it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Class {
-    /// 1xxx: the request is wrong; the caller changes it.
+    /// 1xxx: the request is invalid and must be changed.
     Rejection,
-    /// 2xxx: the request is right; the caller tries again.
+    /// 2xxx: the failure is temporary, and the request can be retried.
     Unavailable,
-    /// 3xxx: the peer does not speak the protocol; the connection closes.
+    /// 3xxx: the peer violated the protocol, and the connection closes.
     Protocol,
-    /// 4xxx: the broker is broken; its operator acts.
+    /// 4xxx: the broker had an internal error that needs an operator.
     Fault,
 }
 
 impl Class {
-    /// The class of a code's number, known or not.
+    /// Returns the class of a numeric code, even one that this version does not know.
     #[must_use]
     pub fn of(code: u32) -> Option<Class> {
         match code / 1000 {
@@ -53,7 +53,7 @@ macro_rules! codes {
             /// Every code, in numeric order.
             pub const ALL: &'static [ErrorCode] = &[$(ErrorCode::$name,)*];
 
-            /// The code of that number, if this version knows it.
+            /// Returns the code of that number, if this version knows it.
             #[must_use]
             pub fn from_u32(value: u32) -> Option<ErrorCode> {
                 match value {
@@ -62,8 +62,8 @@ macro_rules! codes {
                 }
             }
 
-            /// The stable kebab-case name, such as `queue-full`; also the name of its page under
-            /// docs/errors/.
+            /// Returns the stable kebab-case name, such as `queue-full`; also the name of its page
+            /// under docs/errors/.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self {
@@ -71,7 +71,7 @@ macro_rules! codes {
                 }
             }
 
-            /// One sentence: what the code means.
+            /// Returns a one-sentence description of the code.
             #[must_use]
             pub fn summary(self) -> &'static str {
                 match self {
@@ -83,7 +83,7 @@ macro_rules! codes {
 }
 
 codes! {
-    InvalidArgument = 1001, "invalid-argument", "A field of the request has a value that it cannot have.";
+    InvalidArgument = 1001, "invalid-argument", "A request field has an invalid value.";
     InvalidName = 1002, "invalid-name", "A queue or group name breaks the naming rule.";
     QueueNotFound = 1003, "queue-not-found", "There is no queue of that name.";
     QueueExists = 1004, "queue-exists", "The queue exists with other options.";
@@ -107,9 +107,9 @@ codes! {
     GroupExists = 1019, "group-exists", "The queue already has a consumer group of that name.";
     OriginRefused = 1020, "origin-refused", "The broker does not answer HTTP requests with this \
         Host or Origin.";
-    TlsRequired = 1021, "tls-required", "The broker speaks TLS only, and the connection is a \
-        plain one.";
-    Forbidden = 1022, "forbidden", "The token does not have the right that the request needs.";
+    TlsRequired = 1021, "tls-required", "The broker requires TLS, but the connection is not \
+        encrypted.";
+    Forbidden = 1022, "forbidden", "The token lacks the permission that the request requires.";
     TokenNotFound = 1023, "token-not-found", "There is no token of that name.";
     TokenExists = 1024, "token-exists", "There is a token of that name already.";
     ScheduleNotFound = 1031, "schedule-not-found", "The queue has no schedule of that name.";
@@ -138,14 +138,14 @@ codes! {
     InvalidExpression = 1110, "invalid-expression", "The expression of a filter is not valid for \
         the queue's contract.";
     Overloaded = 2001, "overloaded", "Too many requests are waiting.";
-    NotLeader = 2002, "not-leader", "Another node leads; the details name it.";
+    NotLeader = 2002, "not-leader", "This node is not the leader; the details name the leader.";
     Timeout = 2003, "timeout", "The deadline passed.";
     NoResponders = 2004, "no-responders", "Nobody serves calls on this queue.";
     ResponderLost = 2005, "responder-lost", "The responder disconnected before it replied.";
     StorageFull = 2006, "storage-full", "The disk, or the space for the store, is almost full.";
     Draining = 2007, "draining", "The broker is shutting down.";
     Cancelled = 2008, "cancelled", "The client cancelled the request.";
-    Starting = 2009, "starting", "The broker is starting: it reads what it has stored.";
+    Starting = 2009, "starting", "The broker is starting and is still loading its data.";
     FrameTooLarge = 3001, "frame-too-large", "A frame is longer than the negotiated limit.";
     MalformedFrame = 3002, "malformed-frame", "A frame cannot be parsed.";
     MalformedMessage = 3003, "malformed-message", "A frame's payload is not the message that its \
@@ -160,13 +160,13 @@ codes! {
 }
 
 impl ErrorCode {
-    /// The code's class.
+    /// Returns the code's class.
     #[must_use]
     pub fn class(self) -> Class {
         Class::of(self as u32).expect("every code is in 1000..5000")
     }
 
-    /// An ERROR message with this code. A message of more than 8 KiB loses its middle.
+    /// Builds an ERROR with this code. A message over 8 KiB is truncated in the middle.
     #[must_use]
     pub fn with(self, message: impl Into<String>) -> wire::Error {
         let message = Excerpt::<MESSAGE_BYTES_MAX>::from(message.into());
@@ -186,8 +186,8 @@ impl fmt::Display for ErrorCode {
 }
 
 impl wire::Error {
-    /// Adds a fact for programs, such as `path` or `offset`. A value of more than 4 KiB loses its
-    /// middle.
+    /// Adds a machine-readable detail, such as `path` or `offset`. A value over 4 KiB is truncated
+    /// in the middle.
     #[must_use]
     pub fn detail(mut self, name: &str, value: impl ToString) -> wire::Error {
         self.details
@@ -195,14 +195,14 @@ impl wire::Error {
         self
     }
 
-    /// Says when a retry makes sense, in milliseconds from now.
+    /// Sets the suggested retry delay in milliseconds.
     #[must_use]
     pub fn retry_after_ms(mut self, ms: u64) -> wire::Error {
         self.retry_after_ms = ms;
         self
     }
 
-    /// The code, if this version knows it.
+    /// Returns the code, if this version knows it.
     #[must_use]
     pub fn known_code(&self) -> Option<ErrorCode> {
         ErrorCode::from_u32(self.code)

@@ -1,9 +1,9 @@
-//! Kinds of errors: texts that differ only in their values, such as numbers and ids. The broker
-//! selects dead letters by kind and counts them, and its clients add up the counts of several
-//! requests.
+//! Groups error messages that differ only in values, such as numbers and ids, into kinds. The
+//! broker selects dead letters by kind and counts them, and its clients add up the counts of
+//! several requests.
 //!
-//! A kind is written as an error is, with `<*>` for each value that varies, and reading that text
-//! gives the same kind. The module does not know where dead letters are stored.
+//! A kind is displayed as the error text with `<*>` for each varying value. Parsing that text
+//! yields the same kind.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -21,17 +21,17 @@ const VALUE: char = '\0';
 /// Bytes of an error that are read. A dead letter keeps no more.
 const READ_BYTES_MAX: usize = 4 << 10;
 
-/// A kind ends before its text without values has more bytes, or before it has more values.
+/// The limits on a kind's fixed text and number of values. Longer errors are truncated.
 const SHAPE_BYTES_MAX: usize = 200;
 const VALUES_MAX: usize = 16;
 
 /// A longer word is a value, and is never shown.
 const WORD_BYTES_MAX: usize = 100;
 
-/// The most kinds that a [`Tally`] gives.
+/// The maximum number of kinds that a [`Tally`] returns.
 pub const KINDS_MAX: usize = 1_000;
 
-/// One error, or several that differ only in their values.
+/// A pattern that matches error messages differing only in their values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ErrorKind {
     /// The text, with [`VALUE`] in the place of each value.
@@ -41,7 +41,7 @@ pub struct ErrorKind {
 }
 
 impl ErrorKind {
-    /// Reads an error, or a kind as it is displayed.
+    /// Parses an error message or a displayed kind.
     #[must_use]
     pub fn of(error: &str) -> ErrorKind {
         let headline = headline(&error[..error.floor_char_boundary(READ_BYTES_MAX)]);
@@ -75,7 +75,7 @@ impl ErrorKind {
         kind
     }
 
-    /// Whether an error is of this kind: it has the same text, and each value that the kind names.
+    /// Returns whether `error` matches this kind's text and all of its fixed values.
     #[must_use]
     pub fn includes(&self, error: &str) -> bool {
         let other = ErrorKind::of(error);
@@ -104,7 +104,7 @@ impl fmt::Display for ErrorKind {
     }
 }
 
-/// The part of an error that says what went wrong, without its stack trace.
+/// Returns the error message without its stack trace.
 fn headline(error: &str) -> &str {
     let error = error.trim();
     let first = error.lines().next().unwrap_or_default();
@@ -146,8 +146,8 @@ impl Piece<'_> {
     }
 }
 
-/// What stands between quotes at the start of a text. With a blank it is a sentence and no value:
-/// `"card declined"` is a kind of its own.
+/// Returns the quoted value at the start of `text`. Quoted phrases with spaces, such as
+/// `"card declined"`, are not values.
 fn quoted(text: &str) -> Option<&str> {
     let quote = text.chars().next().filter(|first| matches!(first, '"' | '\''))?;
     let end = 1 + text[1..].find([quote, ' '])?;
@@ -221,7 +221,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Adds one dead letter with its error, or several with their kind.
+    /// Adds one dead letter, or an existing count for one kind, to the tally.
     pub fn add(&mut self, more: wire::DeadLetterKind) {
         let kind = ErrorKind::of(&more.error);
         match self.kinds.entry((more.reason.clone(), kind.shape.clone())) {
@@ -245,8 +245,9 @@ impl Tally {
         }
     }
 
-    /// At most [`KINDS_MAX`] kinds, the most frequent first, and how many dead letters they leave
-    /// out. If there were more kinds, the count of a kind that was rare at first may be too low.
+    /// Returns up to [`KINDS_MAX`] kinds, most frequent first, and the number of dead letters not
+    /// covered. If there were more kinds, the count of a kind that was rare at first may be too
+    /// low.
     #[must_use]
     pub fn finish(mut self) -> (Vec<wire::DeadLetterKind>, u64) {
         let kinds = self

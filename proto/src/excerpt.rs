@@ -1,17 +1,16 @@
-//! [`Excerpt`]: text from outside whose length is bounded by construction. The broker keeps, counts and quotes only this type of a client's
-//! text that it has not checked.
+//! Length-bounded untrusted text. The broker stores, counts and quotes unvalidated client strings
+//! only as an [`Excerpt`].
 //!
-//! It does not know where the text is shown, so it changes no character. `error.rs` cuts every
-//! error with it.
+//! The text is not escaped. `error.rs` uses this type to truncate every error.
 
 use std::fmt;
 use std::ops::Deref;
 
-/// Stands where a part is left out.
+/// Marks the omitted middle of a string.
 const GAP: &str = "[...]";
 
-/// A text of at most `BYTES` bytes. A longer text keeps its beginning and its end. By default every
-/// valid name stays whole.
+/// A string limited to `BYTES` bytes by removing its middle. The default limit fits every valid
+/// name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Excerpt<const BYTES: usize = 256>(String);
 
@@ -58,7 +57,7 @@ impl<const BYTES: usize> fmt::Display for Excerpt<BYTES> {
     }
 }
 
-/// The excerpt of a name, for a sentence that quotes it.
+/// Shortens an untrusted name for quoting in a message.
 #[must_use]
 pub fn excerpt(name: &str) -> Excerpt {
     name.into()

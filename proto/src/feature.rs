@@ -7,24 +7,24 @@ use crate::{DEAD_LETTER_QUEUE, FLOW_CONTROL, GROUPS, STATUS, V0_1_1, V0_1_2, VAL
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Feature {
-    /// [`FLOW_CONTROL`].
+    /// Lanes, priorities, limits and schedules; see [`FLOW_CONTROL`].
     FlowControl,
-    /// [`STATUS`].
+    /// Diagnostics and single-message requests; see [`STATUS`].
     Status,
-    /// [`VALUES`].
+    /// Value rules and filters; see [`VALUES`].
     Values,
-    /// [`GROUPS`].
+    /// Declared groups and per-group permissions; see [`GROUPS`].
     Groups,
-    /// [`DEAD_LETTER_QUEUE`].
+    /// Named dead letter queues; see [`DEAD_LETTER_QUEUE`].
     DeadLetterQueue,
-    /// [`V0_1_1`].
+    /// The additions of this version; see [`V0_1_1`].
     V0_1_1,
-    /// [`V0_1_2`].
+    /// The additions of this version; see [`V0_1_2`].
     V0_1_2,
 }
 
 impl Feature {
-    /// All of them, in the order of their declaration.
+    /// All features, in declaration order.
     pub const ALL: [Feature; 7] = [
         Feature::FlowControl,
         Feature::Status,
@@ -35,7 +35,7 @@ impl Feature {
         Feature::V0_1_2,
     ];
 
-    /// Its name in HELLO.
+    /// Returns the feature's name in HELLO.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -55,14 +55,14 @@ impl Feature {
         if self == Feature::V0_1_2 { Feature::V0_1_1 } else { self }
     }
 
-    /// `what` completes the error "the broker is too old for ...".
+    /// Marks this feature as required. `what` completes the error "the broker is too old for ...".
     #[must_use]
     pub fn needed_for(self, what: &'static str) -> Option<Needed> {
         Some(Needed { feature: self, what })
     }
 }
 
-/// A feature that a request needs, and what for.
+/// A required feature and the operation that requires it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Needed {
     /// The feature.

@@ -33,7 +33,7 @@ pub struct Frame {
     pub payload: Bytes,
 }
 
-/// Why bytes are not a frame. All are protocol errors: the stream cannot be followed any further.
+/// A framing error. The stream cannot be decoded any further.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The length is above the limit; nothing was allocated for it.
@@ -61,7 +61,7 @@ pub enum FrameError {
 }
 
 impl FrameError {
-    /// What the peer is told before the connection closes.
+    /// Returns the error code to send to the peer before closing the connection.
     #[must_use]
     pub fn code(self) -> ErrorCode {
         match self {
@@ -90,7 +90,7 @@ impl FrameDecoder {
         self.limit = limit;
     }
 
-    /// Takes the next whole frame off `buffer`, or says `None` when more bytes are needed.
+    /// Removes the next complete frame from `buffer`. Returns `None` if more bytes are needed.
     ///
     /// # Errors
     /// See [`FrameError`]. The header alone is enough to fail; `buffer` is unchanged then.
@@ -137,7 +137,7 @@ impl FrameDecoder {
 /// Appends a frame that carries `message`.
 ///
 /// # Panics
-/// When the message is 4 GiB or larger; callers keep to the negotiated limit, which is far below.
+/// Panics if the payload is 4 GiB or larger, far above any negotiated limit.
 pub fn encode_frame(
     out: &mut impl BufMut,
     opcode: Opcode,
@@ -151,7 +151,7 @@ pub fn encode_frame(
 /// Appends a frame whose payload is already encoded.
 ///
 /// # Panics
-/// When the payload is 4 GiB or larger; callers keep to the negotiated limit, which is far below.
+/// Panics if the payload is 4 GiB or larger, far above any negotiated limit.
 pub fn encode_payload_frame(
     out: &mut impl BufMut,
     opcode: Opcode,
@@ -166,7 +166,7 @@ pub fn encode_payload_frame(
 /// appends next.
 ///
 /// # Panics
-/// When the payload is 4 GiB or larger; callers keep to the negotiated limit, which is far below.
+/// Panics if the payload is 4 GiB or larger, far above any negotiated limit.
 pub fn encode_header(
     out: &mut impl BufMut,
     opcode: Opcode,

@@ -1,9 +1,8 @@
-//! All that two QWER-Q processes must agree on: opcodes, frames, messages and error codes, and the
-//! options of a queue with the way in which users write them.
+//! The QWER-Q wire protocol: opcodes, frames, messages, error codes, and queue options with their
+//! text formats.
 //!
-//! The crate knows no socket, no clock and no broker. `docs/protocol.md` is the reference in prose,
-//! and `tests/vectors.md` has the test vectors. Read on in [`frame`], then [`opcode`], [`op`] and
-//! [`wire`].
+//! This crate performs no I/O. `docs/protocol.md` is the reference in prose, and `tests/vectors.md`
+//! has the test vectors. See [`frame`], then [`opcode`], [`op`] and [`wire`].
 
 pub mod change_effect;
 pub mod controls;
@@ -51,7 +50,7 @@ pub const HTTP_PORT: u16 = 9877;
 /// Default port between the nodes of a cluster.
 pub const CLUSTER_PORT: u16 = 9878;
 
-/// What the project's own command line calls itself in HELLO.
+/// The client name that the `qwer-q` CLI sends in HELLO.
 pub const COMMAND_LINE: &str = "qwer-q";
 
 /// Largest frame payload before HELLO, in bytes.
@@ -60,34 +59,34 @@ pub const MAX_FRAME_BYTES_BEFORE_HELLO: u32 = 4 * 1024;
 /// Largest frame payload after HELLO unless negotiated otherwise, in bytes.
 pub const MAX_FRAME_BYTES: u32 = 16 * 1024 * 1024;
 
-/// What a frame keeps free around its largest message: headers, ids, tags. A queue's
-/// `max_message_bytes` is at most the frame less this.
+/// The bytes reserved in a frame for headers, ids and tags. A queue's `max_message_bytes` cannot
+/// exceed the frame limit minus this.
 pub const FRAME_OVERHEAD_BYTES: u32 = 64 * 1024;
 
-/// Most messages of one PUBLISH.
+/// The maximum number of messages per PUBLISH frame.
 pub const PUBLISH_ITEMS_MAX: usize = 65_536;
 
-/// How many numbers of one client a queue remembers, so that a publish that the client sends again
-/// by itself is stored once.
+/// The number of publish sequence numbers that a queue remembers per client to deduplicate
+/// automatic retries.
 pub const RETRY_NUMBERS_MAX: u64 = 65_536;
 
-/// The feature of HELLO that brings lanes, priorities, limits, pauses, delay keys and schedules. A
+/// The protocol feature that enables lanes, priorities, limits, pauses, delay keys and schedules. A
 /// broker without it ignores their fields.
 pub const FLOW_CONTROL: &str = "flow-control";
 
-/// The feature of HELLO that brings STATUS, HISTORY, refusals, the requests about one message, and
+/// The protocol feature that enables STATUS, HISTORY, refusals, the requests about one message, and
 /// dead letters by error. A broker without it ignores their fields.
 pub const STATUS: &str = "status";
 
-/// The feature of HELLO that brings value rules and filters. A broker without it ignores their
+/// The protocol feature that enables value rules and filters. A broker without it ignores their
 /// fields.
 pub const VALUES: &str = "values";
 
-/// The feature of HELLO that brings the queue option `groups` and rights for one group. A broker
-/// without it ignores the option.
+/// The protocol feature that enables the queue option `groups` and permissions for one group. A
+/// broker without it ignores the option.
 pub const GROUPS: &str = "groups";
 
-/// The feature of HELLO that brings the queue option `dead_letter_queue`. A broker without it
+/// The protocol feature that enables the queue option `dead_letter_queue`. A broker without it
 /// ignores the option.
 pub const DEAD_LETTER_QUEUE: &str = "dead-letter-queue";
 
@@ -96,24 +95,24 @@ pub const DEAD_LETTER_QUEUE: &str = "dead-letter-queue";
 /// of `QUEUE.dlq`. JavaScript holds such numbers exactly.
 pub const OWN_DLQ_BASE: u64 = 1_000_000_000_000_000;
 
-/// The feature of HELLO that brings all that version 0.1.1 adds. A broker without it ignores the
-/// new fields.
+/// The protocol feature that enables everything added in version 0.1.1. A broker without it ignores
+/// the new fields.
 pub const V0_1_1: &str = "0.1.1";
 
-/// The feature that brings all that version 0.1.2 adds. Clients do not ask for it: a broker grants
-/// it together with [`V0_1_1`].
+/// The feature that brings everything added in version 0.1.2. Clients do not ask for it: a broker
+/// grants it together with [`V0_1_1`].
 pub const V0_1_2: &str = "0.1.2";
 
-/// Longest name of a lane, in bytes.
+/// The maximum length of a lane name, in bytes.
 pub const LANE_BYTES_MAX: usize = 128;
 
-/// Longest path of the field that gives a message its lane, in bytes.
+/// The maximum length of a path of the field that gives a message its lane, in bytes.
 pub const LANE_BY_BYTES_MAX: usize = 256;
 
-/// Longest delay key, in bytes.
+/// The maximum length of a delay key, in bytes.
 pub const DELAY_KEY_BYTES_MAX: usize = 256;
 
-/// Longest unique key, in bytes.
+/// The maximum length of a unique key, in bytes.
 pub const UNIQUE_KEY_BYTES_MAX: usize = 1_024;
 
 /// Largest result in an ack, in bytes.
@@ -122,7 +121,7 @@ pub const RESULT_BYTES_MAX: usize = 64 << 10;
 /// How much of the text of a PROGRESS the broker keeps, in bytes.
 pub const PROGRESS_TEXT_BYTES_MAX: usize = 256;
 
-/// Longest value that FIND looks for, in bytes.
+/// The maximum length of a value that FIND looks for, in bytes.
 pub const FIND_VALUE_BYTES_MAX: usize = 1024;
 
 /// The highest priority. The lowest is 0.
@@ -131,24 +130,24 @@ pub const PRIORITY_MAX: u8 = 9;
 /// The priority of a message that has none.
 pub const PRIORITY_DEFAULT: u8 = 4;
 
-/// The rule of a finding that says that a version of a contract lacks the field of `lane_by`.
-/// `force` does not pass it.
+/// The compatibility rule id reported when a version of a contract lacks the field of `lane_by`.
+/// `force` cannot override it.
 pub const LANE_RULE: &str = "lane-field";
 
-/// The rule of a finding that says that a version of a contract lacks the field of `find_by`.
-/// `force` does not pass it.
+/// The compatibility rule id reported when a version of a contract lacks the field of `find_by`.
+/// `force` cannot override it.
 pub const FIND_RULE: &str = "find-field";
 
-/// The rule of a finding that says that a version of a contract refuses the message of a schedule.
-/// `force` does not pass it.
+/// The compatibility rule id reported when a version of a contract refuses the message of a
+/// schedule. `force` cannot override it.
 pub const SCHEDULE_RULE: &str = "schedule-message";
 
-/// The rule of a finding that says that the filter of a group does not compile under a version of a
-/// contract. `force` does not pass it.
+/// The compatibility rule id reported when the filter of a group does not compile under a version
+/// of a contract. `force` cannot override it.
 pub const FILTER_RULE: &str = "group-filter";
 
-/// The rule of a finding that says that a queue and its named dead letter queue would have
-/// different contracts. `force` does not pass it.
+/// The compatibility rule id reported when a queue and its named dead letter queue would have
+/// different contracts. `force` cannot override it.
 pub const DEAD_LETTER_RULE: &str = "dead-letter-queue";
 
 /// Length of a lease id on the wire, in bytes: epoch, counter and secret, each a big-endian u64.

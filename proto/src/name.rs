@@ -4,7 +4,7 @@
 //! It is checked wherever a name arrives, so that no page, label or file name ever holds another
 //! one.
 
-/// Longest queue or group name, in bytes.
+/// The maximum length of a queue or group name, in bytes.
 pub const NAME_BYTES_MAX: usize = 251;
 
 /// Suffix of the queue that holds another queue's dead letters.
@@ -13,7 +13,7 @@ pub const DLQ_SUFFIX: &str = ".dlq";
 /// The group that consumes a queue when none is named.
 pub const DEFAULT_GROUP: &str = "default";
 
-/// Whether `name` keeps the rule.
+/// Returns whether `name` is a valid queue or group name.
 #[must_use]
 pub fn is_valid(name: &str) -> bool {
     let bytes = name.as_bytes();
@@ -22,7 +22,7 @@ pub fn is_valid(name: &str) -> bool {
         && bytes.iter().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'))
 }
 
-/// Whether `name` is reserved for dead letters.
+/// Returns whether `name` is reserved for dead letters.
 #[must_use]
 pub fn is_dlq(name: &str) -> bool {
     name.ends_with(DLQ_SUFFIX)

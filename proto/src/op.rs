@@ -2,7 +2,7 @@
 //! the type, as in `session.ask(op::QueueInfo, &request)`, and the compiler checks the request and
 //! the reply.
 //!
-//! This module does not know what a request does, or which right it needs.
+//! This module does not know what a request does, or which permission it needs.
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};
@@ -24,13 +24,13 @@ pub trait Operation: Copy + Send + Sync + 'static {
     /// The message of the reply.
     type Reply: Message + Default;
 
-    /// The payload of the request's frame.
+    /// Encodes the request as a frame payload.
     fn encode(request: &Self::Request) -> Vec<u8>;
 
     /// Reads the payload of the reply's frame.
     ///
     /// # Errors
-    /// The payload is no such message.
+    /// Fails if the bytes are not a valid encoding of the expected type.
     fn decode(reply: Bytes) -> Result<Self::Reply, DecodeError>;
 
     /// Whether a client may send the request again if a lost connection may have delivered it.

@@ -1,9 +1,8 @@
-//! Text from outside in a form that people can be shown: no character of it moves a cursor, ends a
-//! line or reorders what follows.
+//! Escapes untrusted text for display, so that it cannot move the cursor, break a line or reorder
+//! other text.
 //!
-//! It does not know where the text goes. The command line and the broker's log pass everything
-//! through it (`cli/support/src/output/`). Whoever joins lines into one text passes each line
-//! through it first, because afterwards nobody can tell whose line ends they are.
+//! The CLI (`cli/support/src/output/`) and the broker's log escape all output this way. Escape
+//! lines before joining them, because injected line breaks cannot be identified afterwards.
 
 use std::borrow::Cow;
 
@@ -16,15 +15,15 @@ pub fn is_control(character: char) -> bool {
         || is_invisible_control(character)
 }
 
-/// Whether `character` is a control that takes no room: one with Unicode's property `Bidi_Control`,
-/// or the byte order mark.
+/// Returns whether `character` is a zero-width control: a Unicode `Bidi_Control` or the byte order
+/// mark.
 #[must_use]
 pub fn is_invisible_control(character: char) -> bool {
     matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
 }
 
-/// `text` as one line, with each control written as JSON would: `\n`, `\u001b`. Backslashes stay,
-/// so a second pass changes nothing.
+/// Escapes control characters as JSON does (`\n`, `\u001b`), producing one line. Backslashes are
+/// unchanged, so escaping is idempotent.
 #[must_use]
 pub fn line(text: &str) -> Cow<'_, str> {
     if !text.contains(is_control) {
@@ -43,8 +42,8 @@ pub fn line(text: &str) -> Cow<'_, str> {
     Cow::Owned(line)
 }
 
-/// The same for a text whose line ends and tabs are meant, such as a diff. The result has no line
-/// end behind its last line.
+/// Like [`line()`], but preserves line breaks and tabs, as in a diff. The result has no trailing
+/// newline.
 #[must_use]
 pub fn lines(text: &str) -> String {
     let with_tabs = |text: &str| text.split('\t').map(line).collect::<Vec<_>>().join("\t");

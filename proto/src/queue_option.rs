@@ -1,8 +1,8 @@
 //! The options of a queue in one table: flags and help, REST and its schema, the dashboard, and the
 //! tables in docs/queues.md and docs/protocol.md are made from it.
 //!
-//! A new option is a field of `QueueOptions` in wire.proto, a row here, and what the broker's core
-//! does with it. The table knows how a value is written, not what it does.
+//! To add an option, add a field to `QueueOptions` in wire.proto and a row here, then implement it
+//! in the broker's core. The table defines only its syntax and description.
 
 use crate::wire::QueueOptions;
 use crate::{duration, size};
@@ -12,23 +12,23 @@ use crate::{duration, size};
 pub struct QueueOption {
     /// Number of its field in [`QueueOptions`].
     pub number: u32,
-    /// Name of its field there, in REST and in `--json`.
+    /// The field name in protobuf, REST and `--json` output.
     pub name: &'static str,
-    /// The flag that sets it, without dashes. `None`: the flag of the row before sets both.
+    /// The CLI flag without leading dashes, or `None` if the previous row's flag sets both options.
     pub flag: Option<&'static str>,
-    /// What values it has.
+    /// The type and syntax of an option's value.
     pub kind: ValueKind,
-    /// The value in force when nobody sets it, as users write it.
+    /// The default value, as shown to users.
     pub default: &'static str,
-    /// What it decides. Other options are named by their flags.
+    /// The help text. It refers to other options by their flags.
     pub sentence: &'static str,
     /// Its field in [`QueueOptions`].
     pub field: Field,
-    /// The narrowest scope that can have a value of its own.
+    /// The narrowest scope that can override this option.
     pub scope: Scope,
 }
 
-/// What an option can be set for, from the widest to the narrowest.
+/// The level at which an option is set, from widest to narrowest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
     /// A queue or stream.
@@ -40,7 +40,7 @@ pub enum Scope {
 }
 
 impl Scope {
-    /// The options that it can have, in the order of the table.
+    /// Returns the options available in this scope, in table order.
     pub fn options(self) -> impl Iterator<Item = &'static QueueOption> {
         QUEUE_OPTIONS.iter().filter(move |option| option.scope >= self)
     }
@@ -56,25 +56,25 @@ impl Scope {
     }
 }
 
-/// What values an option has, and how users write them.
+/// The type and syntax of an option's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ValueKind {
-    /// One of some words, which stand here with `|` in between.
+    /// One of the listed keywords, separated by `|`.
     Word(&'static str),
-    /// `LEVEL[,DIRECTION[,AGAINST]]`.
+    /// A compatibility rule: `LEVEL[,DIRECTION[,AGAINST]]`.
     Compatibility,
-    /// A whole number from 1.
+    /// A positive integer.
     Count,
-    /// The same, or `none`, which is 0 in the field.
+    /// A positive integer or `none`, which is stored as 0.
     CountOrNone,
     /// A duration; the field has milliseconds.
     Duration,
-    /// The same, but longer than 0.
+    /// A nonzero duration, stored in milliseconds.
     DurationAboveZero,
     /// A duration, or `none`, which is 0 in the field.
     DurationOrNone,
-    /// `FIRST[..MAX]`, two durations that double from one to the other; the row after this one has
-    /// the longest.
+    /// The initial and maximum delay of an exponential backoff, as `FIRST[..MAX]`. The next row
+    /// stores the maximum.
     Backoff,
     /// A size in bytes.
     Size,
@@ -86,21 +86,21 @@ pub enum ValueKind {
     Rate,
 }
 
-/// Where an option's value is.
+/// An accessor for an option's field in [`QueueOptions`].
 #[derive(Debug, Clone, Copy)]
 pub enum Field {
-    /// A word.
+    /// A string.
     Text(fn(&mut QueueOptions) -> &mut Option<String>),
-    /// A number of 32 bits.
+    /// A 32-bit integer.
     U32(fn(&mut QueueOptions) -> &mut Option<u32>),
-    /// A number of 64 bits.
+    /// A 64-bit integer.
     U64(fn(&mut QueueOptions) -> &mut Option<u64>),
 }
 
-/// A value as the field has it.
+/// An option's raw value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Value {
-    /// A word.
+    /// A string.
     Text(String),
     /// A number, milliseconds or bytes.
     Number(u64),
@@ -114,7 +114,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("mode"),
         kind: ValueKind::Word("queue|stream"),
         default: "queue",
-        sentence: "A queue, where acknowledged messages go, or a stream, where they stay.",
+        sentence: "A queue deletes acknowledged messages. A stream keeps them for replay.",
         field: Field::Text(|options| &mut options.mode),
         scope: Scope::Queue,
     },
@@ -144,8 +144,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("rules"),
         kind: ValueKind::Word("off|warn|enforce"),
         default: "warn",
-        sentence: "Whether a payload that breaks a value rule of the contract is accepted, is \
-            accepted and reported, or breaks the contract.",
+        sentence: "Whether value rule violations are ignored, accepted and reported, or treated \
+            as contract violations.",
         field: Field::Text(|options| &mut options.rules),
         scope: Scope::Queue,
     },
@@ -155,8 +155,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("compatibility"),
         kind: ValueKind::Compatibility,
         default: "wire-json,full,last",
-        sentence: "What a new contract version must keep: none, wire, wire-json or source; \
-            backward, forward or full; against last or all.",
+        sentence: "Compatibility required of a new contract version: none, wire, wire-json or \
+            source; backward, forward or full; against last or all.",
         field: Field::Text(|options| &mut options.compatibility),
         scope: Scope::Queue,
     },
@@ -177,7 +177,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("max-deliveries"),
         kind: ValueKind::Count,
         default: "5",
-        sentence: "How often a message is delivered before --on-failure decides.",
+        sentence: "Maximum number of delivery attempts before --on-failure applies.",
         field: Field::U32(|options| &mut options.max_deliveries),
         scope: Scope::Group,
     },
@@ -208,8 +208,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("retry-backoff"),
         kind: ValueKind::Backoff,
         default: "1s..60s",
-        sentence: "Wait before a nacked message is delivered again. It doubles from the first to \
-            the longest; 0s or none: no wait.",
+        sentence: "Delay before a nacked message is redelivered. It doubles from the first value \
+            to the maximum. Use 0s or none for no delay.",
         field: Field::U64(|options| &mut options.retry_backoff_first_ms),
         scope: Scope::Group,
     },
@@ -229,7 +229,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("max-messages"),
         kind: ValueKind::CountOrNone,
         default: "1000000, none for a stream",
-        sentence: "Most messages in the queue, or none for no limit.",
+        sentence: "Maximum number of messages in the queue, or none for no limit.",
         field: Field::U64(|options| &mut options.max_messages),
         scope: Scope::Queue,
     },
@@ -239,7 +239,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("max-bytes"),
         kind: ValueKind::Size,
         default: "1GiB",
-        sentence: "Most bytes in the queue.",
+        sentence: "Maximum total size of the messages in the queue.",
         field: Field::U64(|options| &mut options.max_bytes),
         scope: Scope::Queue,
     },
@@ -279,8 +279,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("dedup-max-keys"),
         kind: ValueKind::Count,
         default: "1000000",
-        sentence: "Most idempotency keys that are remembered. Then further publishes with a key \
-            are refused.",
+        sentence: "Maximum number of idempotency keys to remember. At the limit, further \
+            publishes with a key are refused.",
         field: Field::U64(|options| &mut options.dedup_max_keys),
         scope: Scope::Queue,
     },
@@ -310,7 +310,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("on-unmatched"),
         kind: ValueKind::Word("drop|dlq"),
         default: "drop",
-        sentence: "What happens to a new message that matches the filter of no group.",
+        sentence: "What happens to a new message that matches no group's filter.",
         field: Field::Text(|options| &mut options.on_unmatched),
         scope: Scope::Queue,
     },
@@ -330,7 +330,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("max-message-bytes"),
         kind: ValueKind::Size,
         default: "1MiB",
-        sentence: "Largest message, with its headers.",
+        sentence: "Maximum message size, including headers.",
         field: Field::U64(|options| &mut options.max_message_bytes),
         scope: Scope::Queue,
     },
@@ -341,7 +341,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         kind: ValueKind::Word("auto|declared"),
         default: "auto",
         sentence: "Whether the first consumer of a group creates it, or the group must be created \
-            before.",
+            in advance.",
         field: Field::Text(|options| &mut options.groups),
         scope: Scope::Queue,
     },
@@ -361,8 +361,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("max-unsettled"),
         kind: ValueKind::Count,
         default: "1000000",
-        sentence: "Most ranges of messages that a group may settle out of order. Then its \
-            deliveries pause.",
+        sentence: "Maximum number of message ranges that a group may settle out of order. At the \
+            limit, its deliveries pause.",
         field: Field::U64(|options| &mut options.max_unsettled),
         scope: Scope::Queue,
     },
@@ -382,7 +382,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("lane-max-messages"),
         kind: ValueKind::CountOrNone,
         default: "none",
-        sentence: "Most messages in one lane. Then further publishes to that lane are refused.",
+        sentence: "Maximum number of messages in one lane. At the limit, publishes to that lane \
+            are refused.",
         field: Field::U64(|options| &mut options.lane_max_messages),
         scope: Scope::Queue,
     },
@@ -392,7 +393,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("max-in-flight"),
         kind: ValueKind::CountOrNone,
         default: "none",
-        sentence: "Most messages that the consumers of one group hold at once.",
+        sentence: "Maximum number of messages that the consumers of one group hold at once.",
         field: Field::U64(|options| &mut options.max_in_flight),
         scope: Scope::Lane,
     },
@@ -402,7 +403,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("rate"),
         kind: ValueKind::Rate,
         default: "none",
-        sentence: "Most deliveries to one group in a time, such as 100/s.",
+        sentence: "Rate limit for deliveries to each group, such as 100/s.",
         field: Field::Text(|options| &mut options.rate),
         scope: Scope::Lane,
     },
@@ -412,8 +413,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("burst"),
         kind: ValueKind::CountOrNone,
         default: "none",
-        sentence: "Deliveries that a group may get at once beyond its rate, after it has left \
-            that many unused.",
+        sentence: "Deliveries that a group may receive in a burst above its rate limit. Credit \
+            builds up while it stays below the limit.",
         field: Field::U32(|options| &mut options.burst),
         scope: Scope::Lane,
     },
@@ -423,7 +424,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("lane-max-in-flight"),
         kind: ValueKind::CountOrNone,
         default: "none",
-        sentence: "Most messages of one lane that the consumers of one group hold at once.",
+        sentence: "Maximum number of messages of one lane that the consumers of one group hold at \
+            once.",
         field: Field::U64(|options| &mut options.lane_max_in_flight),
         scope: Scope::Group,
     },
@@ -433,7 +435,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("lane-rate"),
         kind: ValueKind::Rate,
         default: "none",
-        sentence: "Most deliveries of one lane to one group in a time, such as 10/s.",
+        sentence: "Rate limit for deliveries from each lane to each group, such as 10/s.",
         field: Field::Text(|options| &mut options.lane_rate),
         scope: Scope::Group,
     },
@@ -443,8 +445,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("lane-burst"),
         kind: ValueKind::CountOrNone,
         default: "none",
-        sentence: "Deliveries that one lane may get at once beyond its rate, after it has left \
-            that many unused.",
+        sentence: "Deliveries that one lane may receive in a burst above its rate limit. Credit \
+            builds up while it stays below the limit.",
         field: Field::U32(|options| &mut options.lane_burst),
         scope: Scope::Group,
     },
@@ -464,7 +466,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("keep-finished-bytes"),
         kind: ValueKind::Size,
         default: "1GiB",
-        sentence: "Most bytes in the records of finished messages. Then the oldest ones go.",
+        sentence: "Maximum total size of the records of finished messages. At the limit, the \
+            oldest are deleted.",
         field: Field::U64(|options| &mut options.keep_finished_bytes),
         scope: Scope::Queue,
     },
@@ -482,7 +485,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
 ];
 
 impl ValueKind {
-    /// What stands for a value in the help: `queue|stream`, `DURATION`.
+    /// Returns the placeholder for help text, such as `queue|stream` or `DURATION`.
     #[must_use]
     pub fn placeholder(self) -> &'static str {
         match self {
@@ -500,13 +503,13 @@ impl ValueKind {
         }
     }
 
-    /// The words to choose from; none where there is more to say than one of them.
+    /// Returns the allowed keywords. Empty unless this is [`ValueKind::Word`].
     pub fn words(self) -> impl Iterator<Item = &'static str> {
         let words = if let ValueKind::Word(words) = self { words } else { "" };
         words.split('|').filter(|word| !word.is_empty())
     }
 
-    /// A value of this kind as users write it.
+    /// Formats a value in the syntax that users type.
     #[must_use]
     pub fn written(self, value: &Value) -> String {
         match (self, value) {
@@ -528,7 +531,7 @@ impl ValueKind {
 }
 
 impl QueueOption {
-    /// The sentence with other options named in another way than by their flags.
+    /// Returns the help text with each flag replaced by the result of `name`.
     #[must_use]
     pub fn sentence_naming(&self, name: impl Fn(&QueueOption) -> String) -> String {
         let flags =
@@ -538,7 +541,7 @@ impl QueueOption {
         })
     }
 
-    /// What the field takes and decides, for those who write it themselves.
+    /// Returns the description of the raw field for API references.
     #[must_use]
     pub fn field_description(&self) -> String {
         let sentence = self.sentence_naming(|option| format!("`{}`", option.name));
@@ -555,7 +558,7 @@ impl QueueOption {
         format!("`{form}`: {}", lower_first(&sentence))
     }
 
-    /// Moves its value from one set of options to another, if it has one. Says whether it had.
+    /// Moves this option's value from `from` to `to`. Returns whether it was set.
     pub fn transfer(&self, from: &mut QueueOptions, to: &mut QueueOptions) -> bool {
         fn moved<T>(from: &mut Option<T>, to: &mut Option<T>) -> bool {
             from.take().map(|value| *to = Some(value)).is_some()
@@ -577,13 +580,13 @@ impl QueueOption {
     }
 }
 
-/// The queue that these options name for dead letters, if they name one.
+/// Returns the queue that these options name for dead letters, if they name one.
 #[must_use]
 pub fn dead_letter_queue(options: &QueueOptions) -> Option<&str> {
     options.dead_letter_queue.as_deref().filter(|name| !matches!(*name, "" | "none"))
 }
 
-/// The options that have a value, each with it, in the order of the table.
+/// Returns the options that are set and their values, in table order.
 #[must_use]
 pub fn given(options: &QueueOptions) -> Vec<(&'static QueueOption, Value)> {
     let mut left = options.clone();

@@ -1,13 +1,13 @@
-//! What a change of options means for the messages that a queue holds already. The command line and
-//! REST show the same sentences.
+//! Explains how an option change affects messages already in a queue. The command line and REST
+//! show the same sentences.
 //!
 //! It needs only the request and the reply of QUEUE_UPDATE, so it works with brokers of every
 //! version. The options are in [`queue_option`](crate::queue_option).
 
 use crate::wire::{QueueInfo, QueueOptions};
 
-/// One sentence for each of `changes` that does not reach stored messages, or that removes some.
-/// `queue` is the reply to the update.
+/// Returns a note for each of `changes` that does not apply to stored messages or that deletes
+/// some. `queue` is the reply to the update.
 #[must_use]
 pub fn notes(changes: &QueueOptions, queue: &QueueInfo) -> Vec<String> {
     let options = queue.options.clone().unwrap_or_default();
@@ -28,19 +28,19 @@ pub fn notes(changes: &QueueOptions, queue: &QueueInfo) -> Vec<String> {
             changes.message_ttl_ms.is_some(),
             queue.depth,
             "stored",
-            "the new time to live holds for new messages only",
+            "the new time to live applies to new messages only",
         ),
         (
             changes.delay_ms.is_some(),
             queue.delayed,
             "delayed",
-            "the new delay holds for new messages only",
+            "the new delay applies to new messages only",
         ),
         (
             has_new_backoff,
             queue.backing_off,
             "in backoff",
-            "the new backoff holds from the next failure on",
+            "the new backoff applies from the next failure",
         ),
         (
             changes.max_deliveries.is_some() && options.on_failure() != "retry-forever",
@@ -64,13 +64,13 @@ pub fn notes(changes: &QueueOptions, queue: &QueueInfo) -> Vec<String> {
             changes.rules() == "enforce",
             queue.depth,
             "stored",
-            "the value rules hold for new messages only",
+            "the value rules apply to new messages only",
         ),
         (
             changes.lane_by.is_some(),
             queue.depth,
             "stored",
-            "stored messages keep their lanes, and the change holds for new messages only",
+            "stored messages keep their lanes, and the change applies to new messages only",
         ),
         (
             changes.lane_max_messages() > 0,
@@ -82,7 +82,7 @@ pub fn notes(changes: &QueueOptions, queue: &QueueInfo) -> Vec<String> {
             has_new_pace,
             queue.in_flight,
             "in flight",
-            "the new limit ends no lease, and holds from the next delivery on",
+            "the new limit does not revoke leases and applies from the next delivery",
         ),
     ];
     let told = rows.into_iter().filter(|(applies, count, ..)| *applies && *count > 0);

@@ -1,20 +1,19 @@
 //! Rates as users write them: `100/s`, `5/m`, `1000/h`, `3/10s`.
 //!
-//! It knows how a rate is written and how a client divides work by it, not how deliveries keep it.
+//! This module parses rates and paces client-side work. The broker enforces delivery rate limits.
 //! Durations are in [`duration`](crate::duration).
 
 use std::time::Duration;
 
 use crate::duration;
 
-/// The slowest rate has one delivery in so many milliseconds. A restart stalls a rate for one
-/// interval.
+/// The longest allowed interval between deliveries. A restart stalls a rate for one interval.
 const INTERVAL_MS_MAX: u64 = 60_000;
 
-/// Reads a rate: how many, and in how many milliseconds.
+/// Parses a rate into a count and a period in milliseconds.
 ///
 /// # Errors
-/// A sentence for the user.
+/// Returns a user-facing message if `text` is malformed or out of range.
 pub fn parse(text: &str) -> Result<(u32, u64), String> {
     let shown = crate::excerpt(text);
     let wrong = || format!("'{shown}' is not a rate; write it as 100/s, 5/m, 1000/h or 3/10s");
@@ -28,7 +27,8 @@ pub fn parse(text: &str) -> Result<(u32, u64), String> {
     let span_ms = duration::parse_ms(&span).ok().filter(|ms| *ms > 0).ok_or_else(wrong)?;
     if count == 0 {
         return Err(format!(
-            "'{shown}' lets nothing pass; `pause` stops deliveries, and `none` removes the limit"
+            "'{shown}' allows no deliveries; `pause` stops deliveries, and `none` removes the \
+             limit"
         ));
     }
     if span_ms > u64::from(count) * INTERVAL_MS_MAX {
@@ -37,7 +37,7 @@ pub fn parse(text: &str) -> Result<(u32, u64), String> {
     Ok((count, span_ms))
 }
 
-/// Writes a rate.
+/// Formats a rate.
 #[must_use]
 pub fn format(count: u32, span_ms: u64) -> String {
     let span = duration::format_ms(span_ms);
@@ -45,8 +45,8 @@ pub fn format(count: u32, span_ms: u64) -> String {
     format!("{count}/{}", unit.unwrap_or(&span))
 }
 
-/// Divides work into steps that keep a rate. A step that is late is not made up for, so there are
-/// no bursts.
+/// Splits work into steps that respect a rate limit. Late steps do not catch up, so there are no
+/// bursts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pace {
     count: u32,
@@ -54,16 +54,16 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// Reads a rate.
+    /// Parses a rate.
     ///
     /// # Errors
-    /// A sentence for the user.
+    /// Returns a user-facing message if `text` is malformed or out of range.
     pub fn parse(text: &str) -> Result<Pace, String> {
         parse(text).map(|(count, span_ms)| Pace { count, span_ms })
     }
 
-    /// How many items a step may have: those of a tenth of a second, at least one, and no more than
-    /// `max` unless that is 0.
+    /// Returns the step size: 100 ms worth of items, at least 1, and at most `max` unless that
+    /// is 0.
     #[must_use]
     pub fn limit(self, max: u32) -> u32 {
         let step =
@@ -71,7 +71,7 @@ impl Pace {
         if max == 0 { step } else { step.min(max) }
     }
 
-    /// The time from the start of a step with so many items to the start of the next one.
+    /// Returns how long a step of `items` items must take to respect the rate.
     #[must_use]
     pub fn time_for(self, items: u64) -> Duration {
         Duration::from_millis(self.span_ms.saturating_mul(items)) / self.count

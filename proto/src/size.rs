@@ -1,15 +1,15 @@
 //! Sizes as users write them: `64KiB`, `1MiB`, `1GiB`, or plain bytes.
 //!
-//! Only binary units: a limit that reads as 1 MB and means 1,048,576 would lie.
+//! Only binary units are accepted, because `MB` would be ambiguous.
 
 /// The units, smallest first, with their bytes.
 const UNITS: [(&str, u64); 4] =
     [("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("TiB", 1 << 40)];
 
-/// Reads a size in bytes.
+/// Parses a size in bytes.
 ///
 /// # Errors
-/// A sentence for the user.
+/// Returns a user-facing message if `text` is malformed or out of range.
 pub fn parse(text: &str) -> Result<u64, String> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let (number, unit) = text.split_at(digits);
@@ -23,7 +23,7 @@ pub fn parse(text: &str) -> Result<u64, String> {
     number.checked_mul(unit_bytes).ok_or_else(|| format!("'{text}' is too large"))
 }
 
-/// Writes bytes in the largest unit that divides them.
+/// Formats bytes in the largest unit that divides them.
 #[must_use]
 pub fn format(bytes: u64) -> String {
     match UNITS.iter().rev().find(|(_, unit)| bytes > 0 && bytes.is_multiple_of(*unit)) {

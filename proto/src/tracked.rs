@@ -1,38 +1,38 @@
-//! The words in `state` and `outcome` of [`Tracked`](crate::wire::Tracked) and of the status of a
-//! message.
+//! The values of `state` and `outcome` in [`Tracked`](crate::wire::Tracked) and in a message's
+//! status.
 
-/// Where a message stands.
+/// The state of a message in one consumer group.
 pub mod state {
-    /// It is not due yet.
+    /// The message is not due yet.
     pub const DELAYED: &str = "delayed";
-    /// It waits for a consumer.
+    /// The message is waiting for a consumer.
     pub const WAITING: &str = "waiting";
-    /// A consumer holds it.
+    /// The message is leased to a consumer.
     pub const IN_FLIGHT: &str = "in-flight";
-    /// It waits for its next attempt.
+    /// The message is waiting for its next attempt.
     pub const RETRYING: &str = "retrying";
-    /// Its handler has put it off.
+    /// The handler postponed the message.
     pub const SNOOZED: &str = "snoozed";
-    /// It is in the dead letter queue.
+    /// The message is in the dead letter queue.
     pub const DEAD_LETTER: &str = "dead-letter";
-    /// The group has ended it.
+    /// The group has finished the message.
     pub const FINISHED: &str = "finished";
-    /// It is in a stream without groups.
+    /// The message is in a stream without groups.
     pub const STORED: &str = "stored";
     /// The queue has no such message, no dead letter and no record of it.
     pub const UNKNOWN: &str = "unknown";
 }
 
-/// How a message has ended.
+/// The final outcome of a message.
 pub mod outcome {
-    /// A consumer has acknowledged it.
+    /// A consumer acknowledged the message.
     pub const ACKNOWLEDGED: &str = "acknowledged";
-    /// It became a dead letter.
+    /// The message was dead-lettered.
     pub const DEAD_LETTERED: &str = "dead-lettered";
-    /// `on_failure` or an operator has dropped it.
+    /// The queue's `on_failure` policy or an operator dropped the message.
     pub const DROPPED: &str = "dropped";
-    /// Its time to live has passed.
+    /// The message's time to live expired.
     pub const EXPIRED: &str = "expired";
-    /// All of them.
+    /// All outcomes.
     pub const ALL: [&str; 4] = [ACKNOWLEDGED, DEAD_LETTERED, DROPPED, EXPIRED];
 }

@@ -1,4 +1,4 @@
-//! What is hidden in a text, and what stays.
+//! Redaction of secrets from text.
 
 use qwerq_proto::secret::{Secret, hidden, hidden_in_address};
 use qwerq_proto::wire;

@@ -8,7 +8,7 @@ macro_rules! opcodes {
     ($($section:ident {
         $($name:ident = $value:literal, $text:literal, $sender:ident, $message:ident $(-> $reply:ident)? $({ $($facts:tt)* })?;)*
     })*) => {
-        /// What a frame asks or says.
+        /// The type of a frame.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         #[repr(u8)]
         pub enum Opcode {
@@ -19,7 +19,7 @@ macro_rules! opcodes {
             /// Every opcode, in numeric order.
             pub const ALL: &'static [Opcode] = &sorted([$($(Opcode::$name,)*)*]);
 
-            /// The opcode of that number, if there is one.
+            /// Returns the opcode of that number, if there is one.
             #[must_use]
             pub fn from_u8(value: u8) -> Option<Opcode> {
                 match value {
@@ -28,7 +28,7 @@ macro_rules! opcodes {
                 }
             }
 
-            /// The name that docs/protocol.md uses, such as `PUBLISH_ACK`.
+            /// Returns the name that docs/protocol.md uses, such as `PUBLISH_ACK`.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self {
@@ -36,7 +36,7 @@ macro_rules! opcodes {
                 }
             }
 
-            /// Who sends it: `client`, `broker` or `both`.
+            /// Returns which side sends this frame: `client`, `broker` or `both`.
             #[must_use]
             pub fn sender(self) -> &'static str {
                 match self {
@@ -44,7 +44,7 @@ macro_rules! opcodes {
                 }
             }
 
-            /// The message of wire.proto that it carries.
+            /// Returns the name of the payload's message type in wire.proto.
             #[must_use]
             pub fn message(self) -> &'static str {
                 match self {
@@ -65,7 +65,8 @@ macro_rules! opcodes {
 crate::opcode_table!(opcodes);
 
 impl Opcode {
-    /// The opcode that answers it, and when. Empty: nothing does.
+    /// Returns the name of the reply opcode and any condition for it, or an empty string if there
+    /// is no reply.
     #[must_use]
     pub fn answer(self) -> &'static str {
         match self.reply() {

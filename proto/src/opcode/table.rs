@@ -1,9 +1,7 @@
-//! The one table of the protocol: a row declares an opcode, and for a request also its reply and
-//! all that is to know about it.
+//! The opcode table. Each row declares an opcode and, for a request, its reply and properties.
 //!
-//! The table does not know what a request does. Macros read it: `opcode.rs` makes
-//! [`Opcode`](super::Opcode) of it, `op.rs` makes a type for each request, and the broker's
-//! `session/request.rs` makes the decoding, the check of rights and the audit names.
+//! Macros expand the table. `opcode/mod.rs` generates [`Opcode`](super::Opcode), `op.rs` a type per
+//! request, and the broker's `session/request.rs` the decoding, permission checks and audit names.
 //! `cargo xtask bless` writes docs/protocol.md and the opcodes of the other clients.
 //!
 //! A row is `Variant = number, "NAME", sender, Message -> Reply { facts };`. `Message` is a type of

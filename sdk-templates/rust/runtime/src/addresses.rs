@@ -1,5 +1,5 @@
-//! Which address to dial next: the leader that was named, then the seeds in random order, each
-//! once. Knows no socket and no time.
+//! Chooses the next address to dial: the known leader first, then each seed once in random order.
+//! Performs no I/O.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -7,17 +7,15 @@ use std::fmt;
 use qwerq_proto::secret::hidden_in_address;
 use rand::seq::SliceRandom;
 
-/// Redirects that are followed in one round at most: nodes that name each other must not keep a
-/// client busy.
+/// The maximum number of redirects per round, which bounds redirect loops.
 const HOPS_MAX: usize = 3;
 
-/// The addresses that the program has given. People write passwords into addresses, so `Debug`
-/// hides those.
+/// The configured addresses. `Debug` redacts any credentials in them.
 #[derive(Clone, Default)]
 pub(crate) struct Seeds(pub(crate) Vec<String>);
 
 impl Seeds {
-    /// As errors name them.
+    /// Formats the addresses for error messages, with credentials redacted.
     pub(crate) fn shown(&self) -> String {
         self.0.iter().map(|address| hidden_in_address(address)).collect::<Vec<_>>().join(", ")
     }
@@ -58,8 +56,8 @@ impl Route {
         Some(address)
     }
 
-    /// A node named the leader: it is next, unless it was dialled before or there were too many
-    /// such hops.
+    /// Makes `leader` the next address, unless it was already dialled or the redirect limit is
+    /// reached.
     pub(crate) fn redirect(&mut self, leader: &str) {
         if self.hops < HOPS_MAX && !self.dialled.iter().any(|address| address == leader) {
             self.hops += 1;
@@ -69,10 +67,10 @@ impl Route {
     }
 }
 
-/// What an address begins with whose broker speaks TLS.
+/// The address scheme that selects TLS.
 const TLS_SCHEME: &str = "qwerqs://";
 
-/// The address without its scheme, if it has that of TLS.
+/// Strips the TLS scheme from an address. Returns `None` if it has none.
 pub(crate) fn of_tls(address: &str) -> Option<&str> {
     let (scheme, rest) = address.split_at_checked(TLS_SCHEME.len())?;
     scheme.eq_ignore_ascii_case(TLS_SCHEME).then(|| rest.trim_end_matches('/'))

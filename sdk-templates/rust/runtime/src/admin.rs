@@ -1,4 +1,4 @@
-//! Requests about queues, groups and schemas: one method each, over the broker's own messages.
+//! Administration of queues, consumer groups and schemas.
 
 use bytes::Bytes;
 use qwerq_proto::{op, wire};
@@ -20,7 +20,7 @@ pub use qwerq_proto::wire::{
 /// A schema to register. See [`Client::register_schema`].
 #[derive(Debug, Clone, Default)]
 pub struct NewSchema {
-    /// The queue whose contract it becomes.
+    /// The queue to register the schema for.
     pub queue: String,
     /// An encoded `google.protobuf.FileDescriptorSet` with all imports, raw, so that custom options
     /// survive.
@@ -29,11 +29,11 @@ pub struct NewSchema {
     pub message_type: String,
     /// The full name of the reply type, for a queue that can be called.
     pub reply_type: Option<String>,
-    /// The .proto files as people wrote them.
+    /// The original .proto source files.
     pub sources: Vec<SourceFile>,
-    /// Register although the compatibility rule says no.
+    /// Registers the schema even if it fails the compatibility check.
     pub force: bool,
-    /// Judge only; change nothing.
+    /// Runs the checks without registering the schema.
     pub dry_run: bool,
 }
 
@@ -41,34 +41,35 @@ pub struct NewSchema {
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct Schema {
-    /// Queue, version number, types, fingerprint.
+    /// The version's metadata: queue, number, types and fingerprint.
     pub version: SchemaVersion,
     /// The encoded `google.protobuf.FileDescriptorSet`.
     pub descriptor_set: Bytes,
-    /// The .proto files as people wrote them.
+    /// The original .proto source files.
     pub sources: Vec<SourceFile>,
-    /// Only of a registration: the content was known; no new version was made.
+    /// Whether a registration matched an existing version, so no new version was created.
     pub existed: bool,
-    /// What the compatibility check found: breaks that were not refused, and warnings.
+    /// The warnings and tolerated breaking changes that the compatibility check found.
     pub findings: Vec<SchemaFinding>,
     /// The rule that the check applied, such as `wire-json,full,last`.
     pub compatibility: String,
-    /// Only of a dry run: a registration would be refused.
+    /// Whether a dry run found that the registration would be refused.
     pub refused: bool,
-    /// Clients whose word was taken that nothing breaks them, though the rule refuses it. See
-    /// [`Client::register_schema_for_known_clients`].
+    /// The clients that are unaffected by an otherwise incompatible change, according to their own
+    /// declarations. See [`Client::register_schema_for_known_clients`].
     pub trusted: Vec<String>,
-    /// Why the rule decided, though only known clients were to; empty: it did not.
+    /// Why a known-clients check fell back to the queue's compatibility rule. Empty if it did not.
     pub untrusted_because: String,
-    /// Only of a registration: how many value rules the version has.
+    /// The number of value rules in this version. Set only by a registration.
     pub value_rules: u32,
-    /// Only of a registration: the queue's option `rules`. Empty: the broker is too old for value
-    /// rules.
+    /// The queue's `rules` option. Set only by a registration, and empty if the broker is too old
+    /// for value rules.
     pub rules: String,
-    /// Only of a registration: value rules that have no effect, each with its place and the reason.
+    /// The value rules that have no effect, each with its source location and the reason. Set only
+    /// by a registration.
     pub rule_warnings: Vec<String>,
-    /// Only of a registration: sentences for people, for example that the queue keeps no records
-    /// and so no results.
+    /// Human-readable notes from a registration, for example that results are discarded because the
+    /// queue keeps no records.
     pub notes: Vec<String>,
 }
 
@@ -95,10 +96,19 @@ impl Schema {
 }
 
 impl Client {
-    /// Creates a queue. One that exists with the same options is not an error.
+    /// Creates a queue. Succeeds if the queue already exists with the same options.
+    ///
+    /// ```no_run
+    /// # async fn example(client: qwerq::Client) -> Result<(), qwerq::Error> {
+    /// let options = qwerq::QueueOptions { max_deliveries: Some(10), ..Default::default() };
+    /// client.create_queue("orders", options).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
-    /// `queue-exists` when it has other options, `invalid-name`, `invalid-argument`; see [`Error`].
+    /// Fails with `queue-exists` if the queue exists with different options, `invalid-name` or
+    /// `invalid-argument`; see [`Error`].
     pub async fn create_queue(
         &self,
         queue: &str,
@@ -109,10 +119,10 @@ impl Client {
         self.ask_needing(needs, op::QueueCreate, &request).await
     }
 
-    /// Changes options of a queue; those that are not set stay.
+    /// Updates a queue's options. Options that are not set keep their current values.
     ///
     /// # Errors
-    /// `queue-not-found`, `invalid-argument`; see [`Error`].
+    /// Fails with `queue-not-found` or `invalid-argument`; see [`Error`].
     pub async fn update_queue(
         &self,
         queue: &str,
@@ -130,7 +140,8 @@ impl Client {
     /// Sets and removes labels of a queue. The SQS port keeps attributes and tags in them.
     ///
     /// # Errors
-    /// `queue-not-found`, `invalid-argument`, `unsupported` before version 0.1.1; see [`Error`].
+    /// Fails with `queue-not-found`, `invalid-argument`, or with `unsupported` if the broker is
+    /// older than 0.1.1; see [`Error`].
     pub async fn update_labels(
         &self,
         queue: &str,
@@ -143,19 +154,19 @@ impl Client {
         self.ask_needing(needs, op::QueueUpdate, &request).await
     }
 
-    /// Options, depth and groups of a queue.
+    /// Returns a queue's options, depth and consumer groups.
     ///
     /// # Errors
-    /// `queue-not-found`; see [`Error`].
+    /// Fails with `queue-not-found`; see [`Error`].
     pub async fn queue_info(&self, queue: &str) -> Result<QueueInfo, Error> {
         let request = wire::QueueName { name: queue.to_owned() };
         self.ask(op::QueueInfo, &request).await
     }
 
-    /// All queues, by name.
+    /// Lists all queues, sorted by name.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// Fails if the broker refuses the request or the connection is lost; see [`Error`].
     pub async fn list_queues(&self) -> Result<Vec<QueueInfo>, Error> {
         Ok(self.list_queues_with_controls().await?.into_iter().map(|(queue, _)| queue).collect())
     }
@@ -163,29 +174,31 @@ impl Client {
     /// Deletes a queue with its messages, groups and contract.
     ///
     /// # Errors
-    /// `queue-not-found`; see [`Error`].
+    /// Fails with `queue-not-found`; see [`Error`].
     pub async fn delete_queue(&self, queue: &str) -> Result<(), Error> {
         let request = wire::QueueName { name: queue.to_owned() };
         self.ask(op::QueueDelete, &request).await.map(drop)
     }
 
-    /// Removes all messages of a queue and says how many.
+    /// Deletes all messages in a queue and returns the number deleted.
     ///
     /// # Errors
-    /// `queue-not-found`; see [`Error`].
+    /// Fails with `queue-not-found`; see [`Error`].
     pub async fn purge_queue(&self, queue: &str) -> Result<u64, Error> {
         let request = wire::QueueName { name: queue.to_owned() };
         let response = self.ask(op::QueuePurge, &request).await?;
         Ok(response.messages)
     }
 
-    /// Removes the messages of a lane, or those that match a filter, in steps. It returns how many,
-    /// and calls `watch` after each step. With `finished` it erases the selected records instead,
-    /// which needs version 0.1.2.
+    /// Deletes the messages in a lane, or those that match a filter, and returns the number
+    /// deleted.
+    ///
+    /// Works in batches and calls `watch` after each one. If `finished` is set, it erases the
+    /// matching records of finished messages instead, which requires broker version 0.1.2.
     ///
     /// # Errors
-    /// `queue-not-found`, `invalid-expression`, `unsupported` before version 0.1.1; see [`Error`].
-    /// What was removed before is gone.
+    /// Fails with `queue-not-found`, `invalid-expression`, or with `unsupported` if the broker is
+    /// older than 0.1.1; see [`Error`]. Deletions made before the error are not undone.
     pub async fn purge_messages(
         &self,
         mut purge: wire::MessagesPurge,
@@ -208,7 +221,7 @@ impl Client {
     /// Creates a consumer group that begins at `start_at`.
     ///
     /// # Errors
-    /// `group-exists`, `queue-not-found`, `invalid-name`; see [`Error`].
+    /// Fails with `group-exists`, `queue-not-found` or `invalid-name`; see [`Error`].
     pub async fn create_group(
         &self,
         queue: &str,
@@ -221,16 +234,16 @@ impl Client {
     /// Deletes a consumer group with its progress.
     ///
     /// # Errors
-    /// `group-not-found`, `queue-not-found`; see [`Error`].
+    /// Fails with `group-not-found` or `queue-not-found`; see [`Error`].
     pub async fn delete_group(&self, queue: &str, group: &str) -> Result<(), Error> {
         self.change_group(queue, group, GroupChange::Delete).await.map(drop)
     }
 
-    /// Moves a group; its leases, attempts and key locks end. On a queue it sees again at most what
-    /// is still stored.
+    /// Moves a consumer group to another position and clears its leases, attempt counts and
+    /// ordering key locks. Only messages that are still stored can be replayed.
     ///
     /// # Errors
-    /// `group-not-found`, `queue-not-found`; see [`Error`].
+    /// Fails with `group-not-found` or `queue-not-found`; see [`Error`].
     pub async fn seek_group(&self, queue: &str, group: &str, to: StartAt) -> Result<(), Error> {
         self.change_group(queue, group, GroupChange::Seek(to)).await.map(drop)
     }
@@ -238,17 +251,17 @@ impl Client {
     /// Settles everything up to and including `offset` for a group of a stream.
     ///
     /// # Errors
-    /// `wrong-mode` on a queue, `group-not-found`, `queue-not-found`; see [`Error`].
+    /// Fails with `wrong-mode` on a queue, `group-not-found`, `queue-not-found`; see [`Error`].
     pub async fn ack_through(&self, queue: &str, group: &str, offset: u64) -> Result<(), Error> {
         let request =
             wire::CommitOffset { queue: queue.to_owned(), group: group.to_owned(), offset };
         self.ask(op::CommitOffset, &request).await.map(drop)
     }
 
-    /// Looks at up to `max` stored messages from `from_seq` on without leasing them.
+    /// Reads up to `max` stored messages, starting at `from_seq`, without leasing them.
     ///
     /// # Errors
-    /// `queue-not-found`; see [`Error`].
+    /// Fails with `queue-not-found`; see [`Error`].
     pub async fn peek(&self, queue: &str, from_seq: u64, max: u32) -> Result<Vec<Peeked>, Error> {
         let request = wire::Peek {
             queue: queue.to_owned(),
@@ -262,20 +275,20 @@ impl Client {
         Ok(arrivals.into_iter().map(Peeked::new).collect())
     }
 
-    /// Why a message, an ordering key or a group does not move: an explanation for each group, or
-    /// one for the queue.
+    /// Explains why a message, an ordering key or a group is not making progress. Returns one
+    /// explanation per group, or one for the whole queue.
     ///
     /// # Errors
-    /// `queue-not-found`, `group-not-found`, `invalid-argument`; see [`Error`].
+    /// Fails with `queue-not-found`, `group-not-found` or `invalid-argument`; see [`Error`].
     pub async fn explain(&self, explain: Explain) -> Result<Vec<Explanation>, Error> {
         let response = self.ask(op::Explain, &explain).await?;
         Ok(response.explanations)
     }
 
-    /// Who has changed what, and who was refused: the newest records first, a part at a time.
+    /// Returns a page of the audit trail of changes and refused requests, newest first.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// Fails if the broker refuses the request or the connection is lost; see [`Error`].
     pub async fn audit(&self, audit: Audit) -> Result<AuditRecords, Error> {
         self.ask(op::Audit, &audit).await
     }
@@ -284,14 +297,16 @@ impl Client {
     /// active. Creates the queue if need be.
     ///
     /// # Errors
-    /// `schema-invalid`, `type-not-found`, `schema-incompatible`; see [`Error`].
+    /// Fails with `schema-invalid`, `type-not-found` or `schema-incompatible`; see [`Error`].
     pub async fn register_schema(&self, schema: NewSchema) -> Result<Schema, Error> {
         self.register_schema_with_rules(schema, None, false).await
     }
 
-    /// The same, but only what breaks a client that the broker knows is refused. If it has known
-    /// its clients for less than 30 days, the queue's rule decides, and
-    /// [`Schema::untrusted_because`] says why.
+    /// Like [`Client::register_schema`], but refuses only changes that break a client known to the
+    /// broker.
+    ///
+    /// If the broker has tracked its clients for less than 30 days, it applies the queue's
+    /// compatibility rule instead and reports why in [`Schema::untrusted_because`].
     ///
     /// # Errors
     /// See [`Client::register_schema`].
@@ -329,8 +344,8 @@ impl Client {
         self.register_contract(&request).await
     }
 
-    /// Registers a schema with all that the protocol offers, such as the type of results. The
-    /// request may get more fields.
+    /// Registers a schema from a raw protocol request, which exposes every option, including the
+    /// result type. The request may gain fields in later versions.
     ///
     /// # Errors
     /// See [`Client::register_schema`]; `unsupported` if the broker is too old for value rules or a
@@ -345,10 +360,10 @@ impl Client {
         Schema::from_wire(self.ask_needing(result.or(rules), op::SchemaRegister, request).await?)
     }
 
-    /// A version of a queue's contract; `None`: the active one.
+    /// Returns a version of a queue's contract, or the active version if `version` is `None`.
     ///
     /// # Errors
-    /// `schema-not-found`, `queue-not-found`; see [`Error`].
+    /// Fails with `schema-not-found` or `queue-not-found`; see [`Error`].
     pub async fn schema(&self, queue: &str, version: Option<u32>) -> Result<Schema, Error> {
         let request = wire::SchemaGet {
             queue: queue.to_owned(),
@@ -359,10 +374,10 @@ impl Client {
         Schema::from_wire(response)
     }
 
-    /// The version of a queue's contract with that fingerprint.
+    /// Returns the version of a queue's contract with that fingerprint.
     ///
     /// # Errors
-    /// `schema-not-found`, `queue-not-found`; see [`Error`].
+    /// Fails with `schema-not-found` or `queue-not-found`; see [`Error`].
     pub async fn schema_by_fingerprint(
         &self,
         queue: &str,
@@ -377,11 +392,11 @@ impl Client {
         Schema::from_wire(response)
     }
 
-    /// Makes a version active again, after the compatibility check unless `force`; a retired one is
-    /// taken back.
+    /// Activates an existing contract version, even a retired one. Set `force` to override the
+    /// compatibility check.
     ///
     /// # Errors
-    /// `schema-incompatible`, `schema-not-found`, `queue-not-found`; see [`Error`].
+    /// Fails with `schema-incompatible`, `schema-not-found` or `queue-not-found`; see [`Error`].
     pub async fn activate_schema(
         &self,
         queue: &str,
@@ -391,8 +406,8 @@ impl Client {
         self.activate_schema_for(queue, version, force, "").await
     }
 
-    /// The same, but only what breaks a client that the broker knows is refused; see
-    /// [`Client::register_schema_for_known_clients`].
+    /// Like [`Client::activate_schema`], but refuses only changes that break a client known to the
+    /// broker. See [`Client::register_schema_for_known_clients`].
     ///
     /// # Errors
     /// See [`Client::activate_schema`].
@@ -421,11 +436,12 @@ impl Client {
         Schema::from_wire(response)
     }
 
-    /// Has the publishers of a version refused, until it is active again.
+    /// Retires a contract version. The broker refuses publishes that use it until it is activated
+    /// again.
     ///
     /// # Errors
-    /// `invalid-argument` for the active version, `schema-not-found`, `queue-not-found`; see
-    /// [`Error`].
+    /// Fails with `invalid-argument` for the active version, `schema-not-found`, `queue-not-found`;
+    /// see [`Error`].
     pub async fn retire_schema(&self, queue: &str, version: u32) -> Result<Schema, Error> {
         let request = wire::SchemaSelect {
             queue: queue.to_owned(),
@@ -436,38 +452,38 @@ impl Client {
         Schema::from_wire(response)
     }
 
-    /// Takes a queue's contract away, all versions of it; its messages stay.
+    /// Deletes all versions of a queue's contract. The queue keeps its messages.
     ///
     /// # Errors
-    /// `schema-not-found`, `queue-not-found`; see [`Error`].
+    /// Fails with `schema-not-found` or `queue-not-found`; see [`Error`].
     pub async fn delete_schema(&self, queue: &str) -> Result<(), Error> {
         let request = wire::QueueName { name: queue.to_owned() };
         self.ask(op::SchemaDelete, &request).await.map(drop)
     }
 
-    /// Who publishes to a queue and consumes from it, with which version, now and in the last 30
-    /// days.
+    /// Lists the queue's publishers and consumers of the last 30 days, with their contract
+    /// versions.
     ///
     /// # Errors
-    /// `queue-not-found`; see [`Error`].
+    /// Fails with `queue-not-found`; see [`Error`].
     pub async fn schema_clients(&self, queue: &str) -> Result<Vec<SchemaClient>, Error> {
         let request = wire::QueueName { name: queue.to_owned() };
         let response = self.ask(op::SchemaClients, &request).await?;
         Ok(response.clients)
     }
 
-    /// The active version of every contract.
+    /// Returns the active version of every contract.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// Fails if the broker refuses the request or the connection is lost; see [`Error`].
     pub async fn list_schemas(&self) -> Result<Vec<SchemaVersion>, Error> {
         self.schema_list(wire::SchemaList { all_versions: false, queue: String::new() }).await
     }
 
-    /// Every version of one queue's contract.
+    /// Returns every version of one queue's contract.
     ///
     /// # Errors
-    /// `queue-not-found`; see [`Error`].
+    /// Fails with `queue-not-found`; see [`Error`].
     pub async fn schema_versions(&self, queue: &str) -> Result<Vec<SchemaVersion>, Error> {
         self.schema_list(wire::SchemaList { all_versions: true, queue: queue.to_owned() }).await
     }

@@ -1,17 +1,16 @@
-//! How long to wait before connecting again: exponential with full jitter. Knows no connection and
-//! no clock.
+//! Reconnect delays: exponential backoff with full jitter.
 
 use std::time::Duration;
 
 use crate::builder::Reconnect;
 
-/// A connection that lasted so long was a good one; the waits start small again after it.
+/// The backoff resets after a connection has lasted this long.
 const GOOD_CONNECTION: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(crate) struct Backoff {
     policy: Reconnect,
-    /// The wait is between zero and `first` times two to this.
+    /// The delay is between zero and `first * 2^doublings`.
     doublings: u32,
     failures: u32,
 }
@@ -21,7 +20,7 @@ impl Backoff {
         Backoff { policy, doublings: 0, failures: 0 }
     }
 
-    /// The wait before the next attempt; `None` when there have been enough.
+    /// Returns the next delay, or `None` when the attempts are exhausted.
     pub(crate) fn next(&mut self) -> Option<Duration> {
         if self.policy.attempts.is_some_and(|attempts| self.failures >= attempts) {
             return None;
@@ -33,12 +32,12 @@ impl Backoff {
         Some(Duration::from_micros(rand::random_range(0..=micros)))
     }
 
-    /// An attempt succeeded. The waits stay long until the connection has proved good.
+    /// Resets the failure count. The delay resets only once the connection has proved stable.
     pub(crate) fn connected(&mut self) {
         self.failures = 0;
     }
 
-    /// A connection ended after so long.
+    /// Records how long a lost connection lasted.
     pub(crate) fn connected_for(&mut self, lasted: Duration) {
         if lasted >= GOOD_CONNECTION {
             self.doublings = 0;

@@ -1,5 +1,5 @@
-//! A backup of all data of a broker, part by part. The client does not know what the bytes mean:
-//! `qwer-q restore` reads them.
+//! Downloads a broker backup in parts. The bytes are opaque to the client; `qwer-q restore` reads
+//! them.
 
 use qwerq_proto::{op, wire};
 
@@ -7,22 +7,22 @@ use crate::client::Client;
 use crate::error::Error;
 
 impl Client {
-    /// The next part of a backup's file. `offset` is the number of bytes that came before, so 0
-    /// begins a backup. Ask for each part within 30 s. After the last one call
+    /// Downloads the next part of a backup file. `offset` is the number of bytes received so far,
+    /// so 0 starts a new backup. Ask for each part within 30 s. After the last one call
     /// [`Client::backup_stored`]. A lost connection ends the backup.
     ///
     /// # Errors
-    /// `overloaded` while another backup runs, `storage-full`, `timeout` after a longer wait; see
-    /// [`Error`].
+    /// Fails with `overloaded` while another backup runs, `storage-full`, `timeout` after a longer
+    /// wait; see [`Error`].
     pub async fn backup_part(&self, offset: u64) -> Result<wire::BackupPart, Error> {
         self.ask(op::Backup, &wire::Backup { offset, stored: false }).await
     }
 
-    /// Tells the broker that the whole file of `bytes` bytes is stored. Only then does it count as
-    /// the last whole backup.
+    /// Confirms that the complete backup file of `bytes` bytes is stored. Only then does the broker
+    /// record a successful backup.
     ///
     /// # Errors
-    /// `invalid-argument` when parts are left; see [`Error`].
+    /// Fails with `invalid-argument` when parts are left; see [`Error`].
     pub async fn backup_stored(&self, bytes: u64) -> Result<(), Error> {
         let request = wire::Backup { offset: bytes, stored: true };
         self.ask(op::Backup, &request).await.map(drop)

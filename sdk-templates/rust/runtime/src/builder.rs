@@ -1,5 +1,4 @@
-//! How to connect: addresses, identity, windows, patience. Ends in a [`Client`]; the connection
-//! itself lives in `connection`.
+//! Configuration of a [`Client`]: addresses, identity, publish window and timeouts.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,7 +14,21 @@ use crate::identity;
 use crate::tls::Tls;
 use crate::wire_time::YEAR;
 
-/// Settings of a client, from [`Client::builder`].
+/// Configures and connects a [`Client`]. Created by [`Client::builder`].
+///
+/// ```no_run
+/// # async fn example() -> Result<(), qwerq::Error> {
+/// use std::time::Duration;
+///
+/// let client = qwerq::Client::builder("localhost:9876")
+///     .name("billing")
+///     .wait(Duration::from_secs(30))
+///     .connect()
+///     .await?;
+/// client.close().await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone)]
 pub struct ClientBuilder {
     pub(crate) addresses: Seeds,
@@ -31,31 +44,32 @@ pub struct ClientBuilder {
     pub(crate) grace: Duration,
     pub(crate) reconnect: Reconnect,
     pub(crate) dial: Dial,
-    /// None: everybody on the way can read along.
+    /// `None` for plaintext connections.
     pub(crate) tls: Option<Tls>,
     pub(crate) any_node: bool,
     pub(crate) hooks: HookList,
     pub(crate) log_to_stderr: bool,
 }
 
-/// Has the broker's token, unless the program gives one.
+/// The environment variable that holds the default token.
 const TOKEN_SETTING: &str = "QWERQ_AUTH_TOKEN";
 
-/// The token of the environment. A file that it was read from may have begun with a mark and ended
-/// in a line end.
+/// Reads the token from the environment, trimming any byte order mark or line ending left from a
+/// file.
 fn token_of_environment() -> Secret {
     std::env::var(TOKEN_SETTING).unwrap_or_default().trim_matches(['\u{feff}', '\r', '\n']).into()
 }
 
-/// How a client behaves when its connection is lost: exponential backoff with full jitter, so that
-/// many clients do not come back at once.
+/// The reconnect policy: exponential backoff with full jitter, so that clients do not all reconnect
+/// at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reconnect {
-    /// The first wait is between 0 and this.
+    /// The upper bound of the first random delay. Defaults to 100 ms.
     pub first: Duration,
-    /// Later waits are between 0 and at most this.
+    /// The upper bound of all later delays. Defaults to 10 s.
     pub max: Duration,
-    /// Consecutive attempts before the client closes with [`Error::Connect`]; `None`: never.
+    /// The number of consecutive failed attempts after which the client closes with
+    /// [`Error::Connect`]. Defaults to `None`, which retries forever.
     pub attempts: Option<u32>,
 }
 
@@ -70,7 +84,7 @@ impl Default for Reconnect {
 }
 
 impl Reconnect {
-    /// A lost connection closes the client.
+    /// Returns a policy that closes the client when its connection is lost.
     #[must_use]
     pub fn never() -> Reconnect {
         Reconnect { attempts: Some(0), ..Reconnect::default() }
@@ -101,8 +115,8 @@ impl ClientBuilder {
         builder.address(address)
     }
 
-    /// More nodes of the cluster: any one that answers leads to the one that serves. One address,
-    /// or several with commas in between.
+    /// Adds the address of a cluster node, or a comma-separated list of them. Any reachable node
+    /// redirects the client to the leader.
     #[must_use]
     pub fn address(mut self, address: impl Into<String>) -> ClientBuilder {
         for address in addresses::addresses(&address.into()) {
@@ -117,64 +131,65 @@ impl ClientBuilder {
         self
     }
 
-    /// Speaks TLS, as it does when an address begins with `qwerqs://`: with every node, also with
-    /// those that a node names. Trusted are the authorities of the file that the variable
-    /// `QWERQ_TLS_CA` names, or else those of the system.
+    /// Enables TLS for all nodes, including redirect targets. A `qwerqs://` address has the same
+    /// effect. Trusts the CAs in the file named by `QWERQ_TLS_CA`, or the system's CAs if that is
+    /// unset.
     #[must_use]
     pub fn tls(mut self) -> ClientBuilder {
         self.tls.get_or_insert_default();
         self
     }
 
-    /// Speaks TLS, and trusts the certificates in this PEM file only: that of the authority that
-    /// signed the broker's, or the broker's own.
+    /// Enables TLS and trusts only the certificates in this PEM file, which holds either the CA's
+    /// certificate or the broker's own.
     #[must_use]
     pub fn tls_ca(mut self, file: impl Into<PathBuf>) -> ClientBuilder {
         self.tls.get_or_insert_default().ca = Some(file.into());
         self
     }
 
-    /// Speaks TLS, and expects a certificate for this name instead of that of the address.
+    /// Enables TLS and verifies the broker's certificate against `name`. Defaults to the host in
+    /// the address.
     #[must_use]
     pub fn tls_server_name(mut self, name: impl Into<String>) -> ClientBuilder {
         self.tls.get_or_insert_default().server_name = Some(name.into());
         self
     }
 
-    /// Stays with whichever node of a cluster answers. One that does not lead answers questions
-    /// about the cluster only; see [`Client::cluster_status`].
+    /// Stays connected to the first cluster node that answers instead of following it to the
+    /// leader. A follower only answers requests about the cluster; see [`Client::cluster_status`].
     #[must_use]
     pub fn any_node(mut self) -> ClientBuilder {
         self.any_node = true;
         self
     }
 
-    /// The broker's auth token. Default: what the variable `QWERQ_AUTH_TOKEN` says.
+    /// Sets the authentication token. Defaults to the `QWERQ_AUTH_TOKEN` environment variable.
     #[must_use]
     pub fn token(mut self, token: impl Into<String>) -> ClientBuilder {
         self.token = Secret::from(token.into());
         self
     }
 
-    /// The name that the broker shows for this client. Default: the variable `OTEL_SERVICE_NAME`,
-    /// else the program's file, which Cargo names after the package.
+    /// Sets the name that the broker shows for this client. Defaults to `OTEL_SERVICE_NAME` if set,
+    /// otherwise to the executable's file name.
     #[must_use]
     pub fn name(mut self, name: impl Into<String>) -> ClientBuilder {
         self.name = name.into();
         self
     }
 
-    /// The version that the broker shows for this client, such as `env!("CARGO_PKG_VERSION")`.
-    /// Default: `service.version` of the variable `OTEL_RESOURCE_ATTRIBUTES`, else, with the
-    /// `connect` of generated code, that of the package.
+    /// Sets the version that the broker shows for this client, such as `env!("CARGO_PKG_VERSION")`.
+    /// Defaults to `service.version` in `OTEL_RESOURCE_ATTRIBUTES`. The generated `connect`
+    /// function falls back to the package version.
     #[must_use]
     pub fn version(mut self, version: impl Into<String>) -> ClientBuilder {
         self.version = version.into();
         self
     }
 
-    /// The package that generated code is compiled in. When the program is called like it, the
-    /// package's version is the program's.
+    /// Uses the package's version as the client version if the executable is named after the
+    /// package. Called by generated code.
     #[doc(hidden)]
     #[must_use]
     pub fn package(mut self, name: Option<&str>, version: Option<&str>) -> ClientBuilder {
@@ -186,102 +201,104 @@ impl ClientBuilder {
         self
     }
 
-    /// Messages that may be published and not yet acknowledged; beyond it publishers wait. Default:
-    /// 1,024.
+    /// Sets the maximum number of published messages awaiting confirmation. Further publishes wait.
+    /// Defaults to 1,024.
     #[must_use]
     pub fn publish_window(mut self, messages: usize) -> ClientBuilder {
         self.publish_window = messages.max(1);
         self
     }
 
-    /// Payload bytes that may be published and not yet acknowledged; beyond it publishers wait.
-    /// Default: 16 MiB.
+    /// Sets the maximum number of published payload bytes awaiting confirmation. Further publishes
+    /// wait. Defaults to 16 MiB.
     #[must_use]
     pub fn publish_window_bytes(mut self, bytes: usize) -> ClientBuilder {
         self.publish_window_bytes = bytes.max(1);
         self
     }
 
-    /// How often this side says something at least. Default, and at most: what the broker says (10
-    /// s). The broker's silence is judged by its own interval: twice that ends the connection.
+    /// Sets how often an idle client sends a heartbeat. The broker's interval (10 s) is both the
+    /// default and the maximum. Regardless of this setting, the client disconnects when the broker
+    /// is silent for twice the broker's interval.
     #[must_use]
     pub fn heartbeat(mut self, interval: Duration) -> ClientBuilder {
         self.heartbeat = Some(interval);
         self
     }
 
-    /// How long one attempt to connect may take, HELLO included. Default: 5 s.
+    /// Sets the timeout for one connection attempt, including the handshake. Defaults to 5 s.
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> ClientBuilder {
         self.connect_timeout = timeout;
         self
     }
 
-    /// How long the first connect goes on trying while no broker answers, so that services and
-    /// their broker may start in any order. A broker that refuses the client ends it at once.
-    /// Default: one attempt; [`App::connect`](crate::App::connect) waits for 30 s.
+    /// Sets how long the initial connect retries while no broker is reachable, so that services and
+    /// the broker can start in any order. A refusal from the broker fails immediately. Defaults to
+    /// a single attempt; [`App::connect`](crate::App::connect) waits 30 s.
     #[must_use]
     pub fn wait(mut self, wait: Duration) -> ClientBuilder {
         self.wait = wait.min(YEAR);
         self
     }
 
-    /// How long a lease is renewed at most, from its delivery; when it then runs out, the message
-    /// goes back to the queue and an app cancels its handler. Default: 12 h.
+    /// Sets how long after delivery the client keeps renewing a lease. When the lease then expires,
+    /// the message returns to the queue and an app cancels its handler. Defaults to 12 h.
     #[must_use]
     pub fn max_lease(mut self, limit: Duration) -> ClientBuilder {
         self.max_lease = limit.min(YEAR);
         self
     }
 
-    /// How long [`Client::close`] waits for deliveries and calls that the program still works on.
-    /// Default: 25 s, a little less than container engines and Kubernetes wait before they kill a
-    /// process.
+    /// Sets how long [`Client::close`] waits for deliveries and calls that are still being
+    /// processed. Defaults to 25 s, a little less than container engines and Kubernetes wait before
+    /// they kill a process.
     #[must_use]
     pub fn grace(mut self, grace: Duration) -> ClientBuilder {
         self.grace = grace.min(YEAR);
         self
     }
 
-    /// What to do when the connection is lost. Default: come back for ever.
+    /// Sets the reconnect policy. By default the client retries forever.
     #[must_use]
     pub fn reconnect(mut self, policy: Reconnect) -> ClientBuilder {
         self.reconnect = policy;
         self
     }
 
-    /// Adds functions that run around every publish and around every handler of an app. The first
-    /// ones are the outermost.
+    /// Adds hooks (middleware) that run around every publish and every app handler. Hooks added
+    /// first are outermost.
     #[must_use]
     pub fn hooks(mut self, hooks: impl Hooks) -> ClientBuilder {
         self.hooks.add(hooks);
         self
     }
 
-    /// Whether the client writes its warnings to stderr while the program has no `tracing`
-    /// subscriber. Default: it does.
+    /// Sets whether warnings go to stderr when the program has no `tracing` subscriber. Defaults to
+    /// `true`.
     #[must_use]
     pub fn log_to_stderr(mut self, is_on: bool) -> ClientBuilder {
         self.log_to_stderr = is_on;
         self
     }
 
-    /// Opens connections by `dial` instead of TCP: through a proxy, or to a broker in the same
-    /// process.
+    /// Sets a custom transport, for example to reach a proxy or an in-process broker. Defaults to
+    /// TCP.
     #[must_use]
     pub fn dial(mut self, dial: Dial) -> ClientBuilder {
         self.dial = dial;
         self
     }
 
-    /// Connects and says HELLO. Tries each address once, or for as long as [`ClientBuilder::wait`]
-    /// says, in random order, and goes to the leader that a node names; while a cluster has no
-    /// leader it keeps trying for ten seconds.
+    /// Connects to the broker and performs the handshake.
+    ///
+    /// Tries the addresses in random order and follows redirects to the leader. Each address is
+    /// tried once unless [`ClientBuilder::wait`] is set. While a cluster has no leader, it retries
+    /// for 10 s.
     ///
     /// # Errors
-    /// [`Error::Connect`] when no broker answers, or none that leads; [`Error::Refused`] when one
-    /// does but refuses the token; [`Error::Protocol`] when it shares no protocol version with this
-    /// client.
+    /// Fails with [`Error::Connect`] if no broker or leader is reachable, [`Error::Refused`] if the
+    /// token is rejected, or [`Error::Protocol`] if client and broker share no protocol version.
     pub async fn connect(self) -> Result<Client, Error> {
         Client::connect_with(self).await
     }

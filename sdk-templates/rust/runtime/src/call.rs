@@ -1,5 +1,4 @@
-//! Request and reply through a queue: `call` asks, `serve` answers. Nothing is stored; deadlines
-//! end everything.
+//! Request/reply over a queue. Calls are never stored, and each has a deadline.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,17 +17,17 @@ use crate::message::{Headers, Message};
 use crate::subscription_buffer::SubscriptionBuffer;
 use crate::wire_time::millis;
 
-/// How to serve calls.
+/// Options for [`Client::serve`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ServeOptions {
-    /// Calls that this responder takes on at once. 0: 32.
+    /// The maximum number of calls handled concurrently. Defaults to 32 if 0.
     pub concurrency: u32,
     /// The fingerprint of the contract that the responder was generated from.
     pub contract: Option<[u8; 32]>,
 }
 
 impl ServeOptions {
-    /// Calls at once, with the default put in.
+    /// Returns the effective concurrency.
     pub(crate) fn at_once(&self) -> usize {
         let concurrency =
             if self.concurrency == 0 { CONCURRENCY_DEFAULT } else { self.concurrency };
@@ -48,28 +47,39 @@ pub struct Replied {
     pub schema_version: u32,
 }
 
-/// Calls that a responder takes on at once that does not say; the broker's default.
+/// The default responder concurrency, matching the broker's.
 pub(crate) const CONCURRENCY_DEFAULT: u32 = 32;
 
-/// How long a call waits that does not say; the broker's default.
+/// The default call timeout, matching the broker's.
 pub(crate) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 
 /// The longest that the broker lets a call wait.
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// How much longer than the deadline a caller waits for the broker's word on it, which says more
-/// than silence does.
+/// Extra time after the deadline to wait for the broker's more informative timeout error.
 const LAST_WORD: Duration = Duration::from_millis(250);
 
 impl Client {
-    /// Asks whoever serves `queue` and waits for the reply, at most `timeout` and a moment for the
-    /// broker to say that it has passed. 0 is the broker's 30 s. Dropping the future cancels the
-    /// call.
+    /// Sends a request to a responder on `queue` and waits for the reply.
+    ///
+    /// Waits up to `timeout`, plus 250 ms for the broker to report the timeout. A zero `timeout`
+    /// selects the default of 30 s. Dropping the future cancels the call.
+    ///
+    /// ```no_run
+    /// # async fn example(client: qwerq::Client) -> Result<(), qwerq::Error> {
+    /// use std::time::Duration;
+    /// use qwerq::Message;
+    ///
+    /// let reply = client.call("echo", Message::new("hello"), Duration::from_secs(5)).await?;
+    /// println!("{:?}", reply.payload);
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
-    /// [`Error::Unavailable`] with `no-responders`, `responder-lost`, `overloaded` or `timeout`;
-    /// [`Error::Refused`] when request or reply break the contract, or with what the responder
-    /// answered.
+    /// Fails with [`Error::Unavailable`] (`no-responders`, `responder-lost`, `overloaded` or
+    /// `timeout`), [`Error::Refused`] if the request or reply violates the contract, or the error
+    /// that the responder returned.
     pub async fn call(
         &self,
         queue: &str,
@@ -119,17 +129,31 @@ impl Client {
 
     /// Serves the calls of a queue, which need not exist: nothing is stored.
     ///
+    /// ```no_run
+    /// # async fn example(client: qwerq::Client) -> Result<(), qwerq::Error> {
+    /// use qwerq::{Message, ServeOptions};
+    ///
+    /// let mut calls = client.serve("echo", ServeOptions::default()).await?;
+    /// while let Some(call) = calls.next().await {
+    ///     let call = call?;
+    ///     let reply = Message::new(call.payload.clone());
+    ///     call.reply(reply)?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
-    /// `reply-type-missing`; in strict mode also `contract-required`; see [`Error`].
+    /// Fails with `reply-type-missing`; in strict mode also `contract-required`; see [`Error`].
     pub async fn serve(&self, queue: &str, options: ServeOptions) -> Result<Responder, Error> {
         Responder::open(self, queue, options).await
     }
 }
 
-/// What a responder says of a call that it will not begin.
+/// Builds the response that declines a call before it has started.
 pub(crate) fn not_started(call_id: Bytes) -> wire::CallResponse {
     let error = ErrorCode::ResponderLost
-        .with("the responder stopped before it began with this call; call again");
+        .with("the responder stopped before it started this call; retry the call");
     wire::CallResponse {
         call_id,
         error: Some(error),
@@ -138,8 +162,10 @@ pub(crate) fn not_started(call_id: Bytes) -> wire::CallResponse {
     }
 }
 
-/// Yields the calls of a queue. It is opened again after every reconnect; calls of the lost
-/// connection vanish from it, their callers have been told.
+/// A stream of incoming calls on a queue, created by [`Client::serve`].
+///
+/// It resubscribes after a reconnect. Calls buffered from the lost connection are discarded, and
+/// their callers receive an error.
 #[derive(Debug)]
 pub struct Responder {
     client: ConsumerHandle,
@@ -166,8 +192,8 @@ impl Responder {
         }
     }
 
-    /// The next call. `None` when serving has ended; before that, once, the error that ended it, if
-    /// any. Cancel safe.
+    /// Waits for the next call. Returns `None` once serving has ended. If an error ended it, that
+    /// error is returned first. Cancel safe.
     pub async fn next(&mut self) -> Option<Result<Call, Error>> {
         if !self.ready.is_empty() {
             crate::turn::before_handler(self.shared(), 1).await;
@@ -191,19 +217,18 @@ impl Responder {
         self.client.shared()
     }
 
-    /// Asks for no more calls. [`Responder::next`] gives those that are on their way still, and
-    /// then nothing.
+    /// Unsubscribes. [`Responder::next`] still yields calls that are already in transit.
     pub(crate) fn leave(&mut self) {
         if !std::mem::replace(&mut self.over, true) {
             self.client.unsubscribe_and_forget(self.buffer.number);
         }
     }
 
-    /// Stops serving. Calls that were handed out can still be replied to, the others go to another
+    /// Stops serving. Calls already received can still be answered. Buffered calls go to another
     /// responder.
     ///
     /// # Errors
-    /// [`Error::Disconnected`] or [`Error::Closed`].
+    /// Fails with [`Error::Disconnected`] or [`Error::Closed`].
     pub async fn close(mut self) -> Result<(), Error> {
         if std::mem::replace(&mut self.over, true) {
             return Ok(());
@@ -214,7 +239,7 @@ impl Responder {
 }
 
 impl Responder {
-    /// Nobody will take a call from here any more.
+    /// Closes the buffer and declines the calls in it.
     fn turn_away_waiting(&mut self) {
         self.buffer.end(None);
         self.ready.drain(..).chain(self.buffer.clear()).for_each(Call::turn_away);
@@ -228,7 +253,7 @@ impl Drop for Responder {
     }
 }
 
-/// What a handler may know of a call beside its request.
+/// The metadata of a call, passed to its handler with the request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CallInfo {
@@ -241,14 +266,15 @@ pub struct CallInfo {
 }
 
 impl CallInfo {
-    /// Time until the caller stops waiting.
+    /// Returns the time left until the caller's deadline.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
 }
 
-/// A question that waits for its reply. Dropped without one, the caller is told so.
+/// An incoming request that awaits a reply. If it is dropped without one, the caller receives an
+/// error.
 #[derive(Debug)]
 #[non_exhaustive]
 #[must_use = "the caller waits for a reply"]
@@ -286,13 +312,13 @@ impl Call {
         }
     }
 
-    /// Time until the caller stops waiting.
+    /// Returns the time left until the caller's deadline.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
-    /// What a handler may know of the call beside its request.
+    /// Returns the call's headers, schema version and deadline.
     #[must_use]
     pub fn info(&self) -> CallInfo {
         CallInfo {
@@ -302,11 +328,11 @@ impl Call {
         }
     }
 
-    /// Replies.
+    /// Sends the reply to the caller.
     ///
     /// # Errors
-    /// [`Error::Closed`]; `message-too-large` if no frame can carry the reply, and the caller gets
-    /// that error too. A reply that comes too late is discarded by the broker.
+    /// Fails with [`Error::Closed`], or with `message-too-large` if the reply exceeds the frame
+    /// limit, which the caller also receives. The broker discards late replies.
     pub fn reply(self, reply: Message) -> Result<(), Error> {
         let response = wire::CallResponse {
             payload: reply.payload,
@@ -316,23 +342,23 @@ impl Call {
         self.answer(response)
     }
 
-    /// Replies that the request cannot be served.
+    /// Sends an error to the caller instead of a reply.
     ///
     /// # Errors
-    /// [`Error::Closed`].
+    /// Fails with [`Error::Closed`].
     pub fn fail(self, code: ErrorCode, message: impl Into<String>) -> Result<(), Error> {
-        // The message is the responder's own, so it is not cut as those of the broker are.
+        // Avoid `with`, which would truncate the responder's message.
         let error = wire::Error { message: message.into(), ..code.with("") };
         self.answer(wire::CallResponse { error: Some(error), ..wire::CallResponse::default() })
     }
 
-    /// Says that nothing was begun, so that the broker gives the call to another responder. One of
-    /// a5a4c78 passes the error on.
+    /// Declines the call, so that the broker routes it to another responder. Release a5a4c78
+    /// forwards the error to the caller instead.
     pub(crate) fn turn_away(self) {
         if self.remaining().is_zero() {
             return;
         }
-        // Without a connection the caller has been told already.
+        // If the connection is gone, the caller has already received an error.
         let _ = self.answer(not_started(Bytes::new()));
     }
 
@@ -351,8 +377,10 @@ impl Call {
             return shared.post(Opcode::CallResponse, response.encode_to_vec());
         }
         // The broker would close the connection, and end all other calls and leases with it.
-        let text =
-            format!("the reply has {bytes} bytes, and one frame carries {room}; reply with less");
+        let text = format!(
+            "the reply has {bytes} bytes, which exceeds the frame limit of {room}; send a \
+                smaller reply"
+        );
         let refusal = wire::CallResponse {
             call_id: response.call_id,
             error: Some(ErrorCode::MessageTooLarge.with(&*text)),
@@ -366,13 +394,13 @@ impl Call {
 impl Drop for Call {
     fn drop(&mut self) {
         if !self.answered {
-            // Clocks differ by a moment: the caller may still wait, and should hear what it would
-            // hear a moment later.
+            // The caller's clock may lag slightly, so report the timeout that it is about to see
+            // anyway.
             let error = match self.remaining().is_zero() {
                 true => ErrorCode::Timeout.with("the deadline passed before the responder replied"),
                 false => ErrorCode::Internal.with("the responder dropped the call without a reply"),
             };
-            // Whoever is disconnected or closed has lost the caller already.
+            // If the connection is gone, the caller has already received an error.
             let _ = self
                 .send(wire::CallResponse { error: Some(error), ..wire::CallResponse::default() });
         }

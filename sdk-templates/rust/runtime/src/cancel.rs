@@ -11,22 +11,33 @@ use crate::id::MessageId;
 use crate::queue::Queue;
 
 impl Client {
-    /// Removes the delayed message with that [delay key](crate::PublishOptions::delay_key). `true`:
-    /// it is removed, and nobody gets it. `false`: the queue has no such message, or the message is
-    /// due already.
+    /// Cancels the delayed message with this [delay key](crate::PublishOptions::delay_key). Returns
+    /// `true` if it was removed, or `false` if it does not exist or is already due.
     ///
-    /// It first waits for the results of what this client has submitted to the queue, so it
-    /// overtakes no publish.
+    /// Waits for this client's pending publishes to the queue first, so the cancellation cannot
+    /// overtake them.
+    ///
+    /// ```no_run
+    /// # async fn example(client: qwerq::Client) -> Result<(), qwerq::Error> {
+    /// use std::time::Duration;
+    /// use qwerq::Message;
+    ///
+    /// let reminder = Message::new("cart 7").delay(Duration::from_secs(3600)).delay_key("cart-7");
+    /// client.publish("reminders", reminder).await?;
+    /// assert!(client.cancel("reminders", "cart-7").await?);
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
-    /// `queue-not-found`, `invalid-argument`, `unsupported` if the broker is too old. After
-    /// [`Error::Disconnected`] the message may be removed or not. Cancel it again to make sure;
-    /// `false` can then mean that the first request has removed it.
+    /// Fails with `queue-not-found`, `invalid-argument`, or with `unsupported` if the broker is too
+    /// old. After [`Error::Disconnected`] the message may or may not have been removed. Cancel it
+    /// again to make sure; `false` can then mean that the first request has removed it.
     pub async fn cancel(&self, queue: &str, delay_key: &str) -> Result<bool, Error> {
         if delay_key.is_empty() {
             return Err(Error::local(
                 ErrorCode::InvalidArgument,
-                "the delay key is empty; give the key that the message was published with",
+                "the delay key is empty; pass the key that the message was published with",
             ));
         }
         check_length("delay key", delay_key, DELAY_KEY_BYTES_MAX)?;
@@ -38,8 +49,8 @@ impl Client {
         .await
     }
 
-    /// The same for the delayed message with that id. The broker searches for it, so a delay key is
-    /// faster.
+    /// Like [`Client::cancel`], but selects the message by id. This is slower, because the broker
+    /// must search for it.
     ///
     /// # Errors
     /// See [`Client::cancel`].
@@ -60,7 +71,7 @@ impl Client {
 }
 
 impl<M: prost::Message + Default> Queue<M> {
-    /// Removes the delayed message with that delay key, and says whether there was one.
+    /// Removes the delayed message with that delay key, and returns whether there was one.
     ///
     /// # Errors
     /// See [`Client::cancel`].
@@ -68,7 +79,7 @@ impl<M: prost::Message + Default> Queue<M> {
         self.publisher().client().cancel(self.contract().queue, delay_key).await
     }
 
-    /// Removes the delayed message with that id, and says whether there was one.
+    /// Removes the delayed message with that id, and returns whether there was one.
     ///
     /// # Errors
     /// See [`Client::cancel`].

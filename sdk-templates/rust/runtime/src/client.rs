@@ -1,6 +1,5 @@
-//! The client: a cheap handle to one connection that comes back by itself. Every call here is one
-//! hop to `publisher`, `subscription`, `admin` or `call`; the connection itself lives in
-//! `connection` and `session`.
+//! The client handle. Its methods delegate to `publisher`, `subscription`, `admin` and `call`. The
+//! connection is managed by `connection` and `session`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -45,8 +44,8 @@ use crate::wire_time::{YEAR, millis};
 /// A connection to a broker. Cheap to clone; all clones share the connection and the publish
 /// window.
 ///
-/// When the last clone (publishers and subscriptions included) is dropped, what was published and
-/// settled still goes out; use [`Client::close`] to know that it has.
+/// Pending publishes and settlements are still sent after the last clone is dropped, counting those
+/// in publishers and subscriptions. Call [`Client::close`] to wait for their confirmation.
 ///
 /// The client lives on the runtime that connected it. When that runtime ends, as at the end of
 /// `main`, the client waits up to 5 s until the broker has confirmed what was published and
@@ -77,7 +76,7 @@ impl Drop for Handle {
     }
 }
 
-/// The fields that a consumer reads; `None`: all. See [`Contract::READS`].
+/// The fields that a consumer reads, or `None` for all fields. See [`Contract::READS`].
 pub(crate) type Reads = Option<&'static [&'static str]>;
 
 pub(crate) fn reads_to_wire(reads: Reads) -> Option<wire::Reads> {
@@ -86,29 +85,38 @@ pub(crate) fn reads_to_wire(reads: Reads) -> Option<wire::Reads> {
     })
 }
 
-/// How to pull messages. See [`Client::fetch`].
+/// Options for [`Client::fetch`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FetchOptions {
-    /// The consumer group. Empty: `default`.
+    /// The consumer group. Defaults to `default` if empty.
     pub group: String,
-    /// Messages at most. 0: 1.
+    /// The maximum number of messages to fetch. Defaults to 1 if 0.
     pub max: u32,
-    /// How long to wait for the first one.
+    /// How long to wait for the first message. Defaults to zero, which returns immediately.
     pub wait: Duration,
-    /// How long a lease lasts between renewals. `None`: as the queue says.
+    /// How long a lease lasts between renewals. Defaults to the queue's visibility timeout.
     pub visibility_timeout: Option<Duration>,
-    /// The leases outlive this connection and are not renewed: they end by timeout, or by whoever
-    /// presents the lease id.
+    /// Whether the leases outlive this connection. Detached leases are not renewed. They last until
+    /// they expire or are settled with [`Client::settle_leases`]. Defaults to `false`.
     pub detached: bool,
-    /// Where a new group begins.
+    /// The start position if the group is new. Defaults to the oldest message.
     pub start_at: Option<StartAt>,
     /// The fingerprint of the contract that the consumer was generated from.
     pub contract: Option<[u8; 32]>,
 }
 
 impl Client {
-    /// Connects to the broker at `host:port`, or to the leader of a cluster by some of its nodes,
-    /// `a:9876,b:9876,c:9876`.
+    /// Connects to the broker at `host:port` with default settings. For a cluster, list some of its
+    /// nodes, as in `a:9876,b:9876,c:9876`, and the client finds the leader.
+    ///
+    /// ```no_run
+    /// # async fn example() -> Result<(), qwerq::Error> {
+    /// let client = qwerq::Client::connect("localhost:9876").await?;
+    /// println!("connected to QWER-Q {}", client.broker_version());
+    /// client.close().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     /// See [`ClientBuilder::connect`].
@@ -116,7 +124,8 @@ impl Client {
         Client::builder(address).connect().await
     }
 
-    /// Settings first, then [`ClientBuilder::connect`].
+    /// Returns a builder for a client with custom settings. Finish it with
+    /// [`ClientBuilder::connect`].
     #[must_use]
     pub fn builder(address: impl Into<String>) -> ClientBuilder {
         ClientBuilder::new(address.into())
@@ -128,26 +137,26 @@ impl Client {
         Ok(Client { handle: Arc::new(Handle { shared, users: Users::default() }) })
     }
 
-    /// A handle for publishing to one queue: batches, pipelining.
+    /// Returns a publisher for one queue, which supports batching and pipelining.
     #[must_use]
     pub fn publisher(&self, queue: &str) -> Publisher {
         self.publisher_under(queue, None)
     }
 
-    /// A publisher that declares a contract by its fingerprint, so that the broker judges payloads
-    /// by that version.
+    /// Returns a publisher whose payloads the broker validates against the contract version with
+    /// this fingerprint.
     #[must_use]
     pub fn publisher_under(&self, queue: &str, contract: Option<[u8; 32]>) -> Publisher {
         Publisher::new(self.clone(), self.shared().publish_queue(queue, contract))
     }
 
-    /// A typed handle to the queue of contract `C`.
+    /// Returns a typed handle to the queue of contract `C`.
     #[must_use]
     pub fn queue<C: Contract>(&self) -> Queue<C::Message> {
         Queue::new::<C>(self)
     }
 
-    /// A typed handle for calling and serving the queue of contract `C`.
+    /// Returns a typed handle for calling and serving the queue of contract `C`.
     #[must_use]
     pub fn service<C: CallContract>(&self) -> Service<C::Message, C::Reply> {
         Service::new::<C>(self)
@@ -155,13 +164,23 @@ impl Client {
 
     /// Publishes one message and waits until it is durable. Concurrent publishes share frames.
     ///
+    /// ```no_run
+    /// # async fn example(client: qwerq::Client) -> Result<(), qwerq::Error> {
+    /// let message = qwerq::Message::new("hello").idempotency_key("order-42");
+    /// let published = client.publish("orders", message).await?;
+    /// println!("stored as {}", published.id);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     /// See [`Publisher::publish`].
     pub async fn publish(&self, queue: &str, message: Message) -> Result<Published, Error> {
         self.publisher(queue).publish(message).await
     }
 
-    /// Hands one message in without waiting for its result. See [`Publisher::submit`].
+    /// Queues a message for sending without waiting for the broker's confirmation. See
+    /// [`Publisher::submit`].
     ///
     /// # Errors
     /// See [`Publisher::submit`].
@@ -169,7 +188,15 @@ impl Client {
         self.publisher(queue).submit(message).await
     }
 
-    /// Publishes many and fails when one of them is refused. See [`Publisher::publish_all`].
+    /// Publishes a batch and fails if any message is refused. See [`Publisher::publish_all`].
+    ///
+    /// ```no_run
+    /// # async fn example(client: qwerq::Client) -> Result<(), qwerq::Error> {
+    /// let messages = ["first", "second"].map(qwerq::Message::new);
+    /// client.publish_all("orders", messages).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     /// See [`Publisher::publish_all`].
@@ -181,8 +208,8 @@ impl Client {
         self.publisher(queue).publish_all(messages).await
     }
 
-    /// Publishes many; one result each, in their order. One bad message does not fail its
-    /// neighbours.
+    /// Publishes a batch and returns one result per message, in order. A refused message does not
+    /// affect the others.
     pub async fn publish_batch(
         &self,
         queue: &str,
@@ -191,7 +218,8 @@ impl Client {
         self.publisher(queue).publish_batch(messages).await
     }
 
-    /// Publishes all or none. See [`Publisher::publish_atomic`].
+    /// Publishes a batch atomically: either all messages are stored or none are. See
+    /// [`Publisher::publish_atomic`].
     ///
     /// # Errors
     /// See [`Publisher::publish_atomic`].
@@ -203,10 +231,26 @@ impl Client {
         self.publisher(queue).publish_atomic(messages).await
     }
 
-    /// Opens a subscription.
+    /// Subscribes to a queue. Receive its messages with [`Subscription::next`].
+    ///
+    /// ```no_run
+    /// # async fn example(client: qwerq::Client) -> Result<(), qwerq::Error> {
+    /// let options = qwerq::ConsumeOptions::new().group("billing");
+    /// let mut orders = client.consume("orders", options).await?;
+    /// while let Some(delivery) = orders.next().await {
+    ///     let delivery = delivery?;
+    ///     if delivery.payload.is_empty() {
+    ///         delivery.reject("empty order")?;
+    ///     } else {
+    ///         delivery.ack()?;
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
-    /// [`Error::Refused`] (`queue-not-found`, `group-required`, `invalid-name`, ...),
+    /// Fails with [`Error::Refused`] (`queue-not-found`, `group-required`, `invalid-name`, ...),
     /// [`Error::Disconnected`], [`Error::Closed`].
     pub async fn consume(
         &self,
@@ -216,7 +260,7 @@ impl Client {
         self.consume_reading(queue, options, None).await
     }
 
-    /// The same for a consumer that reads some fields only.
+    /// Like [`Client::consume`], and declares the fields that the consumer reads.
     pub(crate) async fn consume_reading(
         &self,
         queue: &str,
@@ -228,20 +272,31 @@ impl Client {
         Subscription::open(self, buffer, options, reads, false).await
     }
 
-    /// Pulls up to `max` messages, waiting up to `wait` for the first one. What arrives after the
-    /// future was dropped goes back.
+    /// Pulls up to `max` messages, waiting up to `wait` for the first one. Messages that arrive
+    /// after the future is dropped are released.
     ///
-    /// The program works on the oldest of them: when the client closes, only that one of the
-    /// unsettled ones costs an attempt.
+    /// If the client closes before the batch is settled, only its oldest unsettled message uses up
+    /// an attempt.
+    ///
+    /// ```no_run
+    /// # async fn example(client: qwerq::Client) -> Result<(), qwerq::Error> {
+    /// let options = qwerq::FetchOptions { max: 10, ..Default::default() };
+    /// for delivery in client.fetch("orders", options).await? {
+    ///     println!("{:?}", delivery.payload);
+    ///     delivery.ack()?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
-    /// [`Error::Refused`] (`queue-not-found`, `group-required`, ...), [`Error::Disconnected`],
-    /// [`Error::Closed`].
+    /// Fails with [`Error::Refused`] (`queue-not-found`, `group-required`, ...),
+    /// [`Error::Disconnected`], [`Error::Closed`].
     pub async fn fetch(&self, queue: &str, options: FetchOptions) -> Result<Vec<Delivery>, Error> {
         self.fetch_reading(queue, options, None).await
     }
 
-    /// The same for a consumer that reads some fields only.
+    /// Like [`Client::fetch`], and declares the fields that the consumer reads.
     pub(crate) async fn fetch_reading(
         &self,
         queue: &str,
@@ -276,11 +331,12 @@ impl Client {
         Ok(deliveries)
     }
 
-    /// Settles leases by their ids, such as detached ones, and waits until that is durable; one
-    /// result each.
+    /// Settles leases by id, such as detached ones, and waits until that is durable. Returns one
+    /// result per lease.
     ///
     /// # Errors
-    /// [`Error::Closed`]; the results say `stale-lease` or [`Error::Disconnected`].
+    /// Fails with [`Error::Closed`]. Individual results can be `stale-lease` or
+    /// [`Error::Disconnected`].
     pub async fn settle_leases(
         &self,
         settlement: Settlement,
@@ -293,29 +349,32 @@ impl Client {
             outcome: Some(Arc::clone(&outcome)),
         };
         self.shared().command(Command::Settle(note))?;
-        let mut places =
-            0..u32::try_from(leases.len()).map_err(|_| Error::protocol("more than 4 G leases"))?;
+        let mut places = 0..u32::try_from(leases.len())
+            .map_err(|_| Error::protocol("too many leases in one request"))?;
         let mut results = Vec::with_capacity(leases.len());
         std::future::poll_fn(|cx| outcome.poll_range(&mut places, &mut results, cx)).await;
         Ok(results)
     }
 
-    /// Closes the client in good order. Subscriptions end, and messages that nobody has taken from
-    /// them go back uncounted. Deliveries and calls that the program still holds are waited for, up
-    /// to [`ClientBuilder::grace`]; meanwhile it may publish and call. Then it waits until the
-    /// broker has confirmed all that was published and settled, and closes the connection; it gives
-    /// up when the broker answers nothing for 5 s. A message that was taken and not settled by then
-    /// costs an attempt. Whatever is asked of the client after it gives [`Error::Closed`].
+    /// Shuts the client down gracefully.
+    ///
+    /// Subscriptions end, and prefetched messages are released without using up an attempt. The
+    /// client waits up to [`ClientBuilder::grace`] for deliveries and calls that the program still
+    /// holds. Publishes and calls keep working meanwhile. A received message that is still
+    /// unsettled after that uses up an attempt.
+    ///
+    /// The connection closes once the broker has confirmed all publishes and settlements, or has
+    /// not replied for 5 s. Later operations return [`Error::Closed`].
     ///
     /// # Errors
-    /// [`Error::Disconnected`] when something was not confirmed, also if a signal or another call
-    /// has closed the client.
+    /// Fails with [`Error::Disconnected`] when something was not confirmed, even if a signal or
+    /// another call has closed the client.
     pub async fn close(&self) -> Result<(), Error> {
         self.close_within(self.shared().settings.grace).await
     }
 
-    /// As [`Client::close`], with another limit for what the program still holds; zero gives it
-    /// back at once. While the client closes, a second call may only shorten the time.
+    /// Like [`Client::close`], with a custom grace period. Zero returns unsettled messages to the
+    /// queue immediately. A second call during shutdown can only shorten the period.
     ///
     /// # Errors
     /// See [`Client::close`].
@@ -326,7 +385,7 @@ impl Client {
             .command(Command::Close(Close { grace: grace.min(YEAR), reply: Some(reply) }))
             .is_err()
         {
-            // Somebody else closes it, or has done so.
+            // The client is already closing or closed.
             return self.shared().closed().await;
         }
         closed.await.unwrap_or(Ok(()))
@@ -352,10 +411,10 @@ impl Client {
     /// Waits until the broker has confirmed all settlements so far, and leaves the client open.
     pub(crate) async fn confirm_settlements(&self) -> Result<(), Error> {
         if self.state() == ConnectionState::Reconnecting {
-            // The leases have ended with the connection, and the log has said so.
+            // The leases ended with the connection, which was already logged.
             return Ok(());
         }
-        // A confirmation of nothing confirms what was said before it.
+        // An empty confirmed ack acts as a barrier for all earlier settlements.
         let nothing = wire::Settle { confirm: true, ..wire::Settle::default() };
         match tokio::time::timeout(CONFIRM_LIMIT, self.ask(op::Ack, &nothing)).await {
             // A token that may not settle has settled nothing.
@@ -366,8 +425,8 @@ impl Client {
         }
     }
 
-    /// Waits for the results of what this client has submitted to the queue, so that a request
-    /// overtakes no publish.
+    /// Waits for this client's pending publishes to the queue, so that a request cannot overtake
+    /// them.
     pub(crate) async fn after_earlier_publishes(&self, queue: &str) {
         // The order of the frames is not enough: a publish is sent again after `overloaded` and
         // after a lost connection.
@@ -386,7 +445,7 @@ impl Client {
         self.ask_needing(None, operation, request).await
     }
 
-    /// The same for a request whose fields need a feature. Only a broker with that feature gets it.
+    /// Like `ask`, but sends the request only if the broker has the `needed` feature.
     pub(crate) async fn ask_needing<O: Operation>(
         &self,
         needed: Option<Needed>,
@@ -489,7 +548,7 @@ impl Client {
         self.shared().next_subscription()
     }
 
-    /// A number for messages that the program takes together.
+    /// Allocates an id for a batch of deliveries.
     pub(crate) fn next_batch(&self) -> u32 {
         self.shared().next_request()
     }
@@ -504,8 +563,7 @@ impl Client {
         }
     }
 
-    /// Somebody gave up waiting for results of publishes to that queue. Says whether the messages
-    /// may have been sent.
+    /// Withdraws abandoned publishes. Returns whether they may already have been sent.
     pub(crate) fn take_back(
         &self,
         publish_queue: &PublishQueue,
@@ -522,8 +580,7 @@ impl Client {
         !never_sent
     }
 
-    /// Refuses wrong options, and what no frame of this connection can carry; the queue's own limit
-    /// is the broker's to judge.
+    /// Validates the options and the frame size. The broker enforces the queue's own size limit.
     pub(crate) fn check(&self, message: &Message) -> Result<(), Error> {
         message.options.flow().map_or(Ok(()), FlowOptions::check)?;
         let headers: usize =
@@ -538,8 +595,7 @@ impl Client {
             return Ok(());
         }
         let text = format!(
-            "{bytes} bytes are more than the {room} bytes that one frame carries; send less at \
-             once"
+            "{bytes} bytes exceed the frame limit of {room} bytes; send a smaller message or batch"
         );
         Err(Error::local(ErrorCode::MessageTooLarge, text))
     }
@@ -552,7 +608,7 @@ impl Client {
         &self.shared().settings.hooks
     }
 
-    /// Keys for publishes without one, where they may have to be retried.
+    /// Returns the generator of automatic idempotency keys, which only clusters need.
     pub(crate) fn retry_keys(&self) -> Option<&RetryKeys> {
         let shared = self.shared();
         shared.is_cluster().then_some(&shared.retry_keys)
@@ -563,8 +619,7 @@ impl Client {
     }
 }
 
-/// Cancels a request whose future is dropped, and gives back the messages of an answer that nobody
-/// has looked at.
+/// Cancels a request whose future is dropped, and releases any messages in its unread reply.
 struct CancelOnDrop<'c> {
     shared: &'c Shared,
     id: Option<u32>,
@@ -574,7 +629,7 @@ struct CancelOnDrop<'c> {
 impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
         let Some(id) = self.id else { return };
-        // From now on the session keeps the answer, and gives its messages back.
+        // If the reply arrives later, the session releases its messages.
         self.answer.close();
         // A closed client has no requests, and an answer that does not decode has no leases.
         let _ = match self.answer.try_recv() {

@@ -1,5 +1,4 @@
-//! Questions about a broker's cluster, and its changes: one method each, over the broker's own
-//! messages.
+//! Cluster status, membership changes and leadership transfer.
 
 use qwerq_proto::wire::cluster_change::Change;
 use qwerq_proto::{op, wire};
@@ -10,51 +9,51 @@ use crate::error::Error;
 pub use qwerq_proto::wire::{ClusterMember, ClusterStatusResponse as ClusterStatus};
 
 impl Client {
-    /// How the cluster looks to the node that this client is connected to: the leader, or any with
-    /// [`crate::ClientBuilder::any_node`].
+    /// Returns the cluster's status as seen by the connected node. That is the leader unless
+    /// [`crate::ClientBuilder::any_node`] is set.
     ///
     /// # Errors
-    /// `unsupported` when the broker runs alone; see [`Error`].
+    /// Fails with `unsupported` when the broker is not in a cluster; see [`Error`].
     pub async fn cluster_status(&self) -> Result<ClusterStatus, Error> {
         self.ask(op::ClusterStatus, &wire::ClusterStatus {}).await
     }
 
-    /// The version of the broker or node that this client is connected to, or was last.
+    /// Returns the version of the most recently connected broker.
     #[must_use]
     pub fn broker_version(&self) -> String {
         self.shared().broker_version.lock().clone()
     }
 
-    /// Takes up a node that was started with that id and listens for other nodes at that
-    /// `host:port`. Returns when it has copied what there is and votes; asking again goes on where
-    /// it was left.
+    /// Adds the node that was started with `id` and listens on `raft_address` (`host:port`) to the
+    /// cluster. Returns once it has caught up and become a voter. Calling it again resumes an
+    /// interrupted join.
     ///
     /// # Errors
-    /// `invalid-argument` when the node cannot be taken up, `timeout` when it has not caught up;
-    /// see [`Error`].
+    /// Fails with `invalid-argument` when the node cannot be added, `timeout` when it has not
+    /// caught up; see [`Error`].
     pub async fn add_node(&self, id: u64, raft_address: &str) -> Result<(), Error> {
         self.change(Change::Add(wire::ClusterNode { id, raft_address: raft_address.to_owned() }))
             .await
     }
 
-    /// Lets a node go, which may be dead.
+    /// Removes a node from the cluster. The node need not be running.
     ///
     /// # Errors
-    /// `invalid-argument` when it cannot be let go; see [`Error`].
+    /// Fails with `invalid-argument` if the node cannot be removed; see [`Error`].
     pub async fn remove_node(&self, id: u64) -> Result<(), Error> {
         self.change(Change::Remove(id)).await
     }
 
-    /// Has another node lead. Returns when it does.
+    /// Transfers leadership to node `id` and waits until it is the leader.
     ///
     /// # Errors
-    /// `invalid-argument` when it cannot lead, `timeout` when it does not; see [`Error`].
+    /// Fails with `invalid-argument` if the node is not eligible, or `timeout` if it does not take
+    /// over in time; see [`Error`].
     pub async fn transfer_leadership(&self, id: u64) -> Result<(), Error> {
         self.change(Change::Transfer(id)).await
     }
 
-    /// The leader that carries a change out may not lead at its end, so that another one is asked
-    /// again.
+    /// Requests a cluster change. It is resent to the new leader if leadership moves meanwhile.
     async fn change(&self, change: Change) -> Result<(), Error> {
         self.ask(op::ClusterChange, &wire::ClusterChange { change: Some(change) }).await.map(drop)
     }

@@ -1,6 +1,5 @@
-//! The connection's task: connects, runs one session after another over its socket, waits between
-//! them, and ends when the client is closed. All decisions about frames are `session`'s, the order
-//! of addresses is `addresses`'s.
+//! The connection task, which connects, drives a session over the socket and reconnects until the
+//! client closes. `session` handles frames, and `addresses` picks the address.
 
 use std::future::Future;
 use std::io;
@@ -33,10 +32,10 @@ use crate::shared::Shared;
 use crate::shutdown::{CONFIRM_LIMIT, Shutdown};
 use crate::{socket, tls};
 
-/// Bytes to make room for before a read.
+/// The buffer space to reserve before a read.
 const READ_BYTES: usize = 64 * 1024;
 
-/// Reads in a row before writing has its turn.
+/// The maximum number of consecutive reads before writing.
 const READS_MAX: usize = 8;
 
 /// The heartbeat interval when the broker states none.
@@ -49,30 +48,30 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 const ABSENT_PAUSE_FIRST: Duration = Duration::from_millis(25);
 const ABSENT_PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// How long to wait when a node that knows no leader does not say.
+/// The retry delay when a leaderless node does not suggest one.
 const ELECTION_PAUSE: Duration = Duration::from_millis(250);
 
-/// The longest wait between two attempts of a client that closes.
+/// The maximum reconnect delay while the client is closing.
 const CLOSING_PAUSE_MAX: Duration = Duration::from_millis(250);
 
-/// The longest wait between two rounds through a cluster that is there and has no leader.
+/// The maximum retry delay during a leader election.
 const ELECTION_PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// How long a node may take to answer before others are asked: one that is paused takes connections
-/// and says nothing.
+/// How long to wait for a node before trying others. A suspended node accepts connections but never
+/// replies.
 const SOON: Duration = Duration::from_secs(1);
 
-/// How often another leader is looked for while the one that led does not answer.
+/// How often to probe for a new leader while the current one is unresponsive.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
 
-/// How often a client looks at its socket while its runtime shuts down.
+/// How often the client polls its socket during runtime shutdown.
 const LAST_WORDS_PAUSE: Duration = Duration::from_micros(200);
 
-/// What this client would like of the broker; see docs/protocol.md.
+/// Features requested in HELLO; see docs/protocol.md.
 const CLUSTER: &str = "cluster";
 const ANY_NODE: &str = "any-node";
 
-/// A stream on which HELLO has been said and answered.
+/// A stream that has completed the handshake.
 struct Link {
     address: String,
     stream: Box<dyn Stream>,
@@ -100,7 +99,7 @@ pub(crate) async fn start(shared: Arc<Shared>) -> Result<(), Error> {
                 let left = until.saturating_duration_since(Instant::now());
                 (if left.is_zero() { ABSENT_PAUSE_MAX } else { absent_pause.min(left) }, until)
             }
-            // Trying again would not change the broker's mind.
+            // The error is permanent, so do not retry.
             Unconnected { error, .. } => return Err(error),
         };
         if Instant::now() + pause > until {
@@ -113,9 +112,11 @@ pub(crate) async fn start(shared: Arc<Shared>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Leaves the connection's task running. This is no async function, and is not inlined into one:
-/// rustc compiles the body of an async function in the crate that awaits it. Each program would
-/// compile the task's loop anew, and optimise it no more than itself.
+/// Spawns the connection task.
+///
+/// This must not be async or inlined into an async function. rustc compiles async bodies in the
+/// crate that awaits them, so every program would recompile the task's loop at its own optimization
+/// level.
 #[inline(never)]
 fn spawn(shared: Arc<Shared>, link: Link) {
     let connection =
@@ -128,14 +129,14 @@ fn spawn(shared: Arc<Shared>, link: Link) {
     }));
 }
 
-/// What the connection's task owns. A runtime that ends drops it at any `await`, or before it has
-/// run at all.
+/// The state of the connection task. Runtime shutdown can drop it at any `await`, or before its
+/// first poll.
 struct Task {
     shared: Arc<Shared>,
     connection: Option<Connection>,
-    /// What waits while there is no connection.
+    /// Work that is pending while disconnected.
     resumable: Resumable,
-    /// The task has ended by itself.
+    /// Whether the task ran to completion.
     has_ended: bool,
 }
 
@@ -171,7 +172,7 @@ async fn serve(task: &mut Task) {
     let mut backoff = Backoff::new(shared.settings.reconnect);
     while let Some(connection) = &mut task.connection {
         let began = Instant::now();
-        // Whoever led last is the likeliest to lead again.
+        // The previous leader is the most likely next leader.
         let last = connection.address.clone();
         shared.connection.send_replace(ConnectionState::Connected);
         let (mut search, mut successor) = (None, None);
@@ -188,7 +189,7 @@ async fn serve(task: &mut Task) {
                 Box::pin(find_successor(Arc::clone(shared), others))
             });
             successor = Some(ready!(search.as_mut().poll(cx)));
-            Poll::Ready(Err(lost("it does not answer, and another node leads now")))
+            Poll::Ready(Err(lost("the node stopped responding and another node is now the leader")))
         });
         let ended = ended.await;
         let mut connection = task.connection.take().expect("the loop runs while there is one");
@@ -196,7 +197,7 @@ async fn serve(task: &mut Task) {
             Ok(Exit::Closed) => {
                 connection.session.closed();
                 Resumable::default().fail(shared, &Error::Closed);
-                // The broker has seen everything; a failure to say goodbye loses nothing.
+                // Everything is confirmed, so a failed socket shutdown loses nothing.
                 let _ = connection.stream.shutdown().await;
                 return;
             }
@@ -242,9 +243,11 @@ async fn serve(task: &mut Task) {
     }
 }
 
-/// Where the other nodes may be reached. Clients outside a cluster's network may not reach the
-/// addresses that nodes tell, so whoever came by one of its own `seeds` tries the rest of them too.
-/// Whoever came by a told address may know the same node by both.
+/// Returns the addresses of the other nodes.
+///
+/// Advertised addresses (`told`) may be unreachable from outside the cluster's network, so a client
+/// connected through a seed also tries its other `seeds`. A client connected through an advertised
+/// address skips them, because one could be an alias of the current node.
 fn elsewhere(seeds: &[String], here: &str, told: &[String]) -> Vec<String> {
     let own = if seeds.iter().any(|seed| seed == here) { seeds } else { &[] };
     let mut others: Vec<String> = Vec::new();
@@ -256,8 +259,8 @@ fn elsewhere(seeds: &[String], here: &str, told: &[String]) -> Vec<String> {
     others
 }
 
-/// Looks for a node that leads now, while the one that led does not answer. `others` are the other
-/// nodes of its cluster: of them only a new leader takes a client.
+/// Probes the other nodes while the leader is unresponsive. Only a new leader accepts the
+/// connection.
 async fn find_successor(shared: Arc<Shared>, others: Vec<String>) -> Link {
     loop {
         tokio::time::sleep(LOOK_AGAIN).await;
@@ -274,7 +277,7 @@ async fn find_successor(shared: Arc<Shared>, others: Vec<String>) -> Link {
     }
 }
 
-/// Comes back, or says why not: the client is closed, or its patience is over.
+/// Reconnects. Fails if the client closes, is refused or runs out of attempts.
 async fn reconnect(
     shared: &Arc<Shared>,
     resumable: &mut Resumable,
@@ -291,11 +294,11 @@ async fn reconnect(
             return Err(last.error);
         };
         if let Some(electing) = last.electing {
-            // The cluster is there, and an election takes a moment only.
+            // The cluster is reachable and elections are short, so retry soon.
             pause = pause.clamp(electing, ELECTION_PAUSE_MAX.max(electing)) + jitter(electing);
         }
         if resumable.shutdown.is_some() {
-            // There is little time.
+            // Retry quickly, because the shutdown deadline is near.
             pause = pause.min(CLOSING_PAUSE_MAX);
         }
         let attempt = async {
@@ -311,10 +314,10 @@ async fn reconnect(
             attempt = attempt => match attempt {
                 Ok(link) => {
                     backoff.connected();
-                    debug!("connected again");
+                    debug!("reconnected");
                     return Ok(link);
                 }
-                // Trying again would not change the broker's mind.
+                // The error is permanent, so do not retry.
                 Err(Unconnected { error: error @ Error::Refused(_), .. }) => return Err(error),
                 Err(unconnected) => {
                     shared.log.warn(format_args!("waiting for the broker: {}", unconnected.error));
@@ -325,11 +328,11 @@ async fn reconnect(
     }
 }
 
-/// What a closing client does that has no connection.
+/// The progress of a shutdown while disconnected.
 enum Closing {
-    /// It looks for one more often from now on.
+    /// Shutdown has started, so reconnect attempts become more frequent.
     Begins,
-    /// It has looked for long enough, or needs none.
+    /// The deadline has passed, or nothing is left to send.
     IsOver,
 }
 
@@ -348,32 +351,31 @@ async fn closing(shared: &Shared, resumable: &mut Resumable) -> Closing {
             if shared.wake_up.was_woken(cx) { Poll::Ready(()) } else { Poll::Pending }
         });
         match until.or(resumable.publish_slow_at) {
-            // Either way there is something to look at.
+            // Both a wake-up and a timeout require another check.
             Some(until) => drop(tokio::time::timeout_at(until, woken).await),
             None => woken.await,
         }
     }
 }
 
-/// Up to as much.
+/// Returns a random duration up to `most`.
 fn jitter(most: Duration) -> Duration {
     Duration::from_micros(rand::random_range(
         0..=u64::try_from(most.as_micros()).unwrap_or(u64::MAX),
     ))
 }
 
-/// Why a round through the addresses gave no connection.
+/// The failure of one round of connection attempts.
 struct Unconnected {
     error: Error,
-    /// A node of a cluster answered, and nobody who leads was found: another round makes sense, not
-    /// before that.
+    /// The retry delay, if a cluster node answered but no leader was found.
     electing: Option<Duration>,
-    /// One of them did not answer in time.
+    /// Whether any node timed out.
     is_slow: bool,
 }
 
-/// Goes round the addresses. One of several nodes that does not answer soon may be paused while
-/// another one leads, so it gets all its time only after the others have been asked.
+/// Tries all addresses. With several nodes, it starts with a short timeout, so that a suspended
+/// node does not delay finding the leader.
 async fn connect(shared: &Shared, mut leader: Option<&str>) -> Result<Link, Unconnected> {
     let longest = shared.settings.connect_timeout;
     let mut limit = if shared.settings.addresses.0.len() > 1 { longest.min(SOON) } else { longest };
@@ -389,8 +391,7 @@ async fn connect(shared: &Shared, mut leader: Option<&str>) -> Result<Link, Unco
     }
 }
 
-/// Tries the leader, if one is known, and then every address once, and goes where nodes say that
-/// the leader is.
+/// Tries the known leader and then each address once, following redirects.
 async fn connect_any(
     shared: &Shared,
     leader: Option<&str>,
@@ -442,11 +443,11 @@ async fn connect_to(shared: &Shared, address: &str, limit: Duration) -> Result<L
 
 enum HelloError {
     Io(io::Error),
-    /// Nobody answered in time.
+    /// The attempt timed out.
     Silent,
-    /// The broker answered, and it was no.
+    /// The broker refused the handshake.
     Said(Error),
-    /// A node of a cluster answered that does not lead.
+    /// The node is not the leader.
     NotLeader(Box<Refusal>),
 }
 
@@ -509,7 +510,7 @@ async fn hello(
                 return Err(HelloError::Said(Error::protocol(text)));
             }
             let agreed = agree(&ack, settings.heartbeat);
-            // Before anybody can publish on this connection.
+            // Must be set before the first publish on this connection.
             shared.set_cluster(agreed.cluster);
             shared.broker_version.lock().clone_from(&ack.broker_version);
             debug!(session = ack.session, broker = ack.broker_version, "connected");
@@ -521,7 +522,7 @@ async fn hello(
                 Error::Unavailable(refusal) if refusal.known() == Some(ErrorCode::NotLeader) => {
                     Err(HelloError::NotLeader(refusal))
                 }
-                // A broker that is going down is as good as one that is not there.
+                // Treat a broker that is shutting down as unreachable.
                 error @ (Error::Unavailable(_) | Error::Fault(_)) => {
                     Err(io::Error::other(error).into())
                 }
@@ -533,7 +534,7 @@ async fn hello(
 }
 
 fn not_a_broker(what: impl std::fmt::Display) -> HelloError {
-    HelloError::Said(Error::protocol(format_args!("what answered is not a QWER-Q broker: {what}")))
+    HelloError::Said(Error::protocol(format_args!("the server is not a QWER-Q broker: {what}")))
 }
 
 fn agree(ack: &wire::HelloAck, wanted_heartbeat: Option<Duration>) -> Agreed {
@@ -592,7 +593,7 @@ impl Connection {
     /// work; then writes it in few calls.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<Exit, Lost>> {
         loop {
-            // Ask first, look second: see `wake_up`.
+            // Clear the wake-up flag before checking for work; see `wake_up`.
             let _ = self.shared.wake_up.was_woken(cx);
             let more_to_read = self.read(cx)?;
             let now = Instant::now();
@@ -610,8 +611,8 @@ impl Connection {
         }
     }
 
-    /// Closes the client on this thread, because the runtime shuts down. Says whether a publish or
-    /// a settlement may be lost.
+    /// Closes the client on this thread, because the runtime shuts down. Returns whether a publish
+    /// or a settlement may be lost.
     fn say_last_words(mut self) -> bool {
         let is_at_risk = self.session.has_work_at_risk();
         // After a panic the session may be broken.
@@ -628,8 +629,8 @@ impl Connection {
         is_at_risk
     }
 
-    /// Says whether the broker has confirmed everything. Uses no timer, since the runtime has none
-    /// any more.
+    /// Returns whether the broker has confirmed everything. Uses no timer, since the runtime has
+    /// none any more.
     fn close_blocking(&mut self) -> bool {
         let (mut cx, began) = (Context::from_waker(Waker::noop()), std::time::Instant::now());
         self.session.close_now();
@@ -650,7 +651,7 @@ impl Connection {
         }
     }
 
-    /// Reads and takes in what is there. Says whether there may be more.
+    /// Reads and processes available frames. Returns whether more may be ready.
     fn read(&mut self, cx: &mut Context<'_>) -> Result<bool, Lost> {
         for _ in 0..READS_MAX {
             while let Some(frame) = self.decoder.decode(&mut self.input).map_err(lost)? {
@@ -673,11 +674,11 @@ impl Connection {
     fn write(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<(), Lost> {
         while !self.session.outgoing().is_empty() {
             match Pin::new(&mut self.stream).poll_write(cx, self.session.outgoing()) {
-                Poll::Ready(Ok(0)) => return Err(lost("the connection takes no more bytes")),
+                Poll::Ready(Ok(0)) => return Err(lost("the socket stopped accepting writes")),
                 Poll::Ready(Ok(bytes)) => {
                     self.session.wrote(bytes, now);
                     self.unflushed = true;
-                    // Room in the buffer is room for what waits to be published.
+                    // The write freed buffer space for pending publishes.
                     self.session.pump();
                 }
                 Poll::Ready(Err(error)) => return Err(lost(error)),
@@ -694,7 +695,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Says whether the time demanded something, so that there may be work.
+    /// Runs due timers. Returns whether any fired.
     fn tick(&mut self, cx: &mut Context<'_>) -> Result<bool, Lost> {
         let deadline = self.session.deadline();
         if deadline < self.timer.deadline() {
@@ -709,8 +710,7 @@ impl Connection {
     }
 }
 
-/// Why a connection ended that nobody wanted to end. Only ever logged: callers learn what became of
-/// their requests.
+/// The cause of an unexpected disconnect. It is only logged; callers receive per-request errors.
 #[derive(Debug)]
 struct Lost(String);
 

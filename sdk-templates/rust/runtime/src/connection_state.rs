@@ -2,20 +2,20 @@
 
 use crate::client::Client;
 
-/// How it stands with a client's connection. See [`Client::state`].
+/// The state of a client's connection. See [`Client::state`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ConnectionState {
-    /// The broker answers.
+    /// The client is connected to the broker.
     Connected,
-    /// The connection was lost, and the client tries to come back.
+    /// The connection was lost and the client is reconnecting.
     Reconnecting,
-    /// The client was closed, or has given up.
+    /// The client was closed or has stopped trying to reconnect.
     Closed,
 }
 
 impl Client {
-    /// Whether there is a connection now. A client that exists has had one.
+    /// Returns the current connection state. A new client starts out connected.
     #[must_use]
     pub fn state(&self) -> ConnectionState {
         *self.shared().connection.borrow()

@@ -1,31 +1,32 @@
-//! What generated code says about a queue: its name, its message type, the fingerprint of the
-//! schema that it was generated from.
+//! Traits that describe a queue's contract: its name, message type and schema fingerprint.
 //!
-//! `qwer-q gen` and `#[qwerq::queue]` implement these traits; read on in `queue` and `service` for
-//! what they give.
+//! `qwer-q gen` and `#[qwerq::queue]` implement them. `queue` and `service` build typed handles on
+//! them.
 
 use crate::value_rules::RuleCheck;
 
-/// A queue's contract.
+/// Binds a queue name to its message type and schema version. Implemented by generated code and
+/// `#[qwerq::queue]`.
 pub trait Contract: 'static {
     /// The queue's name.
     const QUEUE: &'static str;
     /// The full protobuf name of the message type, such as `shop.v1.Order`.
     const MESSAGE_TYPE: &'static str;
-    /// SHA-256 of the contract's canonical form, as the registry computes it. Publishes carry it,
-    /// so that the broker judges them by the version that they were made for. All zero: none; the
-    /// broker's active version judges.
+    /// The SHA-256 of the contract's canonical form, as computed by the registry. The broker
+    /// validates publishes against the version with this fingerprint, or against the active version
+    /// if it is all zeros.
     const FINGERPRINT: [u8; 32];
     /// The version in the registry at the time of generation; 0 when generated from files.
     const VERSION: u32;
-    /// The fields that a consumer reads, by paths such as `lines.article`, each with all that is
-    /// below it. The broker names who reads what a new version changes. `None`: all.
+    /// The paths of the fields that a consumer reads, such as `lines.article`. A path includes its
+    /// nested fields. The broker uses them to report which consumers a schema change affects.
+    /// Defaults to `None`, meaning all fields.
     const READS: Option<&'static [&'static str]> = None;
     /// The Rust type of the message.
     type Message: prost::Message + Default + 'static;
 
-    /// What finds the value rules that a message breaks. Code that is generated with `validate`
-    /// names [`ValueRules`](crate::ValueRules).
+    /// The function that checks a message's value rules before it is sent. Code generated with
+    /// `validate` uses [`ValueRules`](crate::ValueRules). Defaults to `None`.
     const VALUE_RULES: Option<RuleCheck<Self::Message>> = None;
 }
 
@@ -53,16 +54,16 @@ pub struct ContractInfo {
     pub queue: &'static str,
     /// The full protobuf name of the message type.
     pub message_type: &'static str,
-    /// SHA-256 of the contract's canonical form; all zero: none.
+    /// The SHA-256 of the contract's canonical form, or all zeros if unknown.
     pub fingerprint: [u8; 32],
     /// The version in the registry at the time of generation.
     pub version: u32,
-    /// The fields that a consumer reads; `None`: all.
+    /// The fields that a consumer reads, or `None` for all fields.
     pub reads: Option<&'static [&'static str]>,
 }
 
 impl ContractInfo {
-    /// These constants.
+    /// Describes a contract whose consumers read all fields.
     #[must_use]
     pub const fn new(
         queue: &'static str,
@@ -73,7 +74,7 @@ impl ContractInfo {
         ContractInfo { queue, message_type, fingerprint, version, reads: None }
     }
 
-    /// The constants of `C`.
+    /// Returns the constants of `C`.
     #[must_use]
     pub const fn of<C: Contract>() -> ContractInfo {
         let contract = ContractInfo::new(C::QUEUE, C::MESSAGE_TYPE, C::FINGERPRINT, C::VERSION);

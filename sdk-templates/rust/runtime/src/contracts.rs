@@ -1,8 +1,7 @@
-//! The contracts that a program was compiled against, compared with those of the broker before it
-//! starts its work.
+//! The startup check that compares a program's compiled contracts with the broker's.
 //!
-//! `qwerq::contracts!()` makes the list. A difference is told with both versions; what happens then
-//! the program says, and whoever runs it may say otherwise. What one contract is, is in `contract`.
+//! `qwerq::contracts!()` builds the list. The program chooses the mismatch policy, and operators
+//! can override it. The contract traits are in `contract`.
 
 use std::env;
 use std::fmt;
@@ -14,7 +13,7 @@ use crate::client::Client;
 use crate::contract::ContractInfo;
 use crate::error::Error;
 
-/// The environment variable that has the last word on what a difference means.
+/// The environment variable that overrides the mismatch policy.
 const SETTING: &str = "QWERQ_CONTRACTS";
 
 /// Contracts to check, as [`contracts!`](crate::contracts!) lists them.
@@ -24,20 +23,20 @@ pub struct Contracts {
     policy: ContractPolicy,
 }
 
-/// What a difference between program and broker means.
+/// How to react when the program's contracts differ from the broker's.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum ContractPolicy {
-    /// [`Contracts::check`] is an error.
+    /// [`Contracts::check`] returns an error. This is the default.
     #[default]
     Refuse,
-    /// It is logged as a warning, and the program goes on.
+    /// Logs a warning and continues.
     Warn,
-    /// Nothing is asked of the broker.
+    /// Skips the check.
     Ignore,
 }
 
 impl ContractPolicy {
-    /// What the setting says, if it says something.
+    /// Returns the policy named by `setting`, or `self` if it is unset or empty.
     fn unless(self, setting: Option<&str>) -> Result<ContractPolicy, ContractsError> {
         setting.filter(|text| !text.is_empty()).map_or(Ok(self), str::parse)
     }
@@ -56,32 +55,32 @@ impl FromStr for ContractPolicy {
     }
 }
 
-/// A contract that the broker does not hold as the program was compiled against it.
+/// A mismatch between a contract compiled into the program and the broker's registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ContractDifference {
     /// The program's contract.
     pub contract: ContractInfo,
-    /// The broker's side.
+    /// The state of the mismatched contract on the broker.
     pub broker: BrokerContract,
 }
 
-/// What the broker has instead.
+/// The state of the mismatched contract on the broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum BrokerContract {
     /// No contract on this queue, or no such queue.
     Missing,
-    /// Versions of which none is the program's.
+    /// The queue has a contract, but no version matches the program's.
     Other {
-        /// The active one.
+        /// The broker's active version.
         active: u32,
     },
-    /// The program's version, which was retired: its publishes are refused.
+    /// The program's version is retired, so its publishes are refused.
     Retired {
-        /// Its number at the broker.
+        /// The number of the retired version.
         version: u32,
-        /// The active one.
+        /// The broker's active version.
         active: u32,
     },
 }
@@ -131,11 +130,11 @@ pub enum ContractsError {
     /// Program and broker differ, and the policy is to refuse.
     #[error("{}", told(.0))]
     Different(Vec<ContractDifference>),
-    /// The broker could not be asked.
+    /// The broker's contracts could not be fetched.
     #[error("the broker's contracts could not be read: {0}")]
     Client(#[from] Error),
-    /// The setting is none.
-    #[error("{SETTING} is {0:?}; say refuse, warn or ignore")]
+    /// The policy name, usually from `QWERQ_CONTRACTS`, is not valid.
+    #[error("{SETTING} is {0:?}; expected refuse, warn or ignore")]
     Policy(String),
 }
 
@@ -148,34 +147,34 @@ fn told(differences: &[ContractDifference]) -> String {
 }
 
 impl Contracts {
-    /// A list of contracts; differences are refused.
+    /// Creates a list of contracts to check, with the policy [`ContractPolicy::Refuse`].
     #[must_use]
     pub const fn new(list: &'static [ContractInfo]) -> Contracts {
         Contracts { list, policy: ContractPolicy::Refuse }
     }
 
-    /// The contracts.
+    /// Returns the contracts to check.
     #[must_use]
     pub const fn list(&self) -> &'static [ContractInfo] {
         self.list
     }
 
-    /// What a difference means, unless the environment variable `QWERQ_CONTRACTS` (`refuse`, `warn`
-    /// or `ignore`) says otherwise.
+    /// Sets how mismatches are handled. The `QWERQ_CONTRACTS` environment variable (`refuse`,
+    /// `warn` or `ignore`) overrides it.
     #[must_use]
     pub const fn policy(self, policy: ContractPolicy) -> Contracts {
         Contracts { policy, ..self }
     }
 
-    /// Compares the contracts with the broker's. Gives the differences that were warned of; none
-    /// means that all is well.
+    /// Compares the contracts with the broker's and returns the mismatches that were logged as
+    /// warnings.
     ///
-    /// A version that the broker knows is no difference, even if another is active by now:
-    /// publishes are judged by the version that they name, and the queue's rule has decided what
-    /// its successor may change.
+    /// An inactive version still matches unless it is retired. Publishes are validated against
+    /// their own version, and the queue's compatibility rule governs later ones.
     ///
     /// # Errors
-    /// There are differences and the policy is to refuse; or the broker cannot be asked.
+    /// Fails on a mismatch under [`ContractPolicy::Refuse`], an invalid `QWERQ_CONTRACTS` value, or
+    /// a failed request to the broker.
     pub async fn check(&self, client: &Client) -> Result<Vec<ContractDifference>, ContractsError> {
         let policy = self.policy.unless(env::var(SETTING).ok().as_deref())?;
         if policy == ContractPolicy::Ignore || self.list.is_empty() {
@@ -232,6 +231,6 @@ mod tests {
             assert_eq!(ContractPolicy::Warn.unless(setting).unwrap(), expected, "{setting:?}");
         }
         let error = ContractPolicy::Warn.unless(Some("maybe")).unwrap_err().to_string();
-        assert_eq!(error, "QWERQ_CONTRACTS is \"maybe\"; say refuse, warn or ignore");
+        assert_eq!(error, "QWERQ_CONTRACTS is \"maybe\"; expected refuse, warn or ignore");
     }
 }

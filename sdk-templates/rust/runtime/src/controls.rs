@@ -1,7 +1,7 @@
-//! Requests about pauses, the own options of groups and lanes, and the list of lanes.
+//! Pauses, option overrides for groups and lanes, and lane listing.
 //!
 //! Each change is a request of its own, so a broker that is too old refuses it and changes nothing.
-//! The replies are messages of [`wire`], which may get more fields.
+//! The replies are messages of [`wire`], which may gain fields in later versions.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::filters;
 use crate::subscription::StartAt;
 use crate::wire_time::millis;
 
-/// Queues that one request for all of them asks for.
+/// The page size for listing queues.
 const QUEUES_AT_ONCE: u32 = 1_000;
 
 /// The queue, group or lane that a pause or an option is for:
@@ -28,19 +28,19 @@ pub struct Target {
 }
 
 impl Target {
-    /// All groups and lanes of a queue.
+    /// Targets all groups and lanes of a queue.
     #[must_use]
     pub fn queue(name: impl Into<String>) -> Target {
         Target { queue: name.into(), group: String::new(), lane: None }
     }
 
-    /// Only this group. An empty name stands for all groups.
+    /// Narrows the target to one group. An empty name selects all groups.
     #[must_use]
     pub fn group(self, name: impl Into<String>) -> Target {
         Target { group: name.into(), ..self }
     }
 
-    /// Only this lane. An empty name stands for the unnamed lane.
+    /// Narrows the target to one lane. An empty name selects the unnamed lane.
     #[must_use]
     pub fn lane(self, name: impl Into<String>) -> Target {
         Target { lane: Some(name.into()), ..self }
@@ -58,7 +58,8 @@ impl std::fmt::Display for Target {
     }
 }
 
-/// The newest feature that changes of own options need. An older broker would ignore that part.
+/// Returns the newest feature that these overrides require. An older broker would silently ignore
+/// them.
 pub(crate) fn needed_by(changes: &wire::OptionChanges) -> Option<Needed> {
     changes
         .set
@@ -68,12 +69,12 @@ pub(crate) fn needed_by(changes: &wire::OptionChanges) -> Option<Needed> {
 }
 
 impl Client {
-    /// Stops deliveries for `duration`, or without one until [`Client::resume`]. Publishes and
-    /// leases go on. It replaces an earlier pause of the same target.
+    /// Pauses deliveries for `duration`, or until [`Client::resume`] if it is `None`. Publishes and
+    /// existing leases are unaffected. It replaces an earlier pause of the same target.
     ///
     /// # Errors
-    /// `queue-not-found`, `group-not-found`, `wrong-mode` for a lane of a stream, `unsupported` if
-    /// the broker is too old; see [`Error`].
+    /// Fails with `queue-not-found`, `group-not-found`, `wrong-mode` for a lane of a stream,
+    /// `unsupported` if the broker is too old; see [`Error`].
     pub async fn pause(
         &self,
         target: &Target,
@@ -82,8 +83,8 @@ impl Client {
         self.control(target, Change::Pause(wire::PauseFor { for_ms: duration.map(millis) })).await
     }
 
-    /// Ends the pause of exactly this target, if it has one. The notes of the reply name other
-    /// pauses that still hold.
+    /// Resumes deliveries to exactly this target. The reply's notes list other pauses that still
+    /// apply.
     ///
     /// # Errors
     /// See [`Client::pause`].
@@ -91,10 +92,10 @@ impl Client {
         self.control(target, Change::Resume(true)).await
     }
 
-    /// Changes the options that a group or a lane has instead of the queue's.
+    /// Updates a group's or lane's overrides of the queue's options.
     ///
     /// # Errors
-    /// `invalid-argument`, and those of [`Client::pause`].
+    /// Fails with `invalid-argument`, or any error of [`Client::pause`].
     pub async fn update_own_options(
         &self,
         target: &Target,
@@ -111,11 +112,11 @@ impl Client {
         self.ask_needing(needed, op::Control, &target.request(change)).await
     }
 
-    /// Creates a consumer group that has own options from its first delivery on.
+    /// Creates a consumer group with option overrides that apply from its first delivery.
     ///
     /// # Errors
-    /// `group-exists`, `queue-not-found`, `invalid-argument`, `unsupported` if the broker is too
-    /// old; see [`Error`].
+    /// Fails with `group-exists`, `queue-not-found`, `invalid-argument`, or with `unsupported` if
+    /// the broker is too old; see [`Error`].
     pub async fn create_group_with(
         &self,
         queue: &str,
@@ -132,12 +133,12 @@ impl Client {
         self.ask_needing(needed, op::Control, &request).await.map(drop)
     }
 
-    /// The pauses of a queue and its groups, and the groups' own options and filters. A broker that
-    /// is too old has none. [`InForce`](qwerq_proto::controls::InForce) says what holds for a
-    /// group.
+    /// Returns the pauses of a queue and its groups, and each group's option overrides and filter.
+    /// The result is empty if the broker is too old. Use
+    /// [`InForce`](qwerq_proto::controls::InForce) to compute a group's effective settings.
     ///
     /// # Errors
-    /// `queue-not-found`; see [`Error`].
+    /// Fails with `queue-not-found`; see [`Error`].
     pub async fn controls(&self, queue: &str) -> Result<wire::Controls, Error> {
         match self.ask(op::ControlsGet, &wire::QueueName { name: queue.to_owned() }).await {
             Err(error) if error.code() == Some(ErrorCode::Unsupported) => {
@@ -147,10 +148,10 @@ impl Client {
         }
     }
 
-    /// All queues by name, each with its [controls](Client::controls).
+    /// Lists all queues with their [controls](Client::controls), sorted by name.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// Fails if the broker refuses the request or the connection is lost; see [`Error`].
     pub async fn list_queues_with_controls(
         &self,
     ) -> Result<Vec<(wire::QueueInfo, wire::Controls)>, Error> {
@@ -158,17 +159,17 @@ impl Client {
         Ok(qwerq_proto::controls::paired(all.queues, all.controls).collect())
     }
 
-    /// All queues by name with their controls and labels, and the options that a new queue gets. A
-    /// broker before 0.1.1 gives neither labels nor those options.
+    /// Lists all queues with their controls and labels, sorted by name, and the default options for
+    /// new queues. A broker older than 0.1.1 omits the labels and defaults.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// Fails if the broker refuses the request or the connection is lost; see [`Error`].
     pub async fn list_queues_with_setup(&self) -> Result<wire::QueueListResponse, Error> {
         self.list_in_parts(true).await
     }
 
-    /// A frame does not hold any number of queues, and the broker does nothing else while it makes
-    /// one.
+    /// Lists queues page by page, because one large reply could exceed the frame limit and stall
+    /// the broker.
     async fn list_in_parts(&self, with_setup: bool) -> Result<wire::QueueListResponse, Error> {
         let mut list =
             wire::QueueList { limit: QUEUES_AT_ONCE, with_setup, ..wire::QueueList::default() };
@@ -185,8 +186,8 @@ impl Client {
         }
     }
 
-    /// The `limit` largest lanes of a queue, at most 1,000, and those with an exception or a pause.
-    /// It counts for `group`, or for all groups.
+    /// Lists the `limit` largest lanes of a queue (at most 1,000), plus lanes with an override or a
+    /// pause. Counts cover `group`, or all groups if it is `None`.
     ///
     /// # Errors
     /// See [`Client::pause`].

@@ -1,13 +1,13 @@
-//! What the broker may still send to a subscription without leases. Nothing is settled there, so
-//! CREDIT says that there is room again.
+//! Flow control for subscriptions without leases. They settle nothing, so they send CREDIT to
+//! request more messages.
 //!
-//! It counts what the holder has taken and says when to speak; sending is the `client`'s.
+//! This module tracks consumption and decides when credit is due. `client` sends it.
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use crate::delivery::Delivery;
 
-/// What the broker takes for 0 bytes.
+/// The broker's default byte limit.
 const BYTES_DEFAULT: u64 = 16 * 1024 * 1024;
 
 /// The credit of one subscription, and how much of it has been used without a lease.
@@ -20,7 +20,7 @@ pub(crate) struct Credit {
 }
 
 impl Credit {
-    /// That of CONSUME.
+    /// Starts with the credit sent in CONSUME.
     pub(crate) fn new(messages: u32, bytes: u64) -> Credit {
         Credit {
             messages: messages.into(),
@@ -30,13 +30,13 @@ impl Credit {
         }
     }
 
-    /// The holder has said what it wants from now on; 0 messages pause.
+    /// Changes the limits. Zero messages pauses the subscription.
     pub(crate) fn set(&self, messages: u32, bytes: u64) {
         self.messages.store(messages, Ordering::Relaxed);
         self.bytes.store(bytes_or_default(bytes), Ordering::Relaxed);
     }
 
-    /// The holder has taken a delivery. A lease keeps the account by itself.
+    /// Counts a consumed delivery. Leased deliveries return credit when they are settled instead.
     pub(crate) fn take(&mut self, delivery: &Delivery) {
         if delivery.lease_id().is_none() {
             self.taken += 1;
@@ -45,8 +45,8 @@ impl Credit {
         }
     }
 
-    /// The credit to give when half of the last one is used, or, when the holder is about to wait,
-    /// any of it: then the broker may be holding back a message that did not fit.
+    /// Returns new credit once half of the last grant is used. If the consumer is about to wait,
+    /// any use is enough, because the broker may be holding a message that did not fit.
     pub(crate) fn due(&mut self, about_to_wait: bool) -> Option<(u32, u64)> {
         let (messages, bytes) =
             (self.messages.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed));

@@ -1,5 +1,4 @@
-//! One dead letter: the message of its queue's type, and what the broker's headers say about its
-//! end. Asking for letters is `dead_letters`' part.
+//! Typed dead letters and the failure details in their headers. The requests are in `dead_letters`.
 
 use std::time::SystemTime;
 
@@ -12,31 +11,31 @@ use crate::message::Headers;
 use crate::queue::{Queue, TypedSubscription};
 use crate::subscription::ConsumeOptions;
 
-/// What the name of a queue's dead letter queue ends with.
+/// The suffix of a dead letter queue's name.
 const QUEUE_SUFFIX: &str = ".dlq";
 
 /// Why a message is a dead letter.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeadLetterInfo {
-    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or
-    /// `parts-failed`.
+    /// The dead letter reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
+    /// `unmatched` or `parts-failed`.
     pub reason: String,
-    /// The consumer's words; for `invalid` the violation.
+    /// The error reported by the consumer, or the schema violation if the reason is `invalid`.
     pub error: String,
-    /// Where the handler failed; empty if the consumer did not say.
+    /// The handler's stack trace, or empty if the consumer sent none.
     pub stack: String,
-    /// The queue that it comes from.
+    /// The source queue.
     pub queue: String,
-    /// Where it was there; none: it was never stored.
+    /// The message's position in the source queue, or `None` if it was never stored there.
     pub seq: Option<u64>,
-    /// The group that it belongs to; none: it belongs to no group.
+    /// The consumer group that dead-lettered the message, if any.
     pub group: Option<String>,
-    /// Deliveries that ended.
+    /// The number of completed delivery attempts.
     pub attempts: u32,
-    /// When the first of them ended.
+    /// When the first attempt failed.
     pub first_failed_at: Option<SystemTime>,
-    /// When it became a dead letter.
+    /// When the message was dead-lettered.
     pub failed_at: Option<SystemTime>,
 }
 
@@ -44,26 +43,27 @@ pub struct DeadLetterInfo {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct DeadLetter<M> {
-    /// The message, or why its payload is none.
+    /// The decoded message, or the decoding error.
     pub body: Result<M, DecodeError>,
-    /// Why it is a dead letter.
+    /// Why the message was dead-lettered.
     pub info: DeadLetterInfo,
-    /// The letter as it is stored.
+    /// The raw stored message.
     pub stored: Peeked,
 }
 
-/// Some of a queue's dead letters. See [`Queue::dead_letters`].
+/// A page of dead letters. See [`Queue::dead_letters`].
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct DeadLetters<M> {
-    /// The letters, oldest first; none of those that were looked at may be meant.
+    /// The matching dead letters, oldest first. May be empty even if more pages follow; check
+    /// `next_seq`.
     pub letters: Vec<DeadLetter<M>>,
-    /// Where the next page begins; `None`: there are no more.
+    /// The `from_seq` of the next page, or `None` on the last page.
     pub next_seq: Option<u64>,
 }
 
 impl<M: prost::Message + Default> Queue<M> {
-    /// A page of this queue's dead letters, decoded. See
+    /// Returns a page of this queue's dead letters, decoded. See
     /// [`Client::dead_letters`](crate::Client::dead_letters).
     ///
     /// # Errors
@@ -86,17 +86,17 @@ impl<M: prost::Message + Default> Queue<M> {
         })
     }
 
-    /// Consumes this queue's dead letters. What happened to each stands in its headers:
-    /// [`Headers::dead_letter`].
+    /// Subscribes to this queue's dead letters. Use [`Headers::dead_letter`] to see why each one
+    /// failed.
     ///
     /// # Errors
-    /// `queue-not-found` as long as there has been no dead letter; see
+    /// Fails with `queue-not-found` as long as there has been no dead letter; see
     /// [`Client::consume`](crate::Client::consume).
     pub async fn consume_dead_letters(
         &self,
         options: ConsumeOptions,
     ) -> Result<TypedSubscription<M>, Error> {
-        // Each letter is under the version that it was accepted under.
+        // Each dead letter keeps its original contract version.
         self.consume_from(
             &format!("{}{QUEUE_SUFFIX}", self.contract().queue),
             ConsumeOptions { contract: None, ..options },
@@ -106,7 +106,7 @@ impl<M: prost::Message + Default> Queue<M> {
 }
 
 impl Headers {
-    /// What a dead letter's headers say about its end; `None` when the message is no dead letter.
+    /// Parses the failure details from a dead letter's headers. Returns `None` for other messages.
     #[must_use]
     pub fn dead_letter(&self) -> Option<DeadLetterInfo> {
         let text = |name| self.get(name).unwrap_or_default().to_owned();

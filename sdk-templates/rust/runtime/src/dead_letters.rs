@@ -1,8 +1,7 @@
-//! Dead letters: which ones, and looking at them, counting them by error, sending them back,
-//! removing them.
+//! Selecting, listing, counting, redriving and purging dead letters.
 //!
-//! The broker does bulk work in bounded pieces and says where it stopped; the calls here go on from
-//! there until all is done. What a letter tells about itself stands in its headers.
+//! The broker works in bounded steps and returns a cursor, which these methods follow to the end.
+//! Failure details are in each message's headers.
 
 use std::fmt;
 use std::time::SystemTime;
@@ -25,71 +24,71 @@ use crate::wire_time::epoch_millis;
 
 pub use qwerq_proto::wire::DeadLetterKind;
 
-/// Which of a queue's dead letters. What is not set does not narrow the choice; the default is all
-/// of them.
+/// Criteria for selecting dead letters. Unset fields match everything, so the default selects all.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DeadLetterFilter {
-    /// Dead-lettered by this consumer group.
+    /// Selects messages dead-lettered by this consumer group.
     pub group: Option<String>,
-    /// The message's id.
+    /// Selects messages with this id.
     pub id: Option<MessageId>,
-    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or
-    /// `parts-failed`.
+    /// The dead letter reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
+    /// `unmatched` or `parts-failed`.
     pub reason: Option<String>,
-    /// Dead-lettered then or later.
+    /// Selects messages dead-lettered at or after this time.
     pub since: Option<SystemTime>,
-    /// Dead-lettered before then.
+    /// Selects messages dead-lettered before this time.
     pub until: Option<SystemTime>,
-    /// At most so many, the oldest ones.
+    /// The maximum number of dead letters to select, oldest first.
     pub max: Option<u64>,
 }
 
-/// Where redriven letters go.
+/// The destination of redriven dead letters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum RedriveTo {
-    /// Back to the group that each comes from; the other groups of the queue do not see it again.
+    /// Redelivers each message only to the group that dead-lettered it. This is the default.
     #[default]
     Group,
-    /// To every group of the queue that it comes from: published anew.
+    /// Republishes each message to its source queue, so every group receives it.
     AllGroups,
-    /// To another queue.
+    /// Publishes each message to the named queue.
     Queue(String),
 }
 
-/// Some of a queue's dead letters. See [`Client::dead_letters`].
+/// A page of dead letters. See [`Client::dead_letters`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeadLetterPage {
-    /// The letters, oldest first; none of those that were looked at may be meant.
+    /// The matching dead letters, oldest first. May be empty even if more pages follow; check
+    /// `next_seq`.
     pub letters: Vec<Peeked>,
-    /// Where the next page begins; `None`: there are no more.
+    /// The `from_seq` of the next page, or `None` on the last page.
     pub next_seq: Option<u64>,
 }
 
-/// What became of redriven letters. See [`Client::redrive`].
+/// The result of [`Client::redrive`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Redriven {
-    /// How many went.
+    /// The number of messages redriven.
     pub redriven: u64,
-    /// How many stay, since they were refused.
+    /// The number of messages that were refused and remain dead letters.
     pub refused: u64,
-    /// Why the first of those stays.
+    /// The first refusal, if any.
     pub refusal: Option<Refusal>,
 }
 
-/// Dead letters by their error. See [`DeadLetterSelection::by_error`].
+/// Dead letter counts grouped by error. See [`DeadLetterSelection::by_error`].
 #[derive(Debug, Clone, Default, PartialEq)]
 #[non_exhaustive]
 pub struct DeadLetterKinds {
-    /// At most 1,000 kinds, the most frequent first.
+    /// At most 1,000 kinds, most frequent first.
     pub kinds: Vec<DeadLetterKind>,
-    /// How many dead letters have other kinds.
+    /// The number of dead letters not covered by `kinds`.
     pub others: u64,
 }
 
-/// Some of a queue's dead letters, and what can be done with them. [`Client::select_dead_letters`]
-/// makes one.
+/// A selection of dead letters to list, count, redrive or purge. Created by
+/// [`Client::select_dead_letters`].
 ///
 /// Its methods fail with `queue-not-found`, `invalid-argument`, `invalid-expression`,
 /// `contract-required`, or `unsupported` if the broker is too old for a part of the selection.
@@ -104,7 +103,7 @@ pub struct DeadLetterSelection<'a> {
     watcher: Watcher<'a>,
 }
 
-/// Hears of each step of a search.
+/// A callback for each step of a search.
 #[derive(Clone, Copy)]
 struct Watcher<'a>(&'a (dyn Fn(&Searched) + Sync));
 
@@ -114,10 +113,10 @@ impl fmt::Debug for Watcher<'_> {
     }
 }
 
-/// Where bulk work stands.
+/// The cursor of a bulk operation.
 struct Progress {
     from_seq: u64,
-    /// Letters that may still be dealt with.
+    /// The number of dead letters left before the limit.
     left: Option<u64>,
 }
 
@@ -131,7 +130,7 @@ impl Progress {
         self.left.map_or(0, |left| u32::try_from(left).unwrap_or(u32::MAX))
     }
 
-    /// Whether there is more to do after a piece of that many letters.
+    /// Advances the cursor after a step. Returns whether another step is needed.
     fn goes_on(&mut self, letters: u64, next_seq: Option<u64>) -> Result<bool, Error> {
         self.left = self.left.map(|left| left.saturating_sub(letters));
         let Some(next_seq) = next_seq.filter(|_| self.left != Some(0)) else {
@@ -139,7 +138,7 @@ impl Progress {
         };
         if next_seq <= self.from_seq {
             return Err(Error::protocol(format_args!(
-                "the broker goes on at {next_seq} and was asked from {} on",
+                "the broker returned next_seq {next_seq}, which does not advance past from_seq {}",
                 self.from_seq
             )));
         }
@@ -166,11 +165,12 @@ impl Client {
         }
     }
 
-    /// A page of a queue's dead letters, from position `from_seq` of the dead letter queue on: up
-    /// to `max` of the filter, or 100, and no more than the broker looks at in one go.
+    /// Returns a page of dead letters, starting at position `from_seq` in the dead letter queue. A
+    /// page holds up to `filter.max` messages (100 by default), and fewer if the broker reaches its
+    /// scan limit.
     ///
     /// # Errors
-    /// `queue-not-found`, `invalid-argument`; see [`Error`].
+    /// Fails with `queue-not-found` or `invalid-argument`; see [`Error`].
     pub async fn dead_letters(
         &self,
         queue: &str,
@@ -180,12 +180,23 @@ impl Client {
         self.select_dead_letters(queue, filter).page(from_seq).await
     }
 
-    /// Sends dead letters back, each in one durable step, with their attempts counted anew. Those
-    /// that are refused (their payload breaks the contract that is active now) stay.
+    /// Requeues dead letters with their attempt counts reset. Each message moves in one durable
+    /// step. Messages that violate the active contract remain dead letters.
+    ///
+    /// ```no_run
+    /// # async fn example(client: qwerq::Client) -> Result<(), qwerq::Error> {
+    /// use qwerq::{DeadLetterFilter, RedriveTo};
+    ///
+    /// let all = DeadLetterFilter::default();
+    /// let result = client.redrive("orders", &all, &RedriveTo::Group).await?;
+    /// println!("{} redriven, {} refused", result.redriven, result.refused);
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
-    /// `queue-not-found`, `invalid-argument`; see [`Error`]. What went before the error stays where
-    /// it went.
+    /// Fails with `queue-not-found` or `invalid-argument`; see [`Error`]. Messages redriven before
+    /// the error are not moved back.
     pub async fn redrive(
         &self,
         queue: &str,
@@ -195,11 +206,11 @@ impl Client {
         self.select_dead_letters(queue, filter).redrive(to).await
     }
 
-    /// Removes dead letters and says how many.
+    /// Deletes the matching dead letters and returns the number deleted.
     ///
     /// # Errors
-    /// `queue-not-found`, `invalid-argument`; see [`Error`]. What was removed before the error is
-    /// gone.
+    /// Fails with `queue-not-found` or `invalid-argument`; see [`Error`]. Deletions made before the
+    /// error are not undone.
     pub async fn purge_dead_letters(
         &self,
         queue: &str,
@@ -210,15 +221,15 @@ impl Client {
 }
 
 impl<'a> DeadLetterSelection<'a> {
-    /// Only those with this kind of error, such as the `error` of a [`DeadLetterKind`]. `<*>`
-    /// stands for any number or id.
+    /// Narrows the selection to one kind of error, such as the `error` of a [`DeadLetterKind`].
+    /// `<*>` matches any number or id.
     pub fn error(self, kind: impl Into<String>) -> Self {
         Self { error: Some(kind.into()), ..self }
     }
 
-    /// Only those whose payload matches a CEL expression, such as `customer.country == "DE"`. One
-    /// that the broker cannot evaluate does not match; [`DeadLetterSelection::watch`] says how many
-    /// those are.
+    /// Narrows the selection to payloads that match a CEL expression, such as
+    /// `customer.country == "DE"`. Payloads that cannot be evaluated do not match;
+    /// [`DeadLetterSelection::watch`] reports their count.
     pub fn matching(self, expression: impl Into<String>) -> Self {
         Self { expression: Some(expression.into()), ..self }
     }
@@ -229,7 +240,7 @@ impl<'a> DeadLetterSelection<'a> {
         Self { watcher: Watcher(each), ..self }
     }
 
-    /// As [`Client::dead_letters`].
+    /// Returns a page of the selected dead letters. See [`Client::dead_letters`].
     ///
     /// # Errors
     /// See [`DeadLetterSelection`].
@@ -248,7 +259,8 @@ impl<'a> DeadLetterSelection<'a> {
         })
     }
 
-    /// Counts them by reason and error. Errors that differ only in numbers and ids are one kind.
+    /// Counts the selected dead letters by reason and error. Errors that differ only in numbers and
+    /// ids are one kind.
     ///
     /// # Errors
     /// See [`DeadLetterSelection`].
@@ -270,16 +282,16 @@ impl<'a> DeadLetterSelection<'a> {
         Ok(DeadLetterKinds { kinds, others })
     }
 
-    /// As [`Client::redrive`].
+    /// Requeues the selected dead letters. See [`Client::redrive`].
     ///
     /// # Errors
-    /// See [`DeadLetterSelection`]. What went before the error stays where it went.
+    /// See [`DeadLetterSelection`]. Messages redriven before the error are not moved back.
     pub async fn redrive(&self, to: &RedriveTo) -> Result<Redriven, Error> {
         self.redrive_in_steps(to, None).await
     }
 
-    /// The same, but no faster than a rate such as `10/s` or `500/m`. This client keeps the rate,
-    /// so the redrive ends with the future.
+    /// Like [`DeadLetterSelection::redrive`], with a rate limit such as `10/s` or `500/m`. The
+    /// client paces the requests, so dropping the future stops the redrive.
     ///
     /// # Errors
     /// See [`DeadLetterSelection::redrive`].
@@ -328,10 +340,10 @@ impl<'a> DeadLetterSelection<'a> {
         Ok(total)
     }
 
-    /// As [`Client::purge_dead_letters`].
+    /// Deletes the selected dead letters and returns the number deleted.
     ///
     /// # Errors
-    /// See [`DeadLetterSelection`]. What was removed before the error is gone.
+    /// See [`DeadLetterSelection`]. Deletions made before the error are not undone.
     pub async fn purge(&self) -> Result<u64, Error> {
         let (mut removed, mut progress) = (0, Progress::start(&self.filter));
         while progress.left != Some(0) {

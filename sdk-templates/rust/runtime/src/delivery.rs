@@ -1,6 +1,6 @@
-//! A message under a lease: its contents, and what its holder says about it in the end.
+//! Delivered messages and the methods that settle them.
 //!
-//! The lease itself is kept in `lease`; dropping an unsettled delivery leaves the message to it.
+//! `lease` tracks the leases, including those of deliveries dropped unsettled.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -22,43 +22,43 @@ use crate::wire_time::from_epoch_millis;
 /// [`nack`](Delivery::nack), [`snooze`](Delivery::snooze), [`reject`](Delivery::reject) or
 /// [`release`](Delivery::release).
 ///
-/// While it lives, the client renews its lease. Dropped unsettled it is left to the lease: it
-/// occupies a place of the prefetch until the visibility timeout ends it, or until the subscription
-/// or the client closes. Either way an attempt is counted.
+/// The client renews the lease while this value exists. A delivery that is dropped unsettled
+/// occupies a prefetch slot until its visibility timeout expires or the subscription or client
+/// closes. Either way it uses up an attempt.
 ///
-/// Settling never fails because the lease is gone, for the message is delivered again then and
-/// nothing is left to say. Whoever must know takes [`ack_confirmed`](Delivery::ack_confirmed).
+/// Settling a delivery whose lease has ended is not an error; the broker redelivers the message.
+/// Use [`ack_confirmed`](Delivery::ack_confirmed) to detect that case.
 ///
-/// The payload shares memory with what was read from the socket together with it (up to 64 KiB, or
-/// its frame); keep a copy of small payloads that you keep for long.
+/// The payload shares its allocation with the socket's read buffer (up to 64 KiB, or its whole
+/// frame). Copy small payloads that you keep for a long time.
 #[derive(Debug)]
 #[non_exhaustive]
 #[must_use = "an unsettled delivery comes back when its lease ends"]
 pub struct Delivery {
     /// The message's id.
     pub id: MessageId,
-    /// Its position in the queue.
+    /// The message's position in the queue.
     pub seq: u64,
-    /// Which delivery of this message to this group it is, from 1.
+    /// The delivery attempt number within this group, starting at 1.
     pub attempt: u32,
-    /// When the broker accepted it.
+    /// When the broker accepted the message.
     pub published_at: SystemTime,
-    /// Its headers.
+    /// The message's headers.
     pub headers: Headers,
-    /// Its payload, byte for byte as it was published.
+    /// The message's payload, byte for byte as it was published.
     pub payload: Bytes,
-    /// The version of the contract that it was accepted under; 0 on a queue without one.
+    /// The contract version that validated the message, or 0 if the queue has no contract.
     pub schema_version: u32,
-    /// Its ordering key.
+    /// The message's ordering key.
     pub ordering_key: Option<String>,
-    /// Its lane; none: the unnamed lane.
+    /// The message's lane, or `None` for the unnamed lane.
     pub lane: Option<String>,
-    /// Its priority, from 0 to 9; 4 if the publisher gave none.
+    /// The message's priority, from 0 to 9. Defaults to 4.
     pub priority: u8,
-    /// The delay key that it was published with.
+    /// The delay key that the message was published with.
     pub delay_key: Option<String>,
-    /// Streams: so many messages before this one were removed by retention before the group saw
-    /// them.
+    /// The number of messages before this one that a stream's retention deleted before the group
+    /// received them.
     pub skipped: u64,
     queue: Arc<str>,
     lease: Option<Lease>,
@@ -84,8 +84,7 @@ impl Delivery {
         }
     }
 
-    /// The program gets the message now. Says whether it still may: its lease may have ended while
-    /// it waited.
+    /// Marks the message as handed to the program. Returns `false` if its lease has already ended.
     pub(crate) fn take(&mut self, taken: Taken) -> bool {
         self.lease.as_mut().is_none_or(|lease| lease.take(taken))
     }
@@ -95,93 +94,94 @@ impl Delivery {
         self.lease.as_mut().is_some_and(Lease::report_begun)
     }
 
-    /// Takes the lease out, so that facts and lease can go separate ways.
+    /// Separates the lease from the message data.
     pub(crate) fn take_lease(&mut self) -> Option<Lease> {
         self.lease.take()
     }
 
-    /// The queue that it came from.
+    /// Returns the queue that the message came from.
     #[must_use]
     pub fn queue(&self) -> &str {
         &self.queue
     }
 
-    /// The lease's id; none for a reader that follows the tail.
+    /// Returns the lease id, or `None` if the delivery has no lease, as when tailing a queue.
     #[must_use]
     pub fn lease_id(&self) -> Option<&LeaseId> {
         self.lease.as_ref().map(Lease::id)
     }
 
-    /// Whether the lease is known to have ended: with its connection, with its subscription, or
-    /// because the broker has taken the message back.
+    /// Returns whether the lease is known to have ended, because the connection or subscription
+    /// closed or the broker revoked it.
     #[must_use]
     pub fn is_stale(&self) -> bool {
         self.lease.as_ref().is_some_and(Lease::is_lost)
     }
 
-    /// The message is done. Rides in a shared frame; does not wait for the broker.
+    /// Acknowledges the message as processed. Acks are batched, and this method does not wait for
+    /// the broker.
     ///
     /// # Errors
-    /// None: see [`Delivery`].
+    /// Never fails, even if the lease has ended; see [`Delivery`].
     pub fn ack(self) -> Result<(), Error> {
         self.settle(Settlement::Ack)
     }
 
-    /// The message is done; returns when that is durable.
+    /// Acknowledges the message and waits until the ack is durable.
     ///
     /// # Errors
-    /// `stale-lease`, or [`Error::Disconnected`] when the connection was lost before the
+    /// Fails with `stale-lease`, or [`Error::Disconnected`] when the connection was lost before the
     /// confirmation.
     pub async fn ack_confirmed(self) -> Result<(), Error> {
         self.settle_confirmed(Settlement::Ack).await
     }
 
-    /// The attempt failed; the message comes again after the queue's backoff.
+    /// Fails this attempt. The message is redelivered after the queue's retry backoff.
     ///
     /// # Errors
-    /// None: see [`Delivery`].
+    /// Never fails, even if the lease has ended; see [`Delivery`].
     pub fn nack(self) -> Result<(), Error> {
         self.settle(Settlement::Nack { delay: None, reason: String::new() })
     }
 
-    /// The attempt failed; the message comes again after `delay`.
+    /// Fails this attempt. The message is redelivered after `delay`.
     ///
     /// # Errors
-    /// None: see [`Delivery`].
+    /// Never fails, even if the lease has ended; see [`Delivery`].
     pub fn nack_after(self, delay: Duration) -> Result<(), Error> {
         self.settle(Settlement::Nack { delay: Some(delay), reason: String::new() })
     }
 
-    /// The message comes again after `delay`. That counts no attempt, and the message keeps its
-    /// ordering key.
+    /// Postpones the message by `delay` without using up an attempt. Later messages with the same
+    /// ordering key keep waiting for it.
     ///
     /// # Errors
-    /// None: see [`Delivery`].
+    /// Never fails, even if the lease has ended; see [`Delivery`].
     pub fn snooze(self, delay: Duration) -> Result<(), Error> {
         self.settle(Settlement::Snooze { delay })
     }
 
-    /// The message is hopeless: to failure handling at once, with a reason for whoever looks at the
-    /// dead letter.
+    /// Rejects the message without further retries. The queue's `on_failure` policy applies, which
+    /// by default dead-letters it with `reason`.
     ///
     /// # Errors
-    /// None: see [`Delivery`].
+    /// Never fails, even if the lease has ended; see [`Delivery`].
     pub fn reject(self, reason: impl Into<String>) -> Result<(), Error> {
         self.settle(Settlement::Reject { reason: reason.into() })
     }
 
-    /// Gives the message back as if it had not been delivered.
+    /// Returns the message to the queue without using up an attempt.
     ///
     /// # Errors
-    /// None: see [`Delivery`].
+    /// Never fails, even if the lease has ended; see [`Delivery`].
     pub fn release(self) -> Result<(), Error> {
         self.settle(Settlement::Release)
     }
 
-    /// Any of the above.
+    /// Applies a [`Settlement`] to the message without waiting for the broker.
     ///
     /// # Errors
-    /// None: see [`Delivery`].
+    /// Never fails, even if the lease has ended; see [`Delivery`].
     pub fn settle(mut self, settlement: Settlement) -> Result<(), Error> {
         if let Some(lease) = self.lease.take()
             && !lease.settle(settlement)
@@ -195,10 +195,10 @@ impl Delivery {
         Ok(())
     }
 
-    /// Any of the above; returns when it is durable.
+    /// Applies a [`Settlement`] to the message and waits until it is durable.
     ///
     /// # Errors
-    /// `stale-lease`, or [`Error::Disconnected`] when the connection was lost before the
+    /// Fails with `stale-lease`, or [`Error::Disconnected`] when the connection was lost before the
     /// confirmation.
     pub async fn settle_confirmed(mut self, settlement: Settlement) -> Result<(), Error> {
         match self.lease.take() {
@@ -207,11 +207,12 @@ impl Delivery {
         }
     }
 
-    /// Makes the lease end `length` from now, and every renewal as long. Only for hints to the
-    /// broker: the client renews by itself for as long as the delivery lives.
+    /// Sets the lease to expire `length` from now and uses that length for later renewals. This is
+    /// rarely needed, because the client renews leases automatically.
     ///
     /// # Errors
-    /// `stale-lease`, or [`Error::Disconnected`] when the connection was lost before the answer.
+    /// Fails with `stale-lease`, or [`Error::Disconnected`] when the connection was lost before the
+    /// answer.
     pub async fn extend(&self, length: Duration) -> Result<(), Error> {
         match &self.lease {
             Some(lease) => lease.extend(length)?.wait().await,
@@ -219,40 +220,40 @@ impl Delivery {
         }
     }
 
-    /// Says how far the work is, for [`Client::message_status`](crate::Client::message_status).
-    /// Call it as often as you like: the newest report leaves within 250 ms. It is not stored, and
-    /// it changes nothing after the lease has ended.
+    /// Reports progress, which [`Client::message_status`](crate::Client::message_status) exposes.
+    /// Call it as often as you like: the latest report is sent within 250 ms. Progress is not
+    /// persisted and is ignored after the lease ends.
     ///
     /// # Errors
-    /// `unsupported` if the broker is too old.
+    /// Fails with `unsupported` if the broker is too old.
     pub fn progress(&self, percent: u8, text: &str) -> Result<(), Error> {
         self.lease.as_ref().map_or(Ok(()), |lease| lease.progress(Progress::new(percent, text)))
     }
 }
 
-/// A stored message that somebody looked at without leasing it.
+/// A stored message that was read without leasing it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Peeked {
     /// The message's id.
     pub id: MessageId,
-    /// Its position in the queue.
+    /// The message's position in the queue.
     pub seq: u64,
-    /// When the broker accepted it.
+    /// When the broker accepted the message.
     pub published_at: SystemTime,
-    /// Its headers.
+    /// The message's headers.
     pub headers: Headers,
-    /// Its payload.
+    /// The message's payload.
     pub payload: Bytes,
-    /// The version of the contract that it was accepted under; 0 on a queue without one.
+    /// The contract version that validated the message, or 0 if the queue has no contract.
     pub schema_version: u32,
-    /// Its ordering key.
+    /// The message's ordering key.
     pub ordering_key: Option<String>,
-    /// Its lane; none: the unnamed lane.
+    /// The message's lane, or `None` for the unnamed lane.
     pub lane: Option<String>,
-    /// Its priority, from 0 to 9; 4 if the publisher gave none.
+    /// The message's priority, from 0 to 9. Defaults to 4.
     pub priority: u8,
-    /// The delay key that it was published with.
+    /// The delay key that the message was published with.
     pub delay_key: Option<String>,
 }
 

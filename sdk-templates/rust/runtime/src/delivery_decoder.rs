@@ -44,11 +44,11 @@ pub(crate) struct Arrival {
     pub(crate) priority: Option<u8>,
     pub(crate) delay_key: Option<String>,
     pub(crate) payload: Bytes,
-    /// What its MESSAGE frame says.
+    /// The `report_begun` flag of the enclosing frame.
     pub(crate) report_begun: bool,
 }
 
-/// A MESSAGE frame: its subscription, what arrived for it, and what its filter could not evaluate.
+/// Decodes a MESSAGE frame into its subscription number, messages and filter statistics.
 pub(crate) fn decode_deliver(
     frame: &Bytes,
 ) -> Result<(u32, Vec<Arrival>, Option<wire::Searched>), Error> {
@@ -78,9 +78,9 @@ pub(crate) fn decode_deliver(
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fetched {
     pub(crate) arrivals: Vec<Arrival>,
-    /// Where a reader of pages goes on, if there may be more.
+    /// The start of the next page, if any.
     pub(crate) next_seq: Option<u64>,
-    /// What the filter of the request has read.
+    /// The filter's scan statistics.
     pub(crate) searched: Option<wire::Searched>,
 }
 

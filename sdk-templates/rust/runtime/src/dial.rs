@@ -1,5 +1,4 @@
-//! How a byte stream to a broker comes to be. TCP by default; anything that reads and writes will
-//! do.
+//! Pluggable transports. TCP is the default, but any async byte stream works.
 
 use std::fmt;
 use std::future::Future;
@@ -37,14 +36,14 @@ impl Dial {
         }))
     }
 
-    /// TCP without Nagle's delay; the address is `host:port`.
+    /// Returns the default dialer, which connects to `host:port` over TCP with `TCP_NODELAY`.
     #[must_use]
     pub fn tcp() -> Dial {
         Dial::new(|address: String| async move {
             // The name is not looked up, because that would send the password to a name server.
             if address.contains(['@', '?']) {
-                let text = "an address has no user, password or query; write HOST:PORT, and give \
-                    the token by QWERQ_AUTH_TOKEN";
+                let text = "an address may contain no user, password or query; write HOST:PORT \
+                    and set the token in QWERQ_AUTH_TOKEN";
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
             }
             let stream = TcpStream::connect(address).await?;
@@ -56,7 +55,7 @@ impl Dial {
     /// Opens a stream to that address.
     ///
     /// # Errors
-    /// Whatever kept it from opening.
+    /// Returns the transport's I/O error.
     pub async fn open(&self, address: &str) -> io::Result<Box<dyn Stream>> {
         (self.0)(address.to_owned()).await
     }

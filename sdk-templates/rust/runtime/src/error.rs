@@ -1,9 +1,7 @@
-//! What can go wrong, sorted by who must act: the caller changes the request (`Refused`), the
-//! caller tries again (`Unavailable`), the connection comes back by itself (`Disconnected`), or
-//! somebody repairs something (`Fault`, `Protocol`, `Connect`).
+//! Client errors, classified by remedy: change the request (`Refused`), retry (`Unavailable`), wait
+//! for the reconnect (`Disconnected`), or fix the deployment (`Fault`, `Protocol`, `Connect`).
 //!
-//! Codes are the broker's; each has a page `docs/errors/<name>.md`. Read on in
-//! `qwerq_proto::error`.
+//! Codes are the broker's; each has a page `docs/errors/<name>.md`. See `qwerq_proto::error`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +13,7 @@ use qwerq_proto::{Class, ErrorCode, wire};
 
 use crate::tls;
 
-/// The detail of a timeout that says whether the request left: `no` or `maybe`.
+/// The error detail that records whether the request was sent: `no` or `maybe`.
 const SENT: &str = "sent";
 const MAYBE: &str = "maybe";
 
@@ -26,27 +24,27 @@ pub enum Error {
     /// The broker refused the request; change it before trying again.
     #[error("{0}")]
     Refused(Box<Refusal>),
-    /// The request is right but cannot be served now; try again after [`Error::retry_after`].
+    /// The request is valid but cannot be served now. Retry after [`Error::retry_after`].
     #[error("{0}")]
     Unavailable(Box<Refusal>),
-    /// The broker failed; its log says why.
+    /// The broker had an internal error. See its log for the cause.
     #[error("the broker failed: {0}")]
     Fault(Box<Refusal>),
     /// The connection was lost before the reply came. The client reconnects by itself; only this
     /// request is lost.
     #[error("{}", disconnected(*.maybe_stored))]
     Disconnected {
-        /// The request had been written, so the broker may have carried it out. Give an idempotency
-        /// key to have it retried safely.
+        /// Whether the request was sent, so the broker may have executed it. Publishes with an
+        /// idempotency key are retried safely.
         maybe_stored: bool,
     },
     /// No broker could be reached.
     #[error("{0}")]
     Connect(Arc<ConnectError>),
-    /// Client and broker do not understand each other; the connection was closed.
+    /// The client or broker violated the protocol, and the connection was closed.
     #[error("protocol error: {0}")]
     Protocol(Arc<str>),
-    /// A payload is not the message that the contract says.
+    /// A payload could not be decoded as the contract's message type.
     #[error("{0}")]
     Decode(Arc<DecodeError>),
     /// The client was closed, by `close`, because it gave up on reconnecting, or because its
@@ -58,26 +56,26 @@ pub enum Error {
 fn disconnected(maybe_stored: bool) -> &'static str {
     if maybe_stored {
         "the connection was lost before the broker replied; the request may have been carried out \
-         (publish with an idempotency key and the client retries it by itself)"
+         (publish with an idempotency key and the client retries it automatically)"
     } else {
         "the connection was lost before the request was sent; send it again"
     }
 }
 
-/// What the broker said about a request that it did not carry out.
+/// The broker's error response to a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Refusal {
-    /// The stable number; its thousands are the class. [`Refusal::known`] gives the enum when this
-    /// version knows it.
+    /// The stable numeric code, whose thousands digit is the error class. [`Refusal::known`]
+    /// converts it to an enum.
     pub code: u32,
     /// The stable kebab-case name, also the name of its page under docs/errors/.
     pub name: String,
-    /// One sentence for people, naming the thing and the next step.
+    /// A human-readable description of the problem and how to fix it.
     pub message: String,
-    /// Facts for programs: `path`, `offset`, `type`, `version`, `limit`, `queue`, ...
+    /// Machine-readable details: `path`, `offset`, `type`, `version`, `limit`, `queue`, ...
     pub details: BTreeMap<String, String>,
-    /// When a retry makes sense, from now.
+    /// How long to wait before retrying, if the broker suggested a delay.
     pub retry_after: Option<Duration>,
 }
 
@@ -89,13 +87,13 @@ pub struct BrokenRule {
     pub field: String,
     /// The rule's id, such as `int64.gt`.
     pub rule: String,
-    /// What the rule says to people.
+    /// The rule's human-readable error message.
     pub message: String,
 }
 
 impl Refusal {
-    /// The value rules that the message breaks, 20 at most; a broker before 0.1.1 names only the
-    /// first. Empty for other refusals.
+    /// Returns the value rules that the message breaks, 20 at most; a broker before 0.1.1 names
+    /// only the first. Empty for other refusals.
     #[must_use]
     pub fn broken_rules(&self) -> Vec<BrokenRule> {
         if self.known() != Some(ErrorCode::SchemaViolation) {
@@ -113,25 +111,25 @@ impl Refusal {
         (1..=self.details.len()).map_while(broken).collect()
     }
 
-    /// The code, if this version of the client knows it.
+    /// Returns the code, if this version of the client knows it.
     #[must_use]
     pub fn known(&self) -> Option<ErrorCode> {
         ErrorCode::from_u32(self.code)
     }
 
-    /// One of the facts in `details`.
+    /// Returns the entry of `details` with this name.
     #[must_use]
     pub fn detail(&self, name: &str) -> Option<&str> {
         self.details.get(name).map(String::as_str)
     }
 
-    /// The path of the field that breaks the contract, such as `lines[3].price.units`.
+    /// Returns the path of the field that breaks the contract, such as `lines[3].price.units`.
     #[must_use]
     pub fn path(&self) -> Option<&str> {
         self.detail("path")
     }
 
-    /// Where in the payload the contract breaks: bytes from its start.
+    /// Returns the byte offset of the contract violation in the payload.
     #[must_use]
     pub fn offset(&self) -> Option<u64> {
         self.detail("offset")?.parse().ok()
@@ -149,36 +147,36 @@ impl fmt::Display for Refusal {
 #[error("cannot reach a broker at {} (tried: {}): {source}{}", .addr, .tried.join(", "), question(.source))]
 #[non_exhaustive]
 pub struct ConnectError {
-    /// The addresses as the caller gave them, without passwords.
+    /// The configured addresses, with credentials redacted.
     pub addr: String,
-    /// Each attempt: the address and what happened there.
+    /// The address and error of each attempt.
     pub tried: Vec<String>,
-    /// What the last attempt failed with.
+    /// The error of the last attempt.
     pub source: io::Error,
 }
 
-/// What to look at, unless the reason says it.
+/// Returns a troubleshooting hint, unless the error already explains the cause.
 fn question(source: &io::Error) -> &'static str {
     if tls::is_final(source) { "" } else { "; is it running, and is the address right?" }
 }
 
-/// A payload that is not the message that the contract says.
+/// A payload could not be decoded as the contract's message type.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("the payload (queue {queue}, seq {seq}) is not a {message_type}: {source}")]
 #[non_exhaustive]
 pub struct DecodeError {
-    /// The queue that it came from.
+    /// The queue that the message came from.
     pub queue: String,
-    /// Its position in the queue.
+    /// The message's position in the queue.
     pub seq: u64,
     /// The full protobuf name that was expected.
     pub message_type: String,
-    /// What prost says.
+    /// The underlying decoding error.
     pub source: prost::DecodeError,
 }
 
 impl Error {
-    /// What the broker said, when it was the broker who said no.
+    /// Returns the details of a `Refused`, `Unavailable` or `Fault` error.
     #[must_use]
     pub fn refusal(&self) -> Option<&Refusal> {
         match self {
@@ -189,21 +187,21 @@ impl Error {
         }
     }
 
-    /// The broker's code, if there is one and this version knows it.
+    /// Returns the broker's code, if there is one and this version knows it.
     #[must_use]
     pub fn code(&self) -> Option<ErrorCode> {
         self.refusal().and_then(Refusal::known)
     }
 
-    /// Whether the same request may succeed later. A lost publish without an idempotency key that
-    /// may have been stored counts as retryable: the retry may then store it twice.
+    /// Returns whether the same request may succeed later. A lost publish without an idempotency
+    /// key that may have been stored counts as retryable: the retry may then store it twice.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         matches!(self, Error::Unavailable(_) | Error::Disconnected { .. } | Error::Connect(_))
     }
 
-    /// Whether the request may have been carried out although nobody confirmed it. When not, a
-    /// retry does nothing twice.
+    /// Returns whether the broker may have executed the request without confirming it. If `false`,
+    /// a retry cannot create a duplicate.
     #[must_use]
     pub fn maybe_stored(&self) -> bool {
         match self {
@@ -212,19 +210,19 @@ impl Error {
         }
     }
 
-    /// When a retry makes sense, from now, if the broker said so.
+    /// Returns how long to wait before retrying, if the broker suggested a delay.
     #[must_use]
     pub fn retry_after(&self) -> Option<Duration> {
         self.refusal().and_then(|refusal| refusal.retry_after)
     }
 
-    /// The path of the field that breaks the contract.
+    /// Returns the path of the field that breaks the contract.
     #[must_use]
     pub fn path(&self) -> Option<&str> {
         self.refusal().and_then(Refusal::path)
     }
 
-    /// Where in the payload the contract breaks: bytes from its start.
+    /// Returns the byte offset of the contract violation in the payload.
     #[must_use]
     pub fn offset(&self) -> Option<u64> {
         self.refusal().and_then(Refusal::offset)
@@ -236,18 +234,17 @@ impl Error {
         self.refusal().map(Refusal::broken_rules).unwrap_or_default()
     }
 
-    /// An error with one of the broker's codes, made on this side of the wire.
+    /// Creates a client-side error with a broker error code.
     pub(crate) fn local(code: ErrorCode, message: impl Into<String>) -> Error {
         Error::from(wire::Error { message: message.into(), ..code.with("") })
     }
 
-    /// The caller waits no longer for a publish.
+    /// Creates the error for a publish that timed out.
     pub(crate) fn publish_timeout(limit: Duration, maybe_sent: bool) -> Error {
         let (sent, text) = match maybe_sent {
             true => (
                 MAYBE,
-                "it was sent and may be stored (publish with an idempotency key, and you can send \
-                 it again)",
+                "it was sent and may be stored (publish with an idempotency key to retry safely)",
             ),
             false => ("no", "it was not sent"),
         };
@@ -258,7 +255,7 @@ impl Error {
         )
     }
 
-    /// As [`Error::local`], for a request that a broker may have carried out.
+    /// Same as [`Error::local`], for a request that a broker may have carried out.
     pub(crate) fn maybe_sent(code: ErrorCode, message: String) -> Error {
         Error::from(code.with(message).detail(SENT, MAYBE))
     }
@@ -266,8 +263,8 @@ impl Error {
     pub(crate) fn stale_lease() -> Error {
         Error::local(
             ErrorCode::StaleLease,
-            "the lease ended with its connection, its subscription or its time; the message is \
-             delivered again, settle that delivery",
+            "the lease expired or its connection or subscription closed; settle the message when \
+             it is redelivered",
         )
     }
 

@@ -31,21 +31,21 @@ pub(crate) fn needed_by(options: &wire::QueueOptions) -> Option<Needed> {
     if let Some(needed) = needed_by_burst(options) {
         return Some(needed);
     }
-    // An older broker does what `none` says.
+    // An older broker already behaves like `none`.
     if options.keep_finished_ms() != 0 || options.keep_finished_bytes.is_some() {
         return Feature::V0_1_1.needed_for("records of finished messages");
     }
     if !matches!(options.find_by(), "" | "none") {
         return Feature::V0_1_1.needed_for("finding messages by a field");
     }
-    // An older broker does what `drop` says.
+    // An older broker already behaves like `drop`.
     if options.on_unmatched.as_ref().is_some_and(|word| word != "drop") {
         return Feature::V0_1_1.needed_for("keeping unmatched messages");
     }
     if queue_option::dead_letter_queue(options).is_some() {
         return Feature::DeadLetterQueue.needed_for("a named dead letter queue");
     }
-    // An older broker does what `auto` says.
+    // An older broker already behaves like `auto`.
     if options.groups.as_ref().is_some_and(|groups| groups != "auto") {
         return Feature::Groups.needed_for("declared groups");
     }
@@ -66,14 +66,14 @@ pub(crate) fn needed_by_burst(options: &wire::QueueOptions) -> Option<Needed> {
         .filter(|_| options.burst() > 0 || options.lane_burst() > 0)
 }
 
-/// The broker lacks the feature that `what` needs. With `maybe_stored` an earlier connection has
+/// Creates the error for a missing broker feature. `maybe_stored` means that an earlier connection
 /// sent the request to a newer broker.
 pub(crate) fn unsupported(what: &str, maybe_stored: bool) -> Error {
     let text = format!("the broker is too old for {what}; update the broker");
     match maybe_stored {
         true => Error::maybe_sent(
             ErrorCode::Unsupported,
-            format!("{text} (a connection that was lost may have stored the message)"),
+            format!("{text} (the message may have been stored before the connection was lost)"),
         ),
         false => Error::local(ErrorCode::Unsupported, text),
     }

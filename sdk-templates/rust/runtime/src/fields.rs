@@ -1,7 +1,6 @@
-//! Walks the fields of an encoded protobuf message without decoding it into a struct: what the two
-//! hot messages need, no more.
+//! A minimal protobuf field iterator for decoding the two hot-path messages.
 //!
-//! Knows wire types, not messages; read on in `publish_frame` and `delivery_decoder`.
+//! Knows wire types, not messages; see `publish_frame` and `delivery_decoder`.
 
 use prost::DecodeError;
 use prost::encoding::{WireType, decode_key, decode_varint};
@@ -37,8 +36,8 @@ impl<'b> Fields<'b> {
         self.next_usual().map_or_else(|| self.next_any(), |field| Ok(Some(field)))
     }
 
-    /// The same for what a broker sends: a tag of one byte, and a number below 2^63 or bytes.
-    /// `None`: it is something else.
+    /// The fast path for a one-byte tag followed by bytes or a varint below 2^63. Returns `None`
+    /// for anything else.
     #[inline]
     fn next_usual(&mut self) -> Option<(u32, Value<'b>)> {
         let (&tag, rest) = self.rest.split_first().filter(|(tag, _)| (8..0x80).contains(*tag))?;
@@ -79,10 +78,9 @@ impl<'b> Fields<'b> {
     }
 
     fn take(&mut self, bytes: usize) -> Result<&'b [u8], Error> {
-        let (taken, rest) = self
-            .rest
-            .split_at_checked(bytes)
-            .ok_or_else(|| Error::protocol("a field ends beyond its message"))?;
+        let (taken, rest) = self.rest.split_at_checked(bytes).ok_or_else(|| {
+            Error::protocol("a protobuf field extends past the end of its message")
+        })?;
         self.rest = rest;
         Ok(taken)
     }
@@ -95,7 +93,7 @@ pub(crate) fn text(bytes: &[u8]) -> Result<String, Error> {
         .map_err(|_| Error::protocol("a string field is not UTF-8"))
 }
 
-/// A 32-bit field: higher bits are dropped, as protobuf says.
+/// Truncates to 32 bits, as protobuf specifies.
 pub(crate) fn low_32(value: u64) -> u32 {
     u32::try_from(value & u64::from(u32::MAX)).expect("32 bits")
 }

@@ -25,9 +25,10 @@ pub use qwerq_proto::wire::Searched;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SearchStep {
-    /// The messages that match, oldest first. There may be none although the search goes on.
+    /// The matching messages, oldest first. May be empty even if more steps follow; check
+    /// `next_seq`.
     pub messages: Vec<Peeked>,
-    /// Where the next step begins; `None`: the search has reached the end of the queue.
+    /// Where the next step begins. `None` if the search has reached the end of the queue.
     pub next_seq: Option<u64>,
     /// How many messages this step has read, and how many of them it could not evaluate.
     pub searched: Searched,
@@ -55,8 +56,8 @@ impl Client {
     /// [`SearchStep::next_seq`].
     ///
     /// # Errors
-    /// `invalid-expression`, `contract-required`, `queue-not-found`, `unsupported` if the broker is
-    /// too old; see [`Error`].
+    /// Fails with `invalid-expression`, `contract-required`, `queue-not-found`, or with
+    /// `unsupported` if the broker is too old; see [`Error`].
     pub async fn search(
         &self,
         queue: &str,
@@ -97,12 +98,12 @@ impl Client {
         Subscription::open(self, Arc::new(buffer), options.tail(), None, false).await
     }
 
-    /// Creates a consumer group that gets only the messages that match an expression. The broker
-    /// settles the others for it. `options` are the group's own, as in
+    /// Creates a consumer group that receives only the messages matching a CEL expression. The
+    /// broker settles all others for it. `options` override the queue's, as in
     /// [`Client::create_group_with`].
     ///
     /// # Errors
-    /// `group-exists`, and those of [`Client::search`].
+    /// Fails with `group-exists`, or any error of [`Client::search`].
     pub async fn create_group_where(
         &self,
         queue: &str,
@@ -124,11 +125,11 @@ impl Client {
         self.ask_needing(needed, op::Control, &request).await
     }
 
-    /// Gives a consumer group another filter, or none. It also applies to the messages that wait.
-    /// One that no group takes any more becomes a dead letter.
+    /// Sets or removes a consumer group's filter. The change also applies to waiting messages, and
+    /// those that no longer match any group are dead-lettered.
     ///
     /// # Errors
-    /// `group-not-found`, and those of [`Client::search`].
+    /// Fails with `group-not-found`, or any error of [`Client::search`].
     pub async fn set_group_filter(
         &self,
         queue: &str,

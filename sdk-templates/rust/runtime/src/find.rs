@@ -1,5 +1,5 @@
-//! What operators ask about messages in every state: FIND, and the records of finished messages.
-//! Requests and replies are messages of [`wire`], which may get more fields.
+//! Message lookup and the records of finished messages. Requests and replies are messages of
+//! [`wire`], which may gain fields in later versions.
 
 use qwerq_proto::{op, wire};
 
@@ -7,26 +7,27 @@ use crate::client::Client;
 use crate::error::Error;
 
 impl Client {
-    /// The messages of one queue with an id, a value of its `find_by` field, or an ordering key: in
-    /// every state, also finished ones.
+    /// Finds a queue's messages by id, `find_by` field value or ordering key. Searches every state,
+    /// including finished messages.
     ///
     /// # Errors
-    /// `queue-not-found`, `invalid-argument`, `unsupported` if the broker is too old; see
-    /// [`Error`].
+    /// Fails with `queue-not-found`, `invalid-argument`, or with `unsupported` if the broker is too
+    /// old; see [`Error`].
     pub async fn find(&self, find: &wire::Find) -> Result<wire::Found, Error> {
         self.ask(op::Find, find).await
     }
 
-    /// Records of finished messages, the newest first. The broker reads a bounded number, so call
-    /// this again with `next` as `before`.
+    /// Returns a page of records of finished messages, newest first. Pass the reply's `next` as
+    /// `before` to continue.
     ///
     /// # Errors
-    /// `invalid-expression`, `contract-required`, and those of [`Client::find`].
+    /// Fails with `invalid-expression`, `contract-required`, or any error of [`Client::find`].
     pub async fn list_records(&self, list: &wire::RecordList) -> Result<wire::Records, Error> {
         self.ask(op::RecordList, list).await
     }
 
-    /// Erases all records of a queue, and says how many there were. Its other messages stay.
+    /// Erases a queue's records of finished messages and returns the number erased. Other messages
+    /// are unaffected.
     ///
     /// # Errors
     /// See [`Client::find`].

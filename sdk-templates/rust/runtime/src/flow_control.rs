@@ -1,5 +1,5 @@
-//! The newer options of a publish. They need the feature `flow-control`, `0.1.1` or `0.1.2`;
-//! `feature.rs` says how that is checked.
+//! Publish options that require the `flow-control`, `0.1.1` or `0.1.2` feature. `feature.rs` checks
+//! broker support.
 
 use std::time::Duration;
 
@@ -28,8 +28,7 @@ pub(crate) struct FlowOptions {
 }
 
 impl FlowOptions {
-    /// Whether a broker that ignores them would do something else. The default values mean the same
-    /// to every broker.
+    /// Returns whether these options require the `flow-control` feature. Default values do not.
     pub(crate) fn need_feature(&self) -> bool {
         let is_set = |text: &Option<String>| text.as_ref().is_some_and(|text| !text.is_empty());
         is_set(&self.lane)
@@ -37,7 +36,7 @@ impl FlowOptions {
             || self.priority.is_some_and(|priority| priority != PRIORITY_DEFAULT)
     }
 
-    /// The same for the feature `0.1.1`.
+    /// Returns whether the `0.1.1` feature is required.
     pub(crate) fn need_0_1_1(&self) -> bool {
         self.has_unique_key()
             || self.max_delay.is_some()
@@ -45,7 +44,7 @@ impl FlowOptions {
             || self.part.is_some()
     }
 
-    /// The same for the feature `0.1.2`.
+    /// Returns whether the `0.1.2` feature is required.
     pub(crate) fn need_0_1_2(&self) -> bool {
         self.parts.as_ref().is_some_and(|parts| parts.require_success)
     }
@@ -54,7 +53,7 @@ impl FlowOptions {
         self.unique_key.as_ref().is_some_and(|key| !key.is_empty())
     }
 
-    /// Refuses what no broker takes.
+    /// Rejects options that every broker would refuse.
     pub(crate) fn check(&self) -> Result<(), Error> {
         if let Some(priority) = self.priority.filter(|priority| *priority > PRIORITY_MAX) {
             let text = format!(
@@ -74,7 +73,7 @@ impl FlowOptions {
         if self.has_unique_key() && (self.parts.is_some() || self.part.is_some()) {
             return Err(Error::local(
                 ErrorCode::InvalidArgument,
-                "a unique key cannot go with parts; use an idempotency key",
+                "a unique key cannot be combined with parts; use an idempotency key",
             ));
         }
         check_length(
@@ -90,7 +89,7 @@ impl FlowOptions {
         )
     }
 
-    /// Takes from `common` what is not set here.
+    /// Fills unset options from `common`.
     pub(crate) fn fill_in(&mut self, common: &FlowOptions) {
         self.lane = self.lane.take().or_else(|| common.lane.clone());
         self.priority = self.priority.or(common.priority);

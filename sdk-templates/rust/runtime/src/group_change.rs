@@ -1,5 +1,4 @@
-//! Deletes, moves or changes consumer groups and counts the messages that this concerns, or only
-//! counts them.
+//! Applies or previews changes to consumer groups and counts the affected messages.
 //!
 //! A preview is a request of its own, so a broker that does not know it refuses it and changes
 //! nothing. `admin.rs` has the other requests about groups.
@@ -17,21 +16,21 @@ use crate::subscription::StartAt;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum GroupChange {
-    /// Delete it with its progress.
+    /// Deletes the group and its progress.
     Delete,
-    /// Move it there.
+    /// Moves the group to this position.
     Seek(StartAt),
 }
 
-/// What a [`GroupChange`] does to messages.
+/// The numbers of messages affected by a [`GroupChange`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupEffect {
-    /// Messages that the group has not settled and no longer gets.
+    /// The number of unsettled messages that the group will no longer receive.
     pub dropped: u64,
-    /// Messages that leave the queue, because no group waits for them any more.
+    /// The number of messages deleted because no group needs them any more.
     pub removed: u64,
-    /// Messages that the group has settled or skipped, and now gets.
+    /// The number of settled or skipped messages that will be replayed to the group.
     pub repeated: u64,
 }
 
@@ -52,11 +51,11 @@ impl GroupEffect {
 }
 
 impl Client {
-    /// Does what [`Client::delete_group`] or [`Client::seek_group`] does, and gives the counts.
-    /// `None`: the broker is too old to count.
+    /// Like [`Client::delete_group`] or [`Client::seek_group`], but also returns the numbers of
+    /// affected messages, or `None` if the broker is too old to count them.
     ///
     /// # Errors
-    /// `group-not-found`, `queue-not-found`; see [`Error`].
+    /// Fails with `group-not-found` or `queue-not-found`; see [`Error`].
     pub async fn change_group(
         &self,
         queue: &str,
@@ -73,8 +72,8 @@ impl Client {
     /// Counts what [`Client::change_group`] would do, and changes nothing.
     ///
     /// # Errors
-    /// `group-not-found`, `queue-not-found`, and `unsupported` if the broker is too old to count;
-    /// see [`Error`].
+    /// Fails with `group-not-found`, `queue-not-found`, or with `unsupported` if the broker is too
+    /// old to count; see [`Error`].
     pub async fn preview_group_change(
         &self,
         queue: &str,
@@ -86,12 +85,12 @@ impl Client {
             .ok_or_else(|| Error::protocol("the reply to GROUP_PREVIEW has no counts"))
     }
 
-    /// Changes or creates several groups of a queue in one step, so that no message meets some of
-    /// the new filters and not the others.
+    /// Updates or creates several groups of a queue atomically, so that no message is matched
+    /// against a mix of old and new filters.
     ///
     /// # Errors
-    /// Those of [`Client::update_own_options`], `group-exists`, and `unsupported` before version
-    /// 0.1.1.
+    /// Fails with `group-exists`, or with `unsupported` if the broker is older than 0.1.1, or any
+    /// error of [`Client::update_own_options`].
     pub async fn update_groups(
         &self,
         queue: &str,
@@ -118,7 +117,7 @@ impl Client {
     /// nothing. It reads the whole backlog.
     ///
     /// # Errors
-    /// Those that the change itself would have, and `unsupported` before version 0.1.1.
+    /// Fails as the change itself would, or with `unsupported` if the broker is older than 0.1.1.
     pub async fn preview_change(
         &self,
         mut request: wire::ChangePreview,

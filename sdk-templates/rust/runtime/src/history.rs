@@ -1,5 +1,5 @@
-//! Requests about what has happened on the node that leads. The replies are messages of [`wire`],
-//! which may get more fields.
+//! Metrics history and recent refusals on the leader. The replies are messages of [`wire`], which
+//! may gain fields in later versions.
 
 use std::time::Duration;
 
@@ -10,21 +10,22 @@ use crate::error::Error;
 use crate::wire_time::millis;
 
 impl Client {
-    /// The last refusals of a queue, folded by client, code and field, the newest first.
+    /// Returns a queue's recently refused publishes, grouped by client, code and field, newest
+    /// first.
     ///
     /// # Errors
-    /// `queue-not-found`, `unsupported` if the broker is too old; see [`Error`].
+    /// Fails with `queue-not-found`, or with `unsupported` if the broker is too old; see [`Error`].
     pub async fn refusals(&self, queue: &str) -> Result<Vec<wire::Refusal>, Error> {
         Ok(self.ask(op::RefusalsGet, &wire::QueueName { name: queue.to_owned() }).await?.refusals)
     }
 
-    /// The figures of a queue in the last `span`, which is at most a week. `None` gives the sums of
-    /// all queues that the token may look at. Up to an hour a step has 10 seconds, and otherwise 10
-    /// minutes.
+    /// Returns a queue's metrics over the last `span`, up to a week. If `queue` is `None`, sums all
+    /// queues visible to the token. The resolution is 10 seconds for spans up to an hour, and 10
+    /// minutes otherwise.
     ///
     /// # Errors
-    /// `queue-not-found`, `invalid-argument` for a longer span, `unsupported` if the broker is too
-    /// old; see [`Error`].
+    /// Fails with `queue-not-found`, `invalid-argument` for a longer span, `unsupported` if the
+    /// broker is too old; see [`Error`].
     pub async fn history(
         &self,
         queue: Option<&str>,

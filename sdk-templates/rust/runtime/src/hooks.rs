@@ -1,5 +1,5 @@
-//! Hooks: what a program has run around its publishes and around its handlers, such as traces.
-//! `publisher` and `worker::attempt` call them.
+//! Hooks (middleware) around publishes and handlers, for example for tracing. `publisher` and
+//! `worker::attempt` call them.
 
 use std::fmt;
 use std::future::Future;
@@ -11,9 +11,9 @@ use crate::message::{Headers, Message, Published};
 use crate::worker::ctx::Ctx;
 use crate::worker::failure::Failure;
 
-/// Functions around the work of a client; see
-/// [`ClientBuilder::hooks`](crate::ClientBuilder::hooks). The first hooks that it is given are the
-/// outermost: they begin first and end last.
+/// Middleware around publishes and handlers, installed with
+/// [`ClientBuilder::hooks`](crate::ClientBuilder::hooks). Hooks added first are outermost: they
+/// start first and finish last.
 ///
 /// ```
 /// use std::time::Instant;
@@ -37,28 +37,31 @@ use crate::worker::failure::Failure;
 /// let builder = Client::builder("localhost:9876").hooks(Slow);
 /// ```
 pub trait Hooks: Send + Sync + 'static {
-    /// Called once for each message, before it is handed in. It must not wait. What it returns is
-    /// called when the result is known, before the program gets it.
+    /// Called once per message before it is queued for sending. Must not block. The returned
+    /// callback receives the publish result before the caller does.
     fn publish(&self, publishing: &mut Publishing<'_>) -> Option<PublishEnd> {
         let _ = publishing;
         None
     }
 
-    /// Called for each attempt of an app's worker. `next` calls the handler, and gives its failure;
-    /// a payload that does not decode is one, too. What this returns settles the message: it may be
-    /// another failure, and `next` need not be called at all. A panic is a failed attempt. A snooze
-    /// is no failure: `next` gives `Ok`, [`Ctx::snoozed`] has the delay, and `Ok` from here snoozes
-    /// the message.
+    /// Wraps each attempt of an app's worker. `next` runs the handler and returns its result,
+    /// including a failure to decode the payload.
+    ///
+    /// The value returned here settles the message. A hook may replace the failure or skip `next`
+    /// entirely. A panic counts as a failed attempt.
+    ///
+    /// If the handler snoozes, `next` returns `Ok` and [`Ctx::snoozed`] returns the delay.
+    /// Returning `Ok` then snoozes the message.
     fn handle<'a>(&'a self, ctx: &'a Ctx, next: Next<'a>) -> HandlerFuture<'a> {
         let _ = ctx;
         next.run()
     }
 }
 
-/// What is called with the result of a publish.
+/// A callback that receives the result of a publish.
 pub type PublishEnd = Box<dyn FnOnce(&Result<Published, Error>) + Send>;
 
-/// A handler that runs, and what its result means for the message.
+/// The future of a running handler. Its output decides how the message is settled.
 pub type HandlerFuture<'a> = Pin<Box<dyn Future<Output = Result<(), Failure>> + Send + 'a>>;
 
 /// A message that is about to be published.
@@ -69,13 +72,13 @@ pub struct Publishing<'m> {
 }
 
 impl Publishing<'_> {
-    /// Where it goes.
+    /// Returns the destination queue.
     #[must_use]
     pub fn queue(&self) -> &str {
         self.queue
     }
 
-    /// Gives the message a header. One of that name that the program has given it stays.
+    /// Sets a header on the message, unless the caller already set one with that name.
     pub fn set_header(&mut self, name: impl Into<String>, value: impl Into<String>) {
         let name = name.into();
         self.headers = self.headers.iter().filter(|(other, _)| *other != name).collect();
@@ -83,7 +86,7 @@ impl Publishing<'_> {
     }
 }
 
-/// The rest of an attempt: the next hooks, and in the end the handler.
+/// The rest of the middleware chain, ending with the handler.
 pub struct Next<'a> {
     pub(crate) hooks: &'a [Arc<dyn Hooks>],
     pub(crate) ctx: &'a Ctx,
@@ -91,7 +94,7 @@ pub struct Next<'a> {
 }
 
 impl<'a> Next<'a> {
-    /// Runs it.
+    /// Runs the remaining hooks and the handler.
     #[must_use]
     pub fn run(self) -> HandlerFuture<'a> {
         match self.hooks.split_first() {
@@ -107,7 +110,7 @@ impl fmt::Debug for Next<'_> {
     }
 }
 
-/// The hooks of a client, the outermost first.
+/// The hooks of a client, outermost first.
 #[derive(Clone, Default)]
 pub(crate) struct HookList(Vec<Arc<dyn Hooks>>);
 
@@ -120,8 +123,8 @@ impl HookList {
         &self.0
     }
 
-    /// Calls the hooks for a message, which gets their headers, and gives what to call with the
-    /// result.
+    /// Runs the publish hooks, adds their headers to the message and returns their combined
+    /// callback.
     pub(crate) fn publish(&self, queue: &str, message: &mut Message) -> Option<PublishEnd> {
         if self.0.is_empty() {
             return None;

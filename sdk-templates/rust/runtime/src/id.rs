@@ -16,13 +16,13 @@ const TEXT_LEN: usize = 26;
 pub struct MessageId(pub [u8; MESSAGE_ID_BYTES]);
 
 impl MessageId {
-    /// The id of those bytes, if there are exactly 16.
+    /// Creates an id from a slice. Returns `None` unless it is exactly 16 bytes long.
     #[must_use]
     pub fn from_slice(bytes: &[u8]) -> Option<MessageId> {
         Some(MessageId(bytes.try_into().ok()?))
     }
 
-    /// The 16 bytes.
+    /// Returns the id's 16 bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8; MESSAGE_ID_BYTES] {
         &self.0
@@ -53,9 +53,9 @@ impl fmt::Debug for MessageId {
     }
 }
 
-/// The text is not a message id.
+/// The error returned when a string is not a valid message id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a message id is 26 letters and digits of Crockford's base 32, the first at most 7")]
+#[error("a message id must be a ULID: 26 Crockford base32 characters, starting with 0 to 7")]
 pub struct ParseIdError;
 
 impl FromStr for MessageId {

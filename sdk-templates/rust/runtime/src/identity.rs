@@ -1,9 +1,9 @@
-//! What this program is called, for the broker's lists of clients.
+//! The default client name and version reported to the broker.
 
 use std::env;
 use std::path::Path;
 
-/// What the operator calls the service, else the program's file.
+/// Returns `OTEL_SERVICE_NAME`, or else the executable's name.
 pub(crate) fn name() -> String {
     let named = env::var("OTEL_SERVICE_NAME").ok().filter(|name| !name.trim().is_empty());
     named
@@ -11,7 +11,7 @@ pub(crate) fn name() -> String {
         .unwrap_or_else(|| env!("CARGO_PKG_NAME").to_owned())
 }
 
-/// The version that the operator has given the service; empty: unknown.
+/// Returns the service version from the environment, or an empty string.
 pub(crate) fn version() -> String {
     env::var("OTEL_RESOURCE_ATTRIBUTES")
         .ok()
@@ -19,7 +19,7 @@ pub(crate) fn version() -> String {
         .unwrap_or_default()
 }
 
-/// Whether the program has the name of that package, as Cargo gives it to the binary of a service.
+/// Returns whether the executable is named after `package`.
 pub(crate) fn is_program(package: &str) -> bool {
     env::current_exe()
         .ok()

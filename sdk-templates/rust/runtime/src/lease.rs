@@ -1,9 +1,7 @@
-//! The leases that one connection holds: who still has them, when they must be renewed, and what
-//! becomes of those that nobody settles.
+//! Tracks one connection's leases, renews them and cleans up those left unsettled.
 //!
-//! A lease ends with its connection, so every connection has its own; when it closes, the
-//! deliveries that are still around learn that they are stale. A settlement is noted here;
-//! `session` turns the notes into frames, many leases each.
+//! Leases end with their connection, which makes remaining deliveries stale. Settlements are queued
+//! here as notes, and `session` encodes each note as one frame.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -23,36 +21,36 @@ use crate::unpoisoned::Unpoisoned;
 use crate::wake_up::WakeUp;
 use crate::wire_time::millis;
 
-/// A lease is renewed when this part of its length has passed. Sweeps happen as often, so that no
-/// lease is older than twice that part, a third, when it is renewed.
+/// A lease is due for renewal after a sixth of its length. Sweeps run at that interval, so it is
+/// renewed within a third of its length.
 const RENEW_PART: u32 = 6;
 
 /// The longest lease that a broker grants, in milliseconds: 12 hours.
 const LENGTH_MS_MAX: u64 = 12 * 60 * 60 * 1000;
 
-/// A handler is cancelled so long before its last lease ends, or a tenth of the lease if that is
+/// A handler is cancelled this long before its last lease ends, or a tenth of the lease if that is
 /// less. Then its nack still counts, and the dead letter has the reason.
 const NACK_LEAD: Duration = Duration::from_millis(100);
 
-/// What the dead letter of a message says that was taken and never settled.
+/// The failure reason for a message that the program received but never settled.
 const UNSETTLED: &str = "the consumer closed before it settled the message";
 
-/// What the client does about a lease while its delivery lives.
+/// How the client manages a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Keep {
-    /// Renews it, and gives it back when the client closes.
+    /// Renewed automatically and returned when the client closes.
     Renewed,
-    /// Nothing: it outlives the connection and ends by its timeout.
+    /// Never renewed. It outlives the connection until it expires.
     Detached,
 }
 
-/// Messages that the program took in one go have the same number. It works on the oldest of them,
-/// so only that one costs an attempt when the program leaves without settling them.
+/// How the program received a message. Of an unsettled batch, only the oldest message is assumed to
+/// be in progress and uses up an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Taken {
-    /// By itself.
+    /// Received individually.
     Alone,
-    /// With others.
+    /// Received in the batch with this id.
     Together(u32),
 }
 
@@ -67,9 +65,9 @@ pub(crate) enum RanOut {
 pub(crate) struct Leases {
     wake_up: Arc<WakeUp>,
     max_lease: Duration,
-    /// Messages that the program has, over all connections.
+    /// The number of messages that the program holds, across all connections.
     messages_held: Arc<AtomicUsize>,
-    /// The connection's broker takes progress and results.
+    /// Whether the broker supports progress and results.
     has_0_1_1: bool,
     state: Unpoisoned<State>,
 }
@@ -82,16 +80,15 @@ struct State {
     leaving: bool,
     slots: Vec<Slot>,
     free: Vec<u32>,
-    /// The slots that are held, by their leases. Most programs settle deliveries, so it is made
-    /// when the first lease is settled by its id.
+    /// An index from lease id to slot, built lazily because few programs settle by id.
     by_id: Option<HashMap<LeaseId, u32>>,
     notes: Vec<Note>,
     reports: Reports,
-    /// Renewed leases whose deliveries live.
+    /// The number of renewed leases whose deliveries still exist.
     held: usize,
     /// Leases ever granted.
     granted: u64,
-    /// Numbers of which one message has cost an attempt.
+    /// The ids of batches that were already charged an attempt.
     counted: Vec<u32>,
     sweep_due: Option<Instant>,
 }
@@ -100,26 +97,26 @@ struct State {
 enum Slot {
     Free,
     Held(Held),
-    /// The broker has taken it back, or it was settled by its id; its guard does not know yet.
+    /// The lease was revoked or settled by id, but its guard still exists.
     Lost,
-    /// The same, and the broker wants its handler cancelled, for this reason.
+    /// The lease was revoked, and the broker asked to cancel its handler for this reason.
     Cancelled(Arc<str>),
 }
 
 #[derive(Debug)]
 struct Held {
     lease: LeaseId,
-    /// The subscription it came by; none: FETCH.
+    /// The subscription number, or `None` for FETCH.
     subscription: Option<u32>,
-    /// Its place among all leases: the oldest has the lowest.
+    /// The grant order, lowest first.
     order: u64,
     granted_at: Instant,
     renewed_at: Instant,
-    /// As long as the broker granted it, and as long as it is renewed for.
+    /// The original lease length. `length_ms` is the length used for renewals.
     granted_ms: u64,
     length_ms: u64,
     keep: Keep,
-    /// Sweeps look at it: they renew it, and notice when it has run out.
+    /// Whether sweeps renew this lease and detect its expiry.
     renew: bool,
     stage: Stage,
 }
@@ -127,20 +124,18 @@ struct Held {
 /// Where a leased message is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// With the client; the program has not asked for it yet.
+    /// Prefetched and not yet handed to the program.
     Waiting,
-    /// With the program.
+    /// Held by the program.
     Taken(Taken),
-    /// The program dropped it unsettled. Its lease runs out, or costs an attempt when the consumer
-    /// leaves before.
+    /// Dropped unsettled. It uses up an attempt when the lease expires or the consumer closes.
     Dropped(Taken),
 }
 
 /// The slot of a lease that has been settled.
 const SETTLED: u32 = u32::MAX;
 
-/// What a delivery holds on to. Dropped unsettled, the lease is no longer renewed and runs to its
-/// end.
+/// A delivery's lease guard. If dropped unsettled, the lease stops being renewed and expires.
 #[derive(Debug)]
 pub(crate) struct Lease {
     leases: Arc<Leases>,
@@ -148,11 +143,11 @@ pub(crate) struct Lease {
     lease: LeaseId,
     /// The program has the message, and the client waits for it when it closes.
     in_hand: bool,
-    /// The broker wants to hear when the program takes the message, and has not heard it yet.
+    /// Whether the broker asked to be notified when processing starts.
     must_report: bool,
 }
 
-/// Where the answer to a confirmed settlement will be.
+/// The pending reply to a confirmed settlement.
 #[derive(Debug)]
 pub(crate) struct Confirmation {
     outcome: Arc<Outcome<()>>,
@@ -189,8 +184,8 @@ impl Lease {
         self.must_report
     }
 
-    /// Tells the broker that the message begins, if the broker has asked for that. Says whether
-    /// there is something to write.
+    /// Notifies the broker that processing has started, if it asked for that. Returns whether a
+    /// frame was queued.
     pub(crate) fn report_begun(&mut self) -> bool {
         if !std::mem::take(&mut self.must_report) {
             return false;
@@ -207,7 +202,7 @@ impl Lease {
         true
     }
 
-    /// The program gets the message now. Says whether the lease still runs.
+    /// Marks the message as handed to the program. Returns `false` if its lease has already ended.
     pub(crate) fn take(&mut self, taken: Taken) -> bool {
         self.report_begun();
         let mut state = self.leases.state.lock();
@@ -221,14 +216,14 @@ impl Lease {
         true
     }
 
-    /// The program has done with the message.
+    /// Stops counting the message as held by the program.
     fn put_down(&mut self) {
         if std::mem::take(&mut self.in_hand) {
             self.leases.messages_held.fetch_sub(1, Ordering::AcqRel);
         }
     }
 
-    /// When it is renewed no longer; now, when it has ended already.
+    /// Returns when renewals stop, or now if the lease has ended.
     pub(crate) fn renewed_until(&self) -> Instant {
         match self.leases.state.lock().slots[self.slot as usize] {
             Slot::Held(ref held) => held.granted_at + self.leases.max_lease,
@@ -244,29 +239,29 @@ impl Lease {
         Some(held.ends_at() - NACK_LEAD.min(Duration::from_millis(held.length_ms / 10)))
     }
 
-    /// Settles without waiting. Says whether the lease still ran.
+    /// Settles without waiting. Returns whether the lease was still valid.
     pub(crate) fn settle(self, settlement: Settlement) -> bool {
         self.settle_saying(Say::Settle(settlement))
     }
 
-    /// The same for a settlement that may have a stack or a result.
+    /// Like `settle`, with an optional stack trace or result.
     pub(crate) fn settle_saying(self, say: Say) -> bool {
         // The client logs the refusal of a result, so it asks for the answer.
         let confirm = matches!(say, Say::Result(_));
         self.end(say, confirm).is_ok()
     }
 
-    /// Settles; the confirmation says when it is durable.
+    /// Settles and returns a confirmation that resolves once that is durable.
     pub(crate) fn settle_confirmed(self, settlement: Settlement) -> Result<Confirmation, Error> {
         self.say_confirmed(Say::Settle(settlement))
     }
 
-    /// The same for a settlement that may have a result.
+    /// Like `settle_confirmed`, with an optional result.
     pub(crate) fn say_confirmed(self, say: Say) -> Result<Confirmation, Error> {
-        self.end(say, true).map(|confirmation| confirmation.expect("asked for"))
+        self.end(say, true).map(|confirmation| confirmation.expect("a confirmation was requested"))
     }
 
-    /// Whether the broker that granted it takes progress and results.
+    /// Whether the broker supports progress and results.
     pub(crate) fn has_0_1_1(&self) -> bool {
         self.leases.has_0_1_1
     }
@@ -284,8 +279,8 @@ impl Lease {
         Ok(())
     }
 
-    /// Makes the lease end `length` from now, and every renewal as long; zero is the length that it
-    /// was granted for.
+    /// Sets the lease to expire `length` from now and uses that length for renewals. Zero restores
+    /// the original length.
     pub(crate) fn extend(&self, length: Duration) -> Result<Confirmation, Error> {
         let length_ms = millis(length).min(LENGTH_MS_MAX);
         let now = Instant::now();
@@ -301,7 +296,7 @@ impl Lease {
         }
         let confirmation = state.write(Say::Extend { length_ms, waiting: false }, self.lease, true);
         self.leases.wake_up.wake();
-        Ok(confirmation.expect("asked for"))
+        Ok(confirmation.expect("a confirmation was requested"))
     }
 
     /// Frees the slot and writes the note under one lock.
@@ -313,7 +308,7 @@ impl Lease {
         state.free(slot);
         if lost {
             drop(state);
-            // A client that closes may have waited for that.
+            // A closing client may be waiting for this message.
             self.leases.wake_up.wake();
             return Err(Error::stale_lease());
         }
@@ -343,8 +338,8 @@ impl Leases {
         Leases { wake_up, max_lease, messages_held, has_0_1_1, state: Unpoisoned::default() }
     }
 
-    /// Takes down the leases of messages that have just arrived, and makes deliveries of them. A
-    /// message without a lease (of a reader that follows the tail) becomes a delivery without one.
+    /// Registers the leases of arriving messages and wraps them as deliveries. Tailed messages have
+    /// no lease.
     pub(crate) fn deliveries(
         self: &Arc<Leases>,
         queue: &Arc<str>,
@@ -388,7 +383,7 @@ impl Leases {
         arrivals.into_iter().map(deliver).collect()
     }
 
-    /// Gives back uncounted the messages of a FETCHED frame that nobody waits for any more.
+    /// Releases the messages of a FETCHED frame that nobody waits for any more.
     pub(crate) fn release_fetched(
         self: &Arc<Leases>,
         frame: &bytes::Bytes,
@@ -406,12 +401,12 @@ impl Leases {
         Ok(())
     }
 
-    /// Whether a settlement has been written down since the last [`Leases::take_notes`].
+    /// Returns whether a settlement was queued since the last [`Leases::take_notes`].
     pub(crate) fn has_settlements(&self) -> bool {
         self.state.lock().notes.iter().any(|note| note.say.settlement().is_some())
     }
 
-    /// What has been written down since the last time, and the progress that is due.
+    /// Takes the queued notes and any progress reports that are due.
     pub(crate) fn take_notes(&self) -> Vec<Note> {
         let mut state = self.state.lock();
         let mut notes = std::mem::take(&mut state.notes);
@@ -419,7 +414,7 @@ impl Leases {
         notes
     }
 
-    /// Leases that somebody still holds and that end with the connection.
+    /// Returns the number of leases in use, excluding detached ones.
     pub(crate) fn held(&self) -> usize {
         self.state.lock().held
     }
@@ -430,9 +425,9 @@ impl Leases {
         state.reports.due().map_or(state.sweep_due, |report| earlier(state.sweep_due, report))
     }
 
-    /// Writes down the renewals that are due at `now`, and forgets dropped leases that have run
-    /// out. Returns the subscriptions of other leases that have run out, and why. A message that
-    /// still waits under such a lease never reaches the program.
+    /// Queues the renewals due at `now` and removes dropped leases that have expired. Returns the
+    /// subscription and cause for other expired leases. Prefetched messages with expired leases
+    /// never reach the program.
     pub(crate) fn sweep(&self, now: Instant) -> Vec<(Option<u32>, RanOut)> {
         let mut state = self.state.lock();
         let mut ran_out = Vec::new();
@@ -495,8 +490,7 @@ impl Leases {
         ran_out
     }
 
-    /// Leases are settled by their ids, past their deliveries: nothing is left to renew or to give
-    /// back, whether the deliveries live or not.
+    /// Stops tracking leases that were settled by id, even if their deliveries still exist.
     pub(crate) fn settled_by_id(&self, leases: &[LeaseId]) {
         let mut state = self.state.lock();
         let State { by_id, slots, .. } = &mut *state;
@@ -508,7 +502,7 @@ impl Leases {
         settled.into_iter().for_each(|slot| state.lose_slot(slot));
     }
 
-    /// The broker asks for these messages. Gives back uncounted those that still wait.
+    /// Releases the recalled messages that the program has not received yet.
     pub(crate) fn recall(&self, leases: &[bytes::Bytes]) {
         let leases: HashSet<&[u8]> = leases.iter().map(|lease| &lease[..]).collect();
         self.state.lock().end_all(
@@ -517,12 +511,12 @@ impl Leases {
         );
     }
 
-    /// The broker has ended these leases, so nothing is left to say about them. `cancel`: why it
-    /// wants their handlers cancelled.
+    /// Stops tracking leases that the broker revoked. If `cancel` is set, their handlers are
+    /// cancelled with that reason.
     pub(crate) fn ended(&self, leases: &[bytes::Bytes], cancel: Option<&str>) {
         let leases: HashSet<&[u8]> = leases.iter().map(|lease| &lease[..]).collect();
         let mut state = self.state.lock();
-        for slot in 0..u32::try_from(state.slots.len()).expect("slots are numbered so") {
+        for slot in 0..u32::try_from(state.slots.len()).expect("slot indexes fit in u32") {
             let is_begun = match &state.slots[slot as usize] {
                 Slot::Held(held) if leases.contains(&held.lease[..]) => {
                     matches!(held.stage, Stage::Taken(_))
@@ -536,28 +530,28 @@ impl Leases {
         }
     }
 
-    /// The client closes: what the program has not asked for goes back uncounted, and what it
-    /// dropped unsettled costs an attempt, now and from now on. What it works on it keeps.
+    /// Starts shutdown. Releases prefetched messages and, from now on, nacks those dropped
+    /// unsettled. Messages in progress keep their leases.
     pub(crate) fn begin_leaving(&self) {
         let mut state = self.state.lock();
         state.leaving = true;
         state.give_back(|held| !matches!(held.stage, Stage::Taken(_)));
     }
 
-    /// The client goes: gives back the rest.
+    /// Returns all remaining messages at the end of shutdown.
     pub(crate) fn leave(&self) {
         self.state.lock().give_back(|_| true);
     }
 
-    /// The broker goes, which is nobody's failure: gives back uncounted what is being worked on.
+    /// Releases messages in progress when the broker shuts down, since their handlers did not fail.
     pub(crate) fn release_all(&self) {
         let mut state = self.state.lock();
         state.give_back(|held| matches!(held.stage, Stage::Dropped(_)));
         state.end_all(|_| true, |_| Settlement::Release);
     }
 
-    /// A subscription ends. What its holder has not asked for goes back uncounted, and what it
-    /// dropped unsettled costs an attempt; without `keep` so does what it still works on.
+    /// Releases a closing subscription's prefetched messages and nacks those dropped unsettled.
+    /// Unless `keep` is set, also nacks those in progress.
     pub(crate) fn leave_subscription(&self, subscription: u32, keep: bool) {
         let ends = |held: &Held| !keep || !matches!(held.stage, Stage::Taken(_));
         self.state.lock().give_back(|held| held.subscription == Some(subscription) && ends(held));
@@ -568,8 +562,8 @@ impl Leases {
         self.state.lock().lose(|held| held.subscription == Some(subscription));
     }
 
-    /// The connection is gone, and all leases with it. Returns what has not been said, so that
-    /// those who wait can be told.
+    /// Invalidates all leases after a disconnect. Returns the unsent notes, so that their waiters
+    /// can be failed.
     pub(crate) fn close(&self) -> Vec<Note> {
         let mut state = self.state.lock();
         state.closed = true;
@@ -592,12 +586,12 @@ impl Held {
         self.renewed_at + Duration::from_millis(self.length_ms)
     }
 
-    /// It lies in the buffer of a subscription.
+    /// Returns whether the message is in a subscription's prefetch buffer.
     fn is_waiting(&self) -> bool {
         self.stage == Stage::Waiting && self.subscription.is_some()
     }
 
-    /// Its delivery lives, and it ends with the connection.
+    /// Returns whether the delivery still exists and the lease is not detached.
     fn is_in_use(&self) -> bool {
         self.keep == Keep::Renewed && !matches!(self.stage, Stage::Dropped(_))
     }
@@ -642,7 +636,7 @@ impl State {
         self.free.push(slot);
     }
 
-    /// What is held in the slot is held no longer.
+    /// Removes the slot's lease from the counters and indexes.
     fn let_end(&mut self, slot: u32) {
         let Slot::Held(held) = &self.slots[slot as usize] else { return };
         self.held -= usize::from(held.is_in_use());
@@ -656,12 +650,12 @@ impl State {
         !matches!(self.slots[slot as usize], Slot::Held(_))
     }
 
-    /// A delivery was dropped unsettled. Says whether the connection has something to do.
+    /// A delivery was dropped unsettled. Returns whether the connection has something to do.
     fn let_go(&mut self, slot: u32) -> bool {
         let leaving = self.leaving;
         let Slot::Held(held) = &mut self.slots[slot as usize] else {
             self.free(slot);
-            // A client that closes may have waited for that.
+            // A closing client may be waiting for this message.
             return true;
         };
         let (lease, order) = (held.lease, held.order);
@@ -680,7 +674,7 @@ impl State {
                 }
                 leaving
             }
-            // Nobody has seen it.
+            // The program never received this message.
             Stage::Waiting | Stage::Dropped(_) => {
                 self.free(slot);
                 self.write(Say::Settle(Settlement::Release), lease, false);
@@ -689,8 +683,8 @@ impl State {
         }
     }
 
-    /// Ends those leases and says so: one that the program has taken costs an attempt, of those
-    /// taken together the oldest one.
+    /// Returns the selected messages to the broker. Those that the program received are nacked, but
+    /// only the oldest of each batch. The rest are released.
     fn give_back(&mut self, which: impl Fn(&Held) -> bool) {
         let mut eldest: Vec<(u32, u64)> = Vec::new();
         for slot in &self.slots {
@@ -720,7 +714,7 @@ impl State {
         self.counted = counted;
     }
 
-    /// Ends those leases, but for detached ones, and says so.
+    /// Settles the selected leases, except detached ones.
     fn end_all(
         &mut self,
         which: impl Fn(&Held) -> bool,
@@ -741,7 +735,7 @@ impl State {
     }
 
     fn lose(&mut self, mut which: impl FnMut(&Held) -> bool) {
-        for slot in 0..u32::try_from(self.slots.len()).expect("slots are numbered so") {
+        for slot in 0..u32::try_from(self.slots.len()).expect("slot indexes fit in u32") {
             if let Slot::Held(held) = &self.slots[slot as usize]
                 && which(held)
             {
@@ -767,8 +761,7 @@ impl State {
         let fits = |note: &Note| {
             note.leases.len() < leases_max && note.say == say && note.outcome.is_some() == confirm
         };
-        // A confirmation also says that what was said before it has arrived, so it never joins an
-        // earlier note.
+        // A confirmation also covers all earlier settlements, so it can only join the last note.
         let position = match confirm {
             true => self.notes.len().checked_sub(1).filter(|last| fits(&self.notes[*last])),
             false => self.notes.iter().position(fits),

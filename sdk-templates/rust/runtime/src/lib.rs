@@ -17,49 +17,47 @@
 //! # }
 //! ```
 //!
-//! What it promises:
-//! - **Publishing.** A result means durable, as [`Published::durability`] says. Publishes that wait
-//!   together share a frame; nothing waits for a timer. At most a window of messages is
-//!   unacknowledged ([`ClientBuilder::publish_window`]); beyond it publishers wait. For speed keep
-//!   many in flight: [`Publisher::submit_many`], or [`Publisher::submit`] and its receipts.
-//! - **Consuming.** A [`Delivery`] holds a lease that is renewed for as long as it lives, up to
-//!   [`ClientBuilder::max_lease`]. Settle it, or drop it and the lease runs out. Acks ride in
-//!   shared frames and never fail; [`Delivery::ack_confirmed`] waits for the broker's word on it
-//!   and on the acks before it.
-//! - **Calls.** [`Client::call`] ends by a reply, an error of the responder or of the broker, or
-//!   its deadline, and never twice. A responder ([`Client::serve`], [`Service::serve`]) gets each
-//!   call once; one whose deadline has passed does not reach a handler any more. Without a
-//!   subscription: [`Client::fetch`] pulls, and a detached lease outlives its connection
-//!   ([`Client::settle_leases`]). A reader without a group (of a stream, or
-//!   [`ConsumeOptions::tail`]) gets deliveries without leases; settling one of these does nothing.
+//! # Overview
+//! - **Publishing.** A confirmed publish is durable to the level in [`Published::durability`].
+//!   Concurrent publishes are batched without a linger timer. Publishers wait when too many
+//!   messages are unconfirmed ([`ClientBuilder::publish_window`]). For high throughput, keep many
+//!   in flight with [`Publisher::submit_many`] or [`Publisher::submit`].
+//! - **Consuming.** A [`Delivery`] holds a lease that is renewed automatically, up to
+//!   [`ClientBuilder::max_lease`]. If you drop it unsettled, the lease expires. Acks are batched
+//!   and never fail; [`Delivery::ack_confirmed`] waits until the broker confirms that ack and all
+//!   earlier ones. [`Client::fetch`] pulls messages without a subscription, optionally with
+//!   detached leases that outlive the connection ([`Client::settle_leases`]). Readers without a
+//!   group (on a stream, or with [`ConsumeOptions::tail`]) hold no leases, so settling has no
+//!   effect.
+//! - **Calls.** [`Client::call`] completes exactly once, with a reply, an error or a timeout. A
+//!   responder ([`Client::serve`], [`Service::serve`]) receives each call once. Calls past their
+//!   deadline never reach a handler.
 //! - **Results.** A handler reports its [progress](Ctx::progress) and returns a result. Any process
 //!   that knows the id can ask for the [status](Queue::status), or [wait](ResultQueue::wait) for
 //!   the result.
-//! - **Contracts.** Structs are held to the contracts in `qwerq.lock` while they compile
-//!   ([`macro@queue`], [`macro@message`]), and the program's contracts to the broker's when it
-//!   starts ([`contracts!`], [`Contracts::check`]).
-//! - **Services.** [`App`] runs functions under `#[qwerq::consumer]` as workers and answers the
-//!   calls of traits under `#[qwerq::service]`, until it is told to stop; [`testing`] drives both
-//!   without a broker.
-//! - **Looking after a queue.** Options, groups, stored messages ([`Client::peek`]), dead letters
-//!   ([`Client::dead_letters`], [`Client::redrive`]) and contracts are calls on [`Client`].
-//! - **A lost connection** comes back by itself, with backoff and jitter, and so do subscriptions.
-//!   What was never written is sent again, as are publishes with an idempotency key; others report
-//!   [`Error::Disconnected`]. Leases end with their connection, and their messages are delivered
-//!   again; a loop goes on.
-//! - **Closing.** [`Client::close`] takes nothing more, lets the program finish what it has, and
-//!   has all of it confirmed. Messages that were taken and not settled cost an attempt, however a
-//!   loop ended; those that nobody took do not.
+//! - **Contracts.** Structs are checked against `qwerq.lock` at compile time ([`macro@queue`],
+//!   [`macro@message`]). The program can check its contracts against the broker's at startup
+//!   ([`contracts!`], [`Contracts::check`]).
+//! - **Services.** [`App`] runs `#[qwerq::consumer]` functions and serves `#[qwerq::service]`
+//!   traits until shutdown. [`testing`] runs both without a broker.
+//! - **Administration.** Options, groups, stored messages ([`Client::peek`]), dead letters
+//!   ([`Client::dead_letters`], [`Client::redrive`]) and contracts are managed through [`Client`].
+//! - **Reconnecting.** The client reconnects with backoff and jitter, then resubscribes, so
+//!   consumer loops keep running. It retries unsent requests and publishes with an idempotency key;
+//!   others fail with [`Error::Disconnected`]. Leases end with their connection, and their messages
+//!   are redelivered.
+//! - **Closing.** [`Client::close`] stops receiving, lets the program finish its work and waits for
+//!   the broker's confirmation. Messages that the program received but did not settle use up an
+//!   attempt. Prefetched messages do not.
 //!
-//! The connection's task gets its turn between two handlers. But one handler that blocks the last
-//! free thread of the runtime for longer than its lease loses that lease, and after two heartbeats
-//! (20 s) the connection. The client logs this and other failures by `tracing`, and on stderr if
-//! the program has no subscriber.
+//! The client yields to its connection task between handlers. A handler that blocks the runtime's
+//! last free thread still loses its lease when that expires, and the connection after two
+//! heartbeats (20 s). The client logs this and other failures with `tracing`, or to stderr if the
+//! program has no subscriber.
 //!
-//! A publish is encoded by its caller into a batch (`publish_batch`), the connection's task writes
-//! what has collected (`session`) and comes back after a lost connection (`connection`). Deliveries
-//! hold leases (`lease`) that are renewed for as long as they live. Generated code sits on
-//! [`Contract`], [`Queue`] and [`Service`].
+//! Internally, callers encode publishes into batches (`publish_batch`). A background task writes
+//! them (`session`), renews leases (`lease`) and reconnects (`connection`). Generated code builds
+//! on [`Contract`], [`Queue`] and [`Service`].
 
 mod addresses;
 mod admin;
@@ -202,7 +200,7 @@ pub use worker::ctx::{Ctx, FromCtx};
 pub use worker::failure::{Failure, IntoFailure, Verdict};
 pub use worker::state::State;
 
-/// What the expansions of macros call; no part of the interface.
+/// Support code for macro expansions. Not part of the public API.
 #[doc(hidden)]
 pub mod __private {
     pub use crate::macro_support::{

@@ -1,5 +1,4 @@
-//! What the client says when something goes wrong: a `tracing` event, and a line on stderr if the
-//! program has no subscriber.
+//! Client warnings, emitted as `tracing` events and on stderr if the program has no subscriber.
 //!
 //! A line is written at once. Its repeats are counted, and the count is written at most every 10 s.
 //! Callers pass no payload and no token.
@@ -19,14 +18,13 @@ use crate::worker::ctx::Ctx;
 /// How long the repeats of a line are counted.
 const FOLD: Duration = Duration::from_secs(10);
 
-/// Different lines within that time. Further ones are counted together.
+/// The maximum number of distinct lines per interval. Further lines share one counter.
 const LINES_MAX: usize = 128;
 
-/// The same for failed attempts. Their texts can all differ, and they must leave room for other
-/// lines.
+/// A lower limit for handler failures, so that they cannot crowd out other warnings.
 const FAILURES_MAX: usize = 64;
 
-/// Stands for the lines that found no room.
+/// The placeholder for lines over the limit.
 const LEFT_OUT: &str = "there are too many different warnings; some are left out";
 
 /// The longest line in bytes, before control characters are escaped.
@@ -60,7 +58,7 @@ impl Log {
         }
     }
 
-    /// An attempt has failed. The same reason for another message is a repeat.
+    /// Logs a failed attempt. The same reason for another message counts as a repeat.
     pub(crate) fn failed(&self, worker: &str, ctx: &Ctx, reason: &str) {
         let text = format_args!("handler {worker} of queue {} failed: {reason}", ctx.queue());
         if let Some(line) = self.unless_repeated(text, FAILURES_MAX) {
@@ -68,7 +66,7 @@ impl Log {
         }
     }
 
-    /// The broker has taken the message of a handler back.
+    /// Logs that the broker cancelled a handler.
     pub(crate) fn cancelled(&self, worker: &str, ctx: &Ctx, why: &str) {
         self.write(
             &one_line(&format!("handler {worker} of queue {} is cancelled: {why}", ctx.queue())),
@@ -76,7 +74,7 @@ impl Log {
         );
     }
 
-    /// Says it once.
+    /// Warns once that this broker counts snoozes as attempts.
     pub(crate) fn snooze_counts(&self) {
         if !self.has_said_that_snooze_counts.swap(true, Ordering::Relaxed) {
             self.warn(format_args!(
@@ -86,7 +84,7 @@ impl Log {
         }
     }
 
-    /// The handler of a call has failed.
+    /// Logs a failed call handler.
     pub(crate) fn call_failed(&self, queue: &str, reason: &str) {
         if let Some(line) = self
             .unless_repeated(format_args!("a call of queue {queue} failed: {reason}"), FAILURES_MAX)

@@ -1,5 +1,5 @@
-//! What the code of the attribute macros calls and nobody else should: it changes without notice.
-//! What the macros check with it is said in docs/rust.md.
+//! Support code for the attribute macros, which may change without notice. docs/rust.md describes
+//! their checks.
 
 use std::any::Any;
 use std::error::Error;
@@ -12,12 +12,11 @@ use crate::worker::body::Raw;
 use crate::worker::ctx::Ctx;
 use crate::worker::failure::{Failure, IntoFailure, with_causes};
 
-/// How an error becomes a failure: by [`IntoFailure`] if it has it, else by its text and its
-/// causes, else by its text. A call of `failure_kind` on a reference picks the first trait that
-/// fits, since the compiler looks for a method on `&E` first, then for one on `&&E`, then for one
-/// on `&mut &E`.
+/// Selects how an error becomes a failure, by autoref specialization: through [`IntoFailure`] if
+/// implemented, then `Error`, then `Display`. Method lookup for `failure_kind` tries `&E`, `&&E`
+/// and `&mut &E` in that order.
 pub trait BySaying {
-    /// The first choice.
+    /// Returns the marker that selects this conversion.
     fn failure_kind(&self) -> Saying {
         Saying
     }
@@ -27,7 +26,7 @@ impl<E: IntoFailure> BySaying for E {}
 
 /// The second choice; see [`BySaying`].
 pub trait ByCauses {
-    /// The second choice.
+    /// Returns the marker that selects this conversion.
     fn failure_kind(&self) -> Causes {
         Causes
     }
@@ -37,7 +36,7 @@ impl<E: Error> ByCauses for &E {}
 
 /// The last choice; see [`BySaying`].
 pub trait ByText {
-    /// The last choice.
+    /// Returns the marker that selects this conversion.
     fn failure_kind(&mut self) -> Text {
         Text
     }
@@ -45,29 +44,29 @@ pub trait ByText {
 
 impl<E: Display> ByText for &E {}
 
-/// The error says what it means.
+/// Converts errors that implement [`IntoFailure`].
 #[derive(Debug)]
 pub struct Saying;
 
 impl Saying {
-    /// What it says.
+    /// Returns the failure that the error specifies.
     pub fn failure<E: IntoFailure>(self, error: E) -> Failure {
         error.into_failure()
     }
 }
 
-/// The error knows its causes.
+/// Converts standard errors.
 #[derive(Debug)]
 pub struct Causes;
 
 impl Causes {
-    /// Its text and theirs.
+    /// Builds a failure from the error and its source chain.
     pub fn failure<E: Error>(self, error: E) -> Failure {
         Failure::from(error)
     }
 }
 
-/// The error has only a text.
+/// Converts errors that only implement `Display`.
 #[derive(Debug)]
 pub struct Text;
 
@@ -95,7 +94,7 @@ fn boxed(error: &dyn Any) -> Option<&dyn Error> {
 /// The debug form of an error, if it has one; chosen as [`BySaying`] is. That of `anyhow` has the
 /// backtrace.
 pub trait ByDebug {
-    /// The first choice.
+    /// Returns the error's `Debug` output.
     fn failure_debug(&self) -> String;
 }
 
@@ -107,7 +106,7 @@ impl<E: Debug> ByDebug for E {
 
 /// The last choice; see [`ByDebug`].
 pub trait NotDebug {
-    /// Nothing.
+    /// Returns an empty string.
     fn failure_debug(&mut self) -> String {
         String::new()
     }
@@ -115,8 +114,8 @@ pub trait NotDebug {
 
 impl<E> NotDebug for &E {}
 
-/// Finds a type's contract, if it has one: the constant of the type is found before that of
-/// [`NotBound`], where the bound holds.
+/// Detects a type's contract. If `T: Contract`, the inherent constant shadows the one from
+/// [`NotBound`].
 #[derive(Debug)]
 pub struct Bound<T>(PhantomData<T>);
 
@@ -127,13 +126,13 @@ impl<T: Contract> Bound<T> {
 
 /// Every type without a contract; see [`Bound`].
 pub trait NotBound {
-    /// None.
+    /// The fallback for types without a contract.
     const CONTRACT: Option<ContractInfo> = None;
 }
 
 impl<T> NotBound for Bound<T> {}
 
-/// What a consumer's function returns.
+/// A valid return type for a consumer function.
 #[diagnostic::on_unimplemented(
     message = "a consumer cannot return `{Self}`",
     label = "not a `Result<(), E>`",
@@ -143,10 +142,10 @@ pub trait Returned {
     /// The error.
     type Error;
 
-    /// As a result.
+    /// Converts the return value to a `Result`.
     ///
     /// # Errors
-    /// When it is one.
+    /// Returns the handler's error.
     fn into_result(self) -> Result<(), Self::Error>;
 }
 
@@ -158,7 +157,7 @@ impl<E> Returned for Result<(), E> {
     }
 }
 
-/// What a consumer's function returns where the queue has results.
+/// A valid return type for a consumer of a queue with results.
 #[diagnostic::on_unimplemented(
     message = "a consumer of this queue cannot return `{Self}`",
     label = "not a `Result` of the contract's result type",
@@ -171,10 +170,10 @@ pub trait Processed {
     /// The full protobuf name of the result's type; empty for bytes.
     const NAME: &'static str;
 
-    /// Leaves the result with the attempt.
+    /// Stores the handler's result in the context.
     ///
     /// # Errors
-    /// When it is one.
+    /// Returns the handler's error.
     fn into_result(self, ctx: &Ctx) -> Result<(), Self::Error>;
 }
 
@@ -197,7 +196,7 @@ impl<E> Processed for Result<Raw, E> {
     }
 }
 
-/// How long parts are together, at compile time.
+/// Returns the total length of `parts` at compile time.
 #[must_use]
 pub const fn length(parts: &[&str]) -> usize {
     let (mut at, mut bytes) = (0, 0);
@@ -208,7 +207,7 @@ pub const fn length(parts: &[&str]) -> usize {
     bytes
 }
 
-/// The parts in a row, at compile time; `N` is their [`length`].
+/// Concatenates `parts` at compile time. `N` must be their [`length`].
 #[must_use]
 pub const fn joined<const N: usize>(parts: &[&str]) -> [u8; N] {
     let mut bytes = [0; N];
@@ -226,7 +225,7 @@ pub const fn joined<const N: usize>(parts: &[&str]) -> [u8; N] {
     bytes
 }
 
-/// [`joined`] bytes as the text that they are.
+/// Converts [`joined`] bytes to a string.
 #[must_use]
 pub const fn text(bytes: &[u8]) -> &str {
     match std::str::from_utf8(bytes) {

@@ -1,5 +1,4 @@
-//! What a publisher hands in and what it gets back. Knows the fields of a message, not the wire it
-//! leaves on; read on in `publisher`.
+//! Outgoing messages, their options and their receipts. `publisher` sends them.
 
 use std::time::{Duration, SystemTime};
 
@@ -14,42 +13,40 @@ use crate::id::MessageId;
 /// A message to publish: payload bytes and [`PublishOptions`].
 #[derive(Debug, Clone, Default)]
 pub struct Message {
-    /// The payload, untouched from here to the consumer.
+    /// The payload, which consumers receive unchanged.
     pub payload: Bytes,
-    /// Everything beside the payload.
+    /// The message's headers, keys and delivery options.
     pub options: PublishOptions,
 }
 
-/// Everything that a publisher can say about a message beside its payload.
+/// The headers, keys and delivery options of a message. All are unset by default.
 ///
-/// Newer options, such as [`lane`](PublishOptions::lane) and
-/// [`unique_key`](PublishOptions::unique_key), have methods and no fields. They travel inside
-/// `headers`, where no header shows them. If you assign to `headers`, call these methods
-/// afterwards.
+/// Some options, such as [`lane`](PublishOptions::lane) and
+/// [`unique_key`](PublishOptions::unique_key), are set only through methods and stored privately
+/// inside `headers`. Assigning to `headers` resets them, so call those methods afterwards.
 #[derive(Debug, Clone, Default)]
 pub struct PublishOptions {
-    /// String headers. Names starting with `qwerq-` are the broker's; at most 64 entries and 32
-    /// KiB.
+    /// String headers, limited to 64 entries and 32 KiB. Names starting with `qwerq-` are reserved
+    /// for the broker.
     pub headers: Headers,
     /// Messages of one key are delivered one at a time and in order, per group.
     pub ordering_key: Option<String>,
-    /// A second publish with the same key inside the queue's dedup window stores nothing. Also
-    /// makes the publish safe to retry, so that the client does so by itself after a lost
-    /// connection.
+    /// Deduplicates publishes with the same key within the queue's dedup window. It also lets the
+    /// client retry the publish automatically after a lost connection.
     pub idempotency_key: Option<String>,
-    /// Deliver not before so long from now. Millisecond resolution.
+    /// How long to delay delivery. Millisecond resolution.
     pub delay: Option<Duration>,
-    /// Deliver not before that time. Millisecond resolution.
+    /// The earliest delivery time. Millisecond resolution.
     pub deliver_at: Option<SystemTime>,
-    /// Drop (or dead-letter, as the queue says) when undelivered so long after falling due.
-    /// Millisecond resolution.
+    /// How long the message may stay undelivered once it is due. After that, the queue's
+    /// `on_expiry` policy drops or dead-letters it. Millisecond resolution.
     pub ttl: Option<Duration>,
-    /// The publisher's own id; without one the broker makes a ULID.
+    /// A custom message id. By default the broker generates a ULID.
     pub id: Option<MessageId>,
 }
 
 impl Message {
-    /// A message with that payload and nothing else.
+    /// Creates a message with this payload and default options.
     pub fn new(payload: impl Into<Bytes>) -> Message {
         Message { payload: payload.into(), options: PublishOptions::default() }
     }
@@ -117,28 +114,28 @@ impl Message {
         self
     }
 
-    /// Delivers it not before `delay` from now.
+    /// Delays delivery by `delay`.
     #[must_use]
     pub fn delay(mut self, delay: Duration) -> Message {
         self.options = self.options.delay(delay);
         self
     }
 
-    /// Delivers it not before `time`.
+    /// Delays delivery until `time`.
     #[must_use]
     pub fn deliver_at(mut self, time: SystemTime) -> Message {
         self.options = self.options.deliver_at(time);
         self
     }
 
-    /// Expires it `ttl` after it fell due.
+    /// Sets the time to live, counted from when the message becomes due.
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Message {
         self.options = self.options.ttl(ttl);
         self
     }
 
-    /// Sets the publisher's own id.
+    /// Sets a custom message id. By default the broker generates a ULID.
     #[must_use]
     pub fn id(mut self, id: MessageId) -> Message {
         self.options = self.options.id(id);
@@ -147,7 +144,7 @@ impl Message {
 }
 
 impl PublishOptions {
-    /// No options.
+    /// Creates options with nothing set.
     #[must_use]
     pub fn new() -> PublishOptions {
         PublishOptions::default()
@@ -167,16 +164,16 @@ impl PublishOptions {
         self
     }
 
-    /// Sets the lane, such as a tenant: lanes take turns. At most 128 bytes. A queue with `lane_by`
-    /// takes the lane from the payload instead.
+    /// Sets the lane, such as a tenant id. The broker delivers from lanes in turn, for fairness. At
+    /// most 128 bytes. A queue with `lane_by` takes the lane from the payload instead.
     #[must_use]
     pub fn lane(mut self, lane: impl Into<String>) -> PublishOptions {
         self.flow_mut().lane = Some(lane.into());
         self
     }
 
-    /// Sets the priority, from 0 to 9. A higher one goes first, and the default is 4. A publish
-    /// with another number fails.
+    /// Sets the priority, from 0 to 9. Higher priorities are delivered first. Defaults to 4. A
+    /// value above 9 fails the publish.
     #[must_use]
     pub fn priority(mut self, priority: u8) -> PublishOptions {
         self.flow_mut().priority = Some(priority);
@@ -191,24 +188,25 @@ impl PublishOptions {
         self
     }
 
-    /// With a delay key: the message is due after `delay` at the latest. Messages that replace it
-    /// inherit that time.
+    /// Limits how long replacements under the same delay key can postpone delivery. The message is
+    /// due after `delay` at the latest, and its replacements inherit that deadline.
     #[must_use]
     pub fn max_delay(mut self, delay: Duration) -> PublishOptions {
         self.flow_mut().max_delay = Some(delay);
         self
     }
 
-    /// The publish is a [duplicate](Published::duplicate) while a message with this key waits and
-    /// no group has begun it. At most 1,024 bytes. It cannot go with a delay or with parts.
+    /// Sets a key that makes this publish a [duplicate](Published::duplicate) while another message
+    /// with the key is waiting and no group has started it. At most 1,024 bytes. Cannot be combined
+    /// with a delay or with parts.
     #[must_use]
     pub fn unique_key(mut self, key: impl Into<String>) -> PublishOptions {
         self.flow_mut().unique_key = Some(key.into());
         self
     }
 
-    /// The message waits until `group` has ended `count` parts; without a group, the oldest one of
-    /// the parts' queue. It needs a delay key, and a delay as its deadline.
+    /// Holds the message until `group` has finished `count` parts (fan-in). `group` defaults to the
+    /// oldest group of the parts' queue. It needs a delay key, and a delay as its deadline.
     /// [`Queue::publish_parts`](crate::Queue::publish_parts) publishes a whole set in one call.
     #[must_use]
     pub fn parts(self, count: u32, group: Option<&str>) -> PublishOptions {
@@ -219,9 +217,9 @@ impl PublishOptions {
         })
     }
 
-    /// The message is part `index`, from 0, of the message that waits in `queue` under `delay_key`.
-    /// With that message's `id`, a part that comes too late is stored as [late](Published::late);
-    /// without it, it is refused.
+    /// Marks the message as part `index` (zero-based) of the fan-in message that waits in `queue`
+    /// under `delay_key`. If that message is no longer waiting, the part is stored as
+    /// [late](Published::late) when `id` is set, and refused otherwise.
     #[must_use]
     pub fn part_of(
         self,
@@ -263,43 +261,43 @@ impl PublishOptions {
         self
     }
 
-    /// What [`PublishOptions::lane`] has set.
+    /// Returns the value set by [`PublishOptions::lane`], if any.
     #[must_use]
     pub fn get_lane(&self) -> Option<&str> {
         self.flow()?.lane.as_deref()
     }
 
-    /// What [`PublishOptions::priority`] has set.
+    /// Returns the value set by [`PublishOptions::priority`], if any.
     #[must_use]
     pub fn get_priority(&self) -> Option<u8> {
         self.flow()?.priority
     }
 
-    /// What [`PublishOptions::delay_key`] has set.
+    /// Returns the value set by [`PublishOptions::delay_key`], if any.
     #[must_use]
     pub fn get_delay_key(&self) -> Option<&str> {
         self.flow()?.delay_key.as_deref()
     }
 
-    /// What [`PublishOptions::max_delay`] has set.
+    /// Returns the value set by [`PublishOptions::max_delay`], if any.
     #[must_use]
     pub fn get_max_delay(&self) -> Option<Duration> {
         self.flow()?.max_delay
     }
 
-    /// What [`PublishOptions::unique_key`] has set.
+    /// Returns the value set by [`PublishOptions::unique_key`], if any.
     #[must_use]
     pub fn get_unique_key(&self) -> Option<&str> {
         self.flow()?.unique_key.as_deref()
     }
 
-    /// What [`PublishOptions::parts`] has set.
+    /// Returns the value set by [`PublishOptions::parts`], if any.
     #[must_use]
     pub fn get_parts(&self) -> Option<&wire::Parts> {
         self.flow()?.parts.as_ref()
     }
 
-    /// What [`PublishOptions::part_of`] has set.
+    /// Returns the value set by [`PublishOptions::part_of`], if any.
     #[must_use]
     pub fn get_part(&self) -> Option<&wire::Part> {
         self.flow()?.part.as_ref()
@@ -320,28 +318,28 @@ impl PublishOptions {
         self
     }
 
-    /// Delivers the message not before `delay` from now.
+    /// Delays delivery by `delay`.
     #[must_use]
     pub fn delay(mut self, delay: Duration) -> PublishOptions {
         self.delay = Some(delay);
         self
     }
 
-    /// Delivers the message not before `time`.
+    /// Delays delivery until `time`.
     #[must_use]
     pub fn deliver_at(mut self, time: SystemTime) -> PublishOptions {
         self.deliver_at = Some(time);
         self
     }
 
-    /// Expires the message `ttl` after it fell due.
+    /// Sets the time to live, counted from when the message becomes due.
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> PublishOptions {
         self.ttl = Some(ttl);
         self
     }
 
-    /// Sets the publisher's own id.
+    /// Sets a custom message id. By default the broker generates a ULID.
     #[must_use]
     pub fn id(mut self, id: MessageId) -> PublishOptions {
         self.id = Some(id);
@@ -353,13 +351,13 @@ impl PublishOptions {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Headers {
     list: Vec<wire::Header>,
-    /// Programs write every field of [`PublishOptions`], so its newer options are kept here. They
-    /// are not in the list: no header can set them, and none is sent for them.
+    /// Holds the newer publish options, because adding a field to [`PublishOptions`] would break
+    /// struct literals. They are never read from or sent as headers.
     flow: Option<Box<FlowOptions>>,
 }
 
 impl Headers {
-    /// No headers.
+    /// Creates an empty header list.
     #[must_use]
     pub const fn new() -> Headers {
         Headers { list: Vec::new(), flow: None }
@@ -370,24 +368,24 @@ impl Headers {
         self.list.push(wire::Header { name: name.into(), value: value.into() });
     }
 
-    /// The value of the first header of that name.
+    /// Returns the value of the first header of that name.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
         self.iter().find(|(n, _)| *n == name).map(|(_, value)| value)
     }
 
-    /// All headers, as (name, value), in order.
+    /// Returns all headers, as (name, value), in order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.list.iter().map(|header| (header.name.as_str(), header.value.as_str()))
     }
 
-    /// How many there are.
+    /// Returns the number of headers.
     #[must_use]
     pub fn len(&self) -> usize {
         self.list.len()
     }
 
-    /// Whether there are none.
+    /// Returns `true` if there are no headers.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.list.is_empty()
@@ -416,28 +414,30 @@ impl<N: Into<String>, V: Into<String>> FromIterator<(N, V)> for Headers {
     }
 }
 
-/// The broker's receipt for one message: it is stored as `durability` says.
+/// The broker's confirmation of one published message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Published {
-    /// The message's id; for a duplicate, the first one's.
+    /// The message's id. For a duplicate, the id of the original message.
     pub id: MessageId,
-    /// Its position in the queue; none yet while it is delayed.
+    /// The message's position in the queue, or `None` if it is delayed.
     pub seq: Option<u64>,
-    /// The version of the contract that it was accepted under; 0 on a queue without one.
+    /// The contract version that validated the message, or 0 if the queue has no contract.
     pub schema_version: u32,
-    /// The idempotency key, the unique key, the set or the part was known; nothing was stored.
+    /// Whether nothing was stored because the idempotency key, unique key, fan-in set or part
+    /// already existed.
     pub duplicate: bool,
-    /// The message has replaced a delayed one with the same delay key.
+    /// Whether the message replaced a delayed message with the same delay key.
     pub replaced: bool,
-    /// The message is stored, but it is a part that nothing waits for any more.
+    /// Whether the message is a part that arrived after its fan-in message stopped waiting. It is
+    /// stored anyway.
     pub late: bool,
-    /// The broker does not know the contract that this publisher was generated from; the active
-    /// version judged the payload instead.
+    /// Whether the broker did not recognize the publisher's contract and validated the payload
+    /// against the active version instead.
     pub contract_unknown: bool,
-    /// What the acknowledgement promises.
+    /// How durably the message was stored when the broker confirmed it.
     pub durability: Durability,
-    /// Set when the message breaks the contract and the queue sends such ones to its dead letter
-    /// queue: the violation.
+    /// The contract violation, if the queue dead-lettered the message as invalid instead of
+    /// refusing it.
     pub dead_lettered: Option<Box<Refusal>>,
 }

@@ -1,8 +1,7 @@
-//! Single messages for operators: which ones a group has begun, why they have failed, and retrying,
-//! rejecting or dropping one.
+//! Operator requests that inspect, retry, reject or drop individual messages.
 //!
-//! Looking leases nothing. A change is never sent twice, because a second retry would end the
-//! attempt that the first one has started.
+//! Inspecting a message does not lease it. A change is never sent twice, because a second retry
+//! would end the attempt that the first one has started.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -16,13 +15,13 @@ use crate::id::MessageId;
 
 pub use qwerq_proto::wire::{FailedAttempt, MessageList, MessageState, MessageStates};
 
-/// A stored message, and where it stands in its groups.
+/// A stored message and its state in each consumer group.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct MessageInfo {
     /// The message.
     pub message: Peeked,
-    /// Its state in each group that was asked for, with its last failed attempts.
+    /// The message's state and recent failed attempts in each requested group.
     pub states: Vec<MessageState>,
 }
 
@@ -36,19 +35,19 @@ fn named(queue: &str, group: &str, seq: Option<u64>) -> wire::MessageName {
 }
 
 impl Client {
-    /// A page of the messages that are in flight, or that wait for their next attempt.
+    /// Returns a page of the messages that are in flight, or that wait for their next attempt.
     ///
     /// # Errors
-    /// `queue-not-found`, `group-not-found`, `invalid-argument`, `unsupported` if the broker is too
-    /// old; see [`Error`].
+    /// Fails with `queue-not-found`, `group-not-found`, `invalid-argument`, or with `unsupported`
+    /// if the broker is too old; see [`Error`].
     pub async fn list_messages(&self, list: &MessageList) -> Result<MessageStates, Error> {
         self.ask(op::MessageList, list).await
     }
 
-    /// The message at a position, with its state in one group or in all groups.
+    /// Returns the message at a position, with its state in one group or in all groups.
     ///
     /// # Errors
-    /// `message-not-found`, and those of [`Client::list_messages`].
+    /// Fails with `message-not-found`, or any error of [`Client::list_messages`].
     pub async fn message(
         &self,
         queue: &str,
@@ -58,8 +57,8 @@ impl Client {
         self.find_message(named(queue, group.unwrap_or_default(), Some(seq))).await
     }
 
-    /// The same for the first message with an id that the group has not settled. The broker
-    /// searches for it, so a position is faster.
+    /// Like [`Client::message`], but finds the first message with this id that the group has not
+    /// settled. This is slower, because the broker must search for it.
     ///
     /// # Errors
     /// See [`Client::message`].
@@ -96,14 +95,14 @@ impl Client {
         }
     }
 
-    /// Makes the next attempt of a message due now. A running attempt ends and counts, and its
-    /// consumer's ack is stale. The message stays the first one of its ordering key. An empty
-    /// `group` stands for the queue's only group.
+    /// Retries a message immediately. A running attempt ends and is counted, and its lease becomes
+    /// stale. The message stays first in line for its ordering key. `group` may be empty if the
+    /// queue has only one group.
     ///
     /// # Errors
-    /// `wrong-message-state` if the group has settled the message or has not tried it,
-    /// `group-required`, and those of [`Client::message`]. After [`Error::Disconnected`] the change
-    /// may be made or not; [`Client::message`] shows which.
+    /// Fails with `wrong-message-state` if the group has settled the message or has not tried it,
+    /// `group-required`, or any error of [`Client::message`]. After [`Error::Disconnected`] the
+    /// change may or may not have been applied; [`Client::message`] shows which.
     pub async fn retry_message(&self, queue: &str, group: &str, seq: u64) -> Result<(), Error> {
         self.ask(op::MessageRetry, &named(queue, group, Some(seq))).await.map(drop)
     }
@@ -112,8 +111,8 @@ impl Client {
     /// becomes its error, and may be empty.
     ///
     /// # Errors
-    /// As [`Client::retry_message`], but the message need not have been tried. It must not be a
-    /// dead letter.
+    /// Same as [`Client::retry_message`], but the message need not have been tried. It must not be
+    /// a dead letter.
     pub async fn reject_message(
         &self,
         queue: &str,
@@ -132,7 +131,7 @@ impl Client {
     /// Settles a message for one group without handling it.
     ///
     /// # Errors
-    /// As [`Client::retry_message`], but the message need not have been tried.
+    /// Same as [`Client::retry_message`], but the message need not have been tried.
     pub async fn drop_message(&self, queue: &str, group: &str, seq: u64) -> Result<(), Error> {
         self.ask(op::MessageDrop, &named(queue, group, Some(seq))).await.map(drop)
     }

@@ -1,5 +1,5 @@
-//! Hooks for OpenTelemetry: a trace goes on from whoever publishes a message to whoever handles it,
-//! and both are measured.
+//! OpenTelemetry hooks that propagate traces from publishers to handlers and record metrics for
+//! both.
 
 use std::time::Instant;
 
@@ -29,10 +29,9 @@ use crate::worker::ctx::Ctx;
 /// # }
 /// ```
 ///
-/// There is a span `send QUEUE` for every message that is published, and a span `process QUEUE` for
-/// every attempt of a handler. The second is a child of the first, in whatever program it is: the
-/// message's header `traceparent` says so. The handler runs in the context of its span, so what it
-/// publishes belongs to the trace.
+/// Creates a `send QUEUE` span for each publish and a `process QUEUE` span for each handler
+/// attempt. The `traceparent` header makes the latter a child of the former, even across processes.
+/// Messages that a handler publishes join the same trace.
 #[derive(Debug)]
 pub struct OpenTelemetry {
     tracer: BoxedTracer,
@@ -44,7 +43,7 @@ pub struct OpenTelemetry {
 }
 
 impl OpenTelemetry {
-    /// Hooks that use the global providers as they are now.
+    /// Creates hooks that use the current global tracer and meter providers.
     #[must_use]
     pub fn new() -> OpenTelemetry {
         let meter = global::meter("qwerq");

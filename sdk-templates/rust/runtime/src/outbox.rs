@@ -1,7 +1,7 @@
 //! A queue's outbox in PostgreSQL: the program inserts a row in its transaction, and
 //! `qwer-q outbox relay` sends it after the commit.
 //!
-//! It knows neither a broker nor a driver. The row is written in `outbox_row`.
+//! This module is independent of the broker and of database drivers. `outbox_row` encodes the rows.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -19,8 +19,8 @@ const INSERT: &str = "insert into qwerq_outbox (queue, message_id, payload, cont
 /// The outbox of the queue of contract `C`. Generated code has one for each queue:
 /// `queues::outbox().orders()`.
 ///
-/// It gives a statement, which you execute in your transaction. It does not see the connection, so
-/// it cannot refuse a pool.
+/// It builds an SQL statement for you to execute in your transaction. It never sees the connection,
+/// so it cannot detect if you run the statement on a pool by mistake.
 ///
 /// ```text
 /// let row = queues::outbox().orders().row(&order)?;
@@ -39,23 +39,23 @@ pub struct OutboxInsert {
 }
 
 impl<C: Contract> QueueOutbox<C> {
-    /// The outbox of a contract, also of a struct under `#[qwerq::queue]`.
+    /// Creates the outbox for a generated contract or a `#[qwerq::queue]` struct.
     #[must_use]
     pub const fn new() -> QueueOutbox<C> {
         QueueOutbox(PhantomData)
     }
 
-    /// Checks a message, and gives the statement that inserts it.
+    /// Checks a message, and returns the statement that inserts it.
     ///
     /// # Errors
-    /// [`Error::Refused`] if it breaks its [value rules](crate::ValueRules), or if no broker would
-    /// take it.
+    /// Fails with [`Error::Refused`] if the message violates its [value rules](crate::ValueRules)
+    /// or a limit that every broker enforces.
     pub fn row(&self, message: &C::Message) -> Result<OutboxInsert, Error> {
         self.row_with(message, PublishOptions::new())
     }
 
-    /// The same with headers, keys or delays. A delay and a time to live count from the relay's
-    /// publish.
+    /// Like [`QueueOutbox::row`], with headers, keys or delays. Delays and TTLs start when the
+    /// relay publishes the message.
     ///
     /// # Errors
     /// See [`QueueOutbox::row`]. It also refuses an attachment and parts.
@@ -67,11 +67,11 @@ impl<C: Contract> QueueOutbox<C> {
         self.rows([Outgoing { message, options }], &PublishOptions::new())
     }
 
-    /// One statement for many messages. Items and options are those of
+    /// Builds one statement that inserts several messages. Items and options are those of
     /// [`Queue::publish_all_with`](crate::Queue::publish_all_with).
     ///
     /// # Errors
-    /// The first refusal; see [`QueueOutbox::row_with`].
+    /// Returns the error of the first invalid message; see [`QueueOutbox::row_with`].
     pub fn rows<'m, I>(&self, messages: I, options: &PublishOptions) -> Result<OutboxInsert, Error>
     where
         I: IntoIterator<Item: Into<Outgoing<'m, C::Message>>>,
@@ -102,19 +102,19 @@ impl<C: Contract> QueueOutbox<C> {
 }
 
 impl OutboxInsert {
-    /// The statement. It is always the same.
+    /// Returns the SQL statement, which is the same for all messages.
     #[must_use]
     pub fn statement(&self) -> &'static str {
         self.statement
     }
 
-    /// The text for its `$1`.
+    /// Returns the text to bind to the statement's `$1` parameter.
     #[must_use]
     pub fn parameter(&self) -> &str {
         &self.parameter
     }
 
-    /// The ids that the messages will have, in their order.
+    /// Returns the ids that the messages will have, in input order.
     #[must_use]
     pub fn ids(&self) -> &[MessageId] {
         &self.ids

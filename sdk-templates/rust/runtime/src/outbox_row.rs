@@ -1,5 +1,5 @@
-//! A message as a row of the outbox, in JSON. The broker sees it only after the commit, so what
-//! every broker would refuse is refused here.
+//! Encodes a message as a JSON outbox row. The broker sees it only after the commit, so limits
+//! common to all brokers are checked here.
 
 use std::fmt::Write as _;
 
@@ -28,7 +28,7 @@ pub(crate) fn row(
     if payload.len() > MESSAGE_BYTES_MAX {
         let size = payload.len();
         let text = format!(
-            "the message has {size} bytes, and no queue takes more than {MESSAGE_BYTES_MAX}; \
+            "the message has {size} bytes, but no queue accepts more than {MESSAGE_BYTES_MAX}; \
              publish a reference to the data"
         );
         return Err(Error::local(ErrorCode::MessageTooLarge, text));
@@ -46,7 +46,7 @@ pub(crate) fn row(
     Ok(format!("{{{},\"payload\":\"{}\"}}", members.join(","), BASE64.encode(payload)))
 }
 
-/// Refuses the options for which a row has no place.
+/// Rejects options that an outbox row cannot store.
 pub(crate) fn check_storable(options: &PublishOptions) -> Result<(), Error> {
     match options.flow() {
         Some(flow)
@@ -73,9 +73,7 @@ fn stored_options(options: &PublishOptions) -> Result<String, Error> {
         return Err(invalid("the message has a delay and a deliver_at; give one of them"));
     }
     if flow.max_delay.is_some() && !has_delay_key {
-        return Err(invalid(
-            "max_delay limits how long replacements put a message off; give a delay_key too",
-        ));
+        return Err(invalid("max_delay requires a delay_key; give a delay_key too"));
     }
     if is_set(flow.unique_key.as_deref()) && is_delayed {
         return Err(invalid(
@@ -129,14 +127,14 @@ fn headers(headers: &Headers) -> Result<String, Error> {
     for (at, (name, value)) in headers.iter().enumerate() {
         if name.is_empty() || name.starts_with("qwerq-") {
             return wrong(
-                "the name of a header is empty or starts with `qwerq-`, which is the \
-                broker's; choose another one"
+                "the name of a header is empty or starts with `qwerq-`, which is the broker's \
+                 reserved prefix; choose another name"
                     .to_owned(),
             );
         }
         if headers.iter().take(at).any(|(other, _)| other == name) {
             return wrong(format!(
-                "the header {name:?} is given twice; give one value for each name"
+                "the header {name:?} is given twice; header names must be unique"
             ));
         }
         members.push(format!(
@@ -148,8 +146,7 @@ fn headers(headers: &Headers) -> Result<String, Error> {
     Ok(format!("{{{}}}", members.join(",")))
 }
 
-/// A string of JSON. It refuses what PostgreSQL would refuse, because that would end the
-/// transaction.
+/// Encodes a JSON string. Rejects U+0000, which would abort the PostgreSQL transaction.
 fn text(what: &str, value: &str) -> Result<String, Error> {
     let mut json = String::from('"');
     for character in value.chars() {
@@ -159,9 +156,8 @@ fn text(what: &str, value: &str) -> Result<String, Error> {
                     "the {what} has the character U+0000, which PostgreSQL cannot store; remove it"
                 )));
             }
-            '"' | '\\' | '\x01'..='\x1f' => {
-                write!(json, "\\u{:04x}", u32::from(character)).expect("a string takes all")
-            }
+            '"' | '\\' | '\x01'..='\x1f' => write!(json, "\\u{:04x}", u32::from(character))
+                .expect("writing to a String cannot fail"),
             _ => json.push(character),
         }
     }

@@ -1,8 +1,7 @@
-//! The results of one frame's items, shared by those who wait for them. One allocation and one lock
-//! a frame instead of a channel a message.
+//! Shared result slots for the items of one frame. This costs one allocation and one lock per frame
+//! instead of a channel per message.
 //!
-//! A place that nobody has touched costs nothing: places come into being when a result arrives or
-//! somebody waits.
+//! Slots are created lazily, when a result or a waiter arrives.
 
 use std::fmt;
 use std::ops::Range;
@@ -16,12 +15,12 @@ use crate::unpoisoned::Unpoisoned;
 #[derive(Debug)]
 pub(crate) struct Outcome<T> {
     places: Unpoisoned<Vec<Place<T>>>,
-    /// Nobody waits any more for some of them.
+    /// Whether any waiter has abandoned its result.
     any_given_up: AtomicBool,
     listeners: Unpoisoned<Listeners<T>>,
 }
 
-/// What is called with results, by their places, before anybody else gets them.
+/// Callbacks by slot index, run before waiters receive the results.
 struct Listeners<T>(Vec<(u32, Listener<T>)>);
 
 type Listener<T> = Box<dyn FnOnce(&Result<T, Error>) + Send>;
@@ -37,7 +36,7 @@ enum Place<T> {
     Waiting(Option<Waker>),
     Done(Result<T, Error>),
     Taken,
-    /// Whoever waited has given up; a result that still comes is for nobody.
+    /// The waiter is gone, so a late result is discarded.
     GivenUp,
 }
 
@@ -55,7 +54,7 @@ impl<T> Outcome<T> {
         self.listeners.lock().0.push((index, listener));
     }
 
-    /// Stores results under their places and wakes whoever waits for one of them.
+    /// Stores results by index and wakes their waiters.
     pub(crate) fn resolve(&self, results: impl Iterator<Item = (u32, Result<T, Error>)>) {
         if self.listeners.lock().0.is_empty() {
             return self.store(results);
@@ -101,7 +100,7 @@ impl<T> Outcome<T> {
         }
     }
 
-    /// Nobody waits for the results of `range` any more.
+    /// Marks the results in `range` as abandoned.
     pub(crate) fn give_up(&self, range: Range<u32>) {
         let mut places = self.places.lock();
         for index in range {
@@ -112,12 +111,12 @@ impl<T> Outcome<T> {
         self.any_given_up.store(true, Ordering::Release);
     }
 
-    /// Whether somebody has given up waiting for one of the results. Cheap.
+    /// Returns whether any result was abandoned, without locking.
     pub(crate) fn has_given_up(&self) -> bool {
         self.any_given_up.load(Ordering::Acquire)
     }
 
-    /// Whether whoever waited for the result at `index` has given up.
+    /// Returns whether the result at `index` was abandoned.
     pub(crate) fn is_given_up(&self, index: u32) -> bool {
         matches!(self.places.lock().get(index as usize), Some(Place::GivenUp))
     }
@@ -125,7 +124,7 @@ impl<T> Outcome<T> {
     /// Takes the result at `index`.
     ///
     /// # Panics
-    /// When it was taken before: a future polled after it was ready.
+    /// Panics if the result was already taken, as when a future is polled after completion.
     pub(crate) fn poll(&self, index: u32, cx: &Context<'_>) -> Poll<Result<T, Error>> {
         let index = index as usize;
         let mut places = self.places.lock();

@@ -1,7 +1,7 @@
-//! A set of parts and the message that follows them: one call that publishes both, and the counts
-//! that the message comes with.
+//! Fan-in: publishes a set of parts and the message that follows them, and reads the parts'
+//! outcomes.
 //!
-//! The comment of `Parts` in `wire.proto` has the steps.
+//! The comment on `Parts` in `wire.proto` describes the protocol.
 
 use std::time::Duration;
 
@@ -18,22 +18,22 @@ use crate::publisher::Publisher;
 use crate::queue::{Queue, encode, encode_item};
 use crate::worker::ctx::Ctx;
 
-/// How the parts had ended when the message that waited for them fell due.
+/// The outcomes of a fan-in's parts at the time its final message became due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartCounts {
-    /// All parts.
+    /// The total number of parts.
     pub count: u32,
-    /// Those that were acknowledged.
+    /// The number of acknowledged parts.
     pub acknowledged: u32,
-    /// Those that became dead letters, were dropped or have expired.
+    /// The number of parts that were dead-lettered, dropped or expired.
     pub failed: u32,
-    /// Those that had not ended at the deadline.
+    /// The number of parts still unfinished at the deadline.
     pub missing: u32,
 }
 
 impl PartCounts {
-    /// The counts in a message's headers; `None`: it has not waited for parts.
+    /// Parses the counts from a message's headers. Returns `None` if it is not a fan-in message.
     #[must_use]
     pub fn of(headers: &Headers) -> Option<PartCounts> {
         let number = |name: &str| headers.get(name)?.parse::<u32>().ok();
@@ -47,7 +47,7 @@ impl PartCounts {
 }
 
 impl Delivery {
-    /// How its parts have ended; `None`: it has not waited for parts.
+    /// Returns the outcomes of the message's parts, or `None` if it is not a fan-in message.
     #[must_use]
     pub fn parts(&self) -> Option<PartCounts> {
         PartCounts::of(&self.headers)
@@ -55,14 +55,15 @@ impl Delivery {
 }
 
 impl Ctx {
-    /// How the message's parts have ended; `None`: it has not waited for parts.
+    /// Returns the outcomes of the message's parts, or `None` if it is not a fan-in message.
     #[must_use]
     pub fn parts(&self) -> Option<PartCounts> {
         PartCounts::of(self.headers())
     }
 }
 
-/// The message that follows a set of parts. [`Queue::after_parts`] makes it.
+/// A fan-in message, delivered after a set of parts has finished. Created by
+/// [`Queue::after_parts`].
 #[derive(Debug, Clone)]
 #[must_use = "nothing is published before `publish_parts`"]
 pub struct AfterParts {
@@ -75,7 +76,8 @@ pub struct AfterParts {
 }
 
 impl AfterParts {
-    /// The consumer group that ends the parts. Defaults to the oldest group of their queue.
+    /// Sets the consumer group that must finish the parts. Defaults to the oldest group of their
+    /// queue.
     pub fn group(mut self, group: impl Into<String>) -> AfterParts {
         self.group = group.into();
         self
@@ -101,13 +103,13 @@ impl AfterParts {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PublishedParts {
-    /// That of the message that follows the parts.
+    /// The receipt of the fan-in message.
     pub after: Published,
-    /// Those of the parts, in their order.
+    /// The receipts of the parts, in input order.
     pub parts: Vec<Published>,
 }
 
-/// Why a set of parts was not published whole.
+/// The error returned when a fan-in set is not published completely.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum PartsError {
@@ -115,9 +117,9 @@ pub enum PartsError {
     /// confirmed.
     #[error(transparent)]
     NotBegun(#[from] Error),
-    /// Some parts were not published. Repeat the call, or the message comes at its deadline and
-    /// counts them as missing.
-    #[error("{error}; repeat the call, or these parts are missing at the deadline")]
+    /// Some parts were not published. Unless you repeat the call, the fan-in message becomes due at
+    /// its deadline and reports them as missing.
+    #[error("{error}; repeat the call, or these parts will count as missing at the deadline")]
     Parts {
         /// The receipt of the message that follows the parts.
         after: Box<Published>,
@@ -127,7 +129,7 @@ pub enum PartsError {
     },
 }
 
-/// The first failure.
+/// Keeps only the first failure.
 impl From<PartsError> for Error {
     fn from(error: PartsError) -> Error {
         match error {
@@ -138,12 +140,12 @@ impl From<PartsError> for Error {
 }
 
 impl Client {
-    /// Ends the wait of the message that holds `delay_key` in `queue`, as its deadline would.
-    /// Returns the set as it was at that moment.
+    /// Releases the fan-in message with `delay_key` now, as if its deadline had passed. Returns the
+    /// state of its parts at that moment.
     ///
     /// # Errors
-    /// `message-not-found` if no such message waits for parts, `unsupported` before version 0.1.2;
-    /// see [`Error`].
+    /// Fails with `message-not-found` if no such message waits for parts, `unsupported` if the
+    /// broker is older than 0.1.2; see [`Error`].
     pub async fn release_set(&self, queue: &str, delay_key: &str) -> Result<wire::Parts, Error> {
         self.ask(
             op::SetRelease,
@@ -154,7 +156,7 @@ impl Client {
 }
 
 impl Publisher {
-    /// A message for this queue that follows a set of parts; see [`Queue::after_parts`].
+    /// Prepares a fan-in message for this queue; see [`Queue::after_parts`].
     pub fn after_parts(
         &self,
         message: Message,
@@ -173,6 +175,19 @@ impl Publisher {
 
     /// Publishes parts to this queue, and the message that follows them; see
     /// [`Queue::publish_parts`].
+    ///
+    /// ```no_run
+    /// # async fn example(client: qwerq::Client) -> Result<(), qwerq::Error> {
+    /// use std::time::Duration;
+    /// use qwerq::Message;
+    ///
+    /// let deadline = Duration::from_secs(600);
+    /// let merge = client.publisher("merge").after_parts(Message::new("book"), "book-7", deadline);
+    /// let pages = [Message::new("page 1"), Message::new("page 2")];
+    /// client.publisher("render").publish_parts(pages, merge).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     /// See [`PartsError`].
@@ -218,8 +233,8 @@ impl Publisher {
 }
 
 impl<M: prost::Message + Default> Queue<M> {
-    /// A message for this queue that is due when all parts of [`Queue::publish_parts`] have ended,
-    /// or else after `deadline`. `key` is its delay key, and names the set.
+    /// Prepares a fan-in message for [`Queue::publish_parts`]. It becomes due when all parts have
+    /// finished, or after `deadline`. `key` is its delay key and identifies the set.
     pub fn after_parts(
         &self,
         message: &M,

@@ -1,7 +1,7 @@
 //! Asks whether a change would be allowed and understood, without making it. `qwer-q apply` asks
 //! before its first change.
 //!
-//! These requests change nothing. The audit trail records one only if its right is missing.
+//! These requests change nothing. They appear in the audit trail only when permission is denied.
 
 use qwerq_proto::{ErrorCode, op, wire};
 
@@ -14,7 +14,7 @@ impl Client {
     /// Checks that the broker knows these options of a queue. The queue need not exist.
     ///
     /// # Errors
-    /// `unsupported` if the broker is too old; see [`Error`].
+    /// Fails with `unsupported` if the broker is too old; see [`Error`].
     pub async fn check_knows_options(
         &self,
         queue: &str,
@@ -26,11 +26,11 @@ impl Client {
         unless(ErrorCode::Unsupported, reply)
     }
 
-    /// Checks that the token has the right `manage` for a queue. It passes if the broker is too old
-    /// to say.
+    /// Checks that the token has the `manage` permission for a queue. Succeeds if the broker is too
+    /// old to support the check.
     ///
     /// # Errors
-    /// `forbidden`; see [`Error`].
+    /// Fails with `forbidden`; see [`Error`].
     pub async fn check_may_manage(&self, queue: &str) -> Result<(), Error> {
         unless(
             ErrorCode::Forbidden,
@@ -42,7 +42,8 @@ impl Client {
     /// [attachment](crate::PublishOptions::attachment) for a queue from this token.
     ///
     /// # Errors
-    /// `unsupported` before version 0.1.1, `forbidden` without the right `manage`; see [`Error`].
+    /// Fails with `unsupported` if the broker is older than 0.1.1, `forbidden` without the `manage`
+    /// permission; see [`Error`].
     pub async fn check_may_publish_attachments(&self, queue: &str) -> Result<(), Error> {
         let (needed, request) = (
             feature::Feature::V0_1_1.needed_for("the attributes of SQS"),
@@ -55,13 +56,13 @@ impl Client {
         }
     }
 
-    /// Checks that the token has the right `publish` for a queue. It passes if the broker is too
-    /// old to say.
+    /// Checks that the token has the `publish` permission for a queue. Succeeds if the broker is
+    /// too old to support the check.
     ///
     /// # Errors
-    /// `forbidden`; see [`Error`].
+    /// Fails with `forbidden`; see [`Error`].
     pub async fn check_may_publish(&self, queue: &str) -> Result<(), Error> {
-        // It names no message.
+        // The request names no message, so it cancels nothing.
         let request =
             wire::CancelDelayed { queue: queue.to_owned(), ..wire::CancelDelayed::default() };
         let reply = self.ask(op::CancelDelayed, &request).await;
@@ -69,7 +70,7 @@ impl Client {
     }
 }
 
-/// Passes a reply and the refusals that a probe expects, unless the refusal is `wanted`.
+/// Treats success and a probe's expected refusals as `Ok`, except for the code `wanted`.
 fn unless<T>(wanted: ErrorCode, outcome: Result<T, Error>) -> Result<(), Error> {
     use ErrorCode::{GroupNotFound, InvalidArgument, QueueNotFound, Unsupported};
     let Err(error) = outcome else { return Ok(()) };

@@ -1,5 +1,4 @@
-//! How far handlers are. The reports of one connection leave together, four times a second at most,
-//! and the newest of each lease counts.
+//! Progress reports. Each connection sends the latest report per lease at most four times a second.
 //!
 //! `lease` keeps them beside the leases, and forgets the report of a lease that ends.
 
@@ -14,18 +13,18 @@ use crate::settlement::{LeaseId, Note, Say};
 /// The shortest time between two reports for one lease.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// How far a handler is.
+/// A handler's progress report.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Progress {
-    /// From 0 to 100.
+    /// The percentage completed, from 0 to 100.
     pub percent: u8,
-    /// What the handler does now; at most 256 bytes.
+    /// A description of the current step, at most 256 bytes.
     pub text: String,
 }
 
 impl Progress {
-    /// A report as the broker keeps it: more than 100 counts as 100, and a long text is cut.
+    /// Creates a report, capping `percent` at 100 and truncating `text` to 256 bytes.
     #[must_use]
     pub fn new(percent: u8, text: &str) -> Progress {
         Progress {
@@ -42,16 +41,16 @@ pub(crate) struct Watched {
     pub(crate) progress: Vec<Progress>,
 }
 
-/// The reports that have not left yet.
+/// Progress reports that have not been sent yet.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
     waiting: HashMap<LeaseId, Progress>,
-    /// No report leaves before it.
+    /// The earliest time for the next send.
     next_at: Option<Instant>,
 }
 
 impl Reports {
-    /// Replaces the lease's report. Says whether the connection must learn that something waits.
+    /// Replaces the lease's report. Returns whether the connection task must be woken.
     pub(crate) fn set(&mut self, lease: LeaseId, progress: Progress) -> bool {
         let is_first = self.waiting.is_empty();
         self.next_at.get_or_insert_with(Instant::now);
@@ -65,7 +64,7 @@ impl Reports {
         }
     }
 
-    /// When the waiting reports may leave; `None`: there are none.
+    /// When the waiting reports may leave. `None` if there are none.
     pub(crate) fn due(&self) -> Option<Instant> {
         self.next_at.filter(|_| !self.waiting.is_empty())
     }

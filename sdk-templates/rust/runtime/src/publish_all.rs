@@ -1,5 +1,4 @@
-//! Many messages at once: options that hold for all of them, and what becomes of them together. How
-//! they are sent is `publisher`'s.
+//! Shared options and combined results for batch publishes. `publisher` sends the batches.
 
 use std::fmt;
 
@@ -12,13 +11,13 @@ use crate::message::{Message, PublishOptions, Published};
 pub(crate) const KEY_BYTES_MAX: usize = 1024;
 
 /// A typed message and its options, as one item of
-/// [`Queue::publish_all`](crate::Queue::publish_all). A message alone turns into it, and so does a
-/// pair of both.
+/// [`Queue::publish_all`](crate::Queue::publish_all). Converts from `&M` and from
+/// `(&M, PublishOptions)`.
 #[derive(Debug, Clone)]
 pub struct Outgoing<'m, M> {
     /// The message.
     pub message: &'m M,
-    /// What is said about it beside.
+    /// The message's headers, keys and delivery options.
     pub options: PublishOptions,
 }
 
@@ -41,18 +40,18 @@ pub struct BatchError {
 }
 
 impl BatchError {
-    /// One result for each message, in their order.
+    /// Returns one result for each message, in input order.
     pub fn results(&self) -> &[Result<Published, Error>] {
         &self.results
     }
 
-    /// The results, to keep.
+    /// Consumes the error and returns the per-message results.
     #[must_use]
     pub fn into_results(self) -> Vec<Result<Published, Error>> {
         self.results
     }
 
-    /// The first message that was not published, by its place from 0, and why.
+    /// Returns the zero-based index and the error of the first failed message.
     #[must_use]
     pub fn first(&self) -> (usize, &Error) {
         let mut failed = self
@@ -83,14 +82,14 @@ impl std::error::Error for BatchError {
     }
 }
 
-/// The first failure, for whoever passes on errors of the client.
+/// Keeps only the first failure.
 impl From<BatchError> for Error {
     fn from(error: BatchError) -> Error {
         error.first().1.clone()
     }
 }
 
-/// All or an error.
+/// Collects the receipts, or returns a batch error if any publish failed.
 pub(crate) fn all(results: Vec<Result<Published, Error>>) -> Result<Vec<Published>, BatchError> {
     match results.iter().any(Result::is_err) {
         true => Err(BatchError { results }),
@@ -98,8 +97,8 @@ pub(crate) fn all(results: Vec<Result<Published, Error>>) -> Result<Vec<Publishe
     }
 }
 
-/// Gives messages the options that they do not have themselves. The results are those of a batch of
-/// which a key would be too long.
+/// Fills each message's unset options from `common`. If a derived idempotency key is too long,
+/// returns an error forevery message.
 pub(crate) fn with_options(
     messages: impl IntoIterator<Item = Message>,
     common: &PublishOptions,
@@ -107,7 +106,7 @@ pub(crate) fn with_options(
     let mut messages: Vec<Message> = messages.into_iter().collect();
     let mut too_long = None;
     for (place, message) in messages.iter_mut().enumerate() {
-        // A key of the message's own is the broker's to judge, and concerns that message alone.
+        // The broker validates a message's own key, and refuses only that message.
         let has_key = message.options.idempotency_key.is_some();
         fill_in(&mut message.options, common, place);
         let key = message
@@ -137,7 +136,7 @@ fn fill_in(own: &mut PublishOptions, common: &PublishOptions, place: usize) {
         }
     }
     if own.idempotency_key.is_none() {
-        // Neighbours with the same key would be taken for one message.
+        // Messages with identical keys would be deduplicated.
         own.idempotency_key = common
             .idempotency_key
             .as_ref()

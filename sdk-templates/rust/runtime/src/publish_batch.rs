@@ -1,8 +1,7 @@
-//! Publishes of one queue on their way out: they are encoded where they are made and collect in
-//! batches, one batch becoming one PUBLISH.
+//! Collects a queue's outgoing messages into batches, one per PUBLISH frame. Messages are encoded
+//! in the caller's task.
 //!
-//! Knows no socket; `session` takes batches whenever the connection can carry them, so nothing
-//! waits for a timer.
+//! `session` takes batches as soon as the connection can carry them, so there is no linger timer.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,13 +15,13 @@ use crate::publish_frame::Item;
 use crate::retry_key::RetryKeys;
 use crate::unpoisoned::Unpoisoned;
 
-/// Messages of one PUBLISH frame at most.
+/// The maximum number of messages per PUBLISH frame.
 pub(crate) const BATCH_MESSAGES_MAX: usize = 256;
 
-/// Encoded bytes of one PUBLISH frame at most, unless a single message is larger.
+/// The maximum encoded size of a batch, unless a single message is larger.
 pub(crate) const BATCH_BYTES_MAX: usize = 256 * 1024;
 
-/// The way out of one queue, under one contract.
+/// The pending batches for one queue and contract.
 #[derive(Debug)]
 pub(crate) struct PublishQueue {
     pub(crate) queue: String,
@@ -33,10 +32,9 @@ pub(crate) struct PublishQueue {
 #[derive(Debug, Default)]
 struct Waiting {
     batches: VecDeque<Batch>,
-    /// It is in the connection's list of those with work.
+    /// Whether this queue is on the connection's work list.
     listed: bool,
-    /// Each batch that comes keeps a clone until it has its results. So the channel closes when all
-    /// of them have.
+    /// Each batch holds a clone until it is resolved, so the channel closes when all of them are.
     generation: watch::Sender<()>,
     /// The generations before this one; see [`PublishQueue::unanswered`].
     earlier: Vec<watch::Receiver<()>>,
@@ -56,7 +54,7 @@ pub(crate) struct Batch {
     pub(crate) outcome: Arc<Outcome<Published>>,
     /// More messages may join.
     open: bool,
-    /// That of its queue at the time when it came there.
+    /// The queue's generation when this batch was added.
     generation: Option<watch::Sender<()>>,
 }
 
@@ -77,16 +75,16 @@ pub(crate) struct Entry {
     pub(crate) needs_0_1_2: bool,
 }
 
-/// What lets a message be sent twice: an idempotency key, and whose.
+/// The source of the idempotency key that makes a resend safe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Key {
     None,
     Caller,
-    /// One of the client's own, by its number; see `retry_key`.
+    /// A client-generated key with this number; see `retry_key`.
     Client(u64),
 }
 
-/// Where a message's result will be.
+/// The slot for a message's result.
 #[derive(Debug, Clone)]
 pub(crate) struct Place {
     pub(crate) outcome: Arc<Outcome<Published>>,
@@ -104,9 +102,9 @@ impl PublishQueue {
         PublishQueue { queue, contract, state: Unpoisoned::default() }
     }
 
-    /// Appends messages, each with what it took from the window, to batches of at most `frame_room`
-    /// bytes; calls `placed` with each one's place. With `keys`, those without an idempotency key
-    /// get one. Says whether it must be listed.
+    /// Appends messages and their window costs to batches of at most `frame_room` bytes, calling
+    /// `placed` with each result slot. `keys` supplies missing idempotency keys. Returns whether
+    /// the queue must be added to the work list.
     pub(crate) fn push(
         &self,
         messages: impl Iterator<Item = (Message, u32)>,
@@ -136,15 +134,16 @@ impl PublishQueue {
         !std::mem::replace(&mut state.listed, true)
     }
 
-    /// Appends messages that go out in a frame of their own, all or nothing. Says whether it must
-    /// be listed.
+    /// Appends messages that go out in a frame of their own, all or nothing. Returns whether the
+    /// queue must be added to the work list.
     pub(crate) fn push_atomic(&self, batch: Batch) -> bool {
         let mut state = self.state.lock();
         state.push_back(batch);
         !std::mem::replace(&mut state.listed, true)
     }
 
-    /// Puts batches back in front of all others, in their order. Says whether it must be listed.
+    /// Puts batches back in front of all others, in input order. Returns whether the queue must be
+    /// added to the work list.
     pub(crate) fn push_front(&self, batches: impl DoubleEndedIterator<Item = Batch>) -> bool {
         let mut state = self.state.lock();
         for mut batch in batches.rev() {
@@ -154,7 +153,7 @@ impl PublishQueue {
         !state.batches.is_empty() && !std::mem::replace(&mut state.listed, true)
     }
 
-    /// Channels that close when all that was handed in so far has its results.
+    /// Returns channels that close once all publishes submitted so far are resolved.
     pub(crate) fn unanswered(&self) -> Vec<watch::Receiver<()>> {
         let mut state = self.state.lock();
         state.earlier.retain(|batches| batches.has_changed().is_ok());
@@ -170,9 +169,8 @@ impl PublishQueue {
         self.state.lock().batches.is_empty()
     }
 
-    /// Somebody gave up waiting for messages with that outcome. Takes them out when they are at
-    /// least half of their batch, which the others keep in memory until then. Says whether none of
-    /// them has ever been sent.
+    /// Removes abandoned messages once they make up at least half of their batch. Also returns
+    /// whether the batch was never sent.
     pub(crate) fn take_back(&self, outcome: &Arc<Outcome<Published>>) -> (Option<Batch>, bool) {
         let mut state = self.state.lock();
         let Some(at) = state.batches.iter().position(|batch| Arc::ptr_eq(&batch.outcome, outcome))
@@ -229,7 +227,7 @@ impl Batch {
         batch
     }
 
-    /// Writes down what the batch as a whole took from the window.
+    /// Records the window capacity used by the whole batch.
     pub(crate) fn charge(&mut self, messages: u32, bytes: u32) {
         for (position, entry) in self.entries.iter_mut().enumerate() {
             entry.window_messages = u32::from(position < messages as usize);
@@ -272,7 +270,7 @@ impl Batch {
         )
     }
 
-    /// The part of the batch whose entries satisfy `keep`, still answering to the same places.
+    /// Returns the entries that satisfy `keep` as a new batch with the same result slots.
     pub(crate) fn filter(&self, mut keep: impl FnMut(usize, &Entry) -> bool) -> Option<Batch> {
         let mut part = Batch {
             outcome: Arc::clone(&self.outcome),

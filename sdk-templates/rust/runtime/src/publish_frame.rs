@@ -1,6 +1,5 @@
-//! PUBLISH and PUBLISH_ACK by hand: the hot path of every publisher. Items are encoded once,
-//! straight from what the caller handed in, and results are read without a detour over structs with
-//! room for errors. The tests compare both with prost.
+//! A specialized codec for PUBLISH and PUBLISH_ACK, the publisher's hot path. It avoids
+//! intermediate prost structs. The tests compare it with prost.
 
 use bytes::{BufMut, BytesMut};
 use prost::Message as _;
@@ -45,11 +44,11 @@ mod item {
     pub(super) const PART: u32 = 16;
 }
 
-/// One message on its way into a batch, measured.
+/// A message with its precomputed encoded size.
 #[derive(Debug)]
 pub(crate) struct Item<'m> {
     message: &'m Message,
-    /// The key that it gets when it has none of its caller's.
+    /// The generated idempotency key, if the caller set none.
     retry_key: Option<RetryKey>,
     headers: Vec<&'m wire::Header>,
     /// Encoded bytes without the field's own tag and length.
@@ -71,7 +70,7 @@ impl<'m> Item<'m> {
         item
     }
 
-    /// What lets it be sent twice.
+    /// Returns the source of the message's idempotency key.
     pub(crate) fn key(&self) -> Key {
         match &self.retry_key {
             Some(key) => Key::Client(key.number),
@@ -85,12 +84,12 @@ impl<'m> Item<'m> {
         self.message.options.flow().is_some_and(FlowOptions::need_feature)
     }
 
-    /// The same for the feature `0.1.1`.
+    /// Returns whether the `0.1.1` feature is required.
     pub(crate) fn needs_0_1_1(&self) -> bool {
         self.message.options.flow().is_some_and(FlowOptions::need_0_1_1)
     }
 
-    /// The same for the feature `0.1.2`.
+    /// Returns whether the `0.1.2` feature is required.
     pub(crate) fn needs_0_1_2(&self) -> bool {
         self.message.options.flow().is_some_and(FlowOptions::need_0_1_2)
     }
@@ -284,7 +283,7 @@ impl Ack {
     }
 }
 
-/// Reads a `PublishResult`; what the frame says about all of them is filled in later.
+/// Decodes a `PublishResult`. The caller fills in the frame-level fields.
 fn read_result(result: &[u8]) -> Result<Result<Published, Error>, Error> {
     let mut published = Published {
         id: MessageId::default(),

@@ -1,5 +1,4 @@
-//! Back-pressure on publishers: so many messages and payload bytes may be unacknowledged; whoever
-//! wants more waits in line.
+//! Backpressure for publishers: limits unconfirmed messages and bytes, and queues waiters in order.
 
 use tokio::sync::{Semaphore, TryAcquireError};
 
@@ -36,13 +35,12 @@ impl Window {
         self.bytes_max
     }
 
-    /// What a payload of that size takes from the window: a message larger than the whole window
-    /// takes all of it.
+    /// Returns a payload's cost in bytes, capped at the window size.
     pub(crate) fn cost(&self, payload_bytes: usize) -> u32 {
         u32::try_from(payload_bytes).unwrap_or(u32::MAX).min(self.bytes_max)
     }
 
-    /// Takes room, waiting for it in line.
+    /// Acquires capacity, waiting in FIFO order.
     pub(crate) async fn take(&self, messages: u32, bytes: u32) -> Result<(), Error> {
         if self.try_take(messages, bytes)? {
             return Ok(());
@@ -54,7 +52,7 @@ impl Window {
         Ok(())
     }
 
-    /// Takes room if it is there.
+    /// Acquires capacity if it is available now.
     pub(crate) fn try_take(&self, messages: u32, bytes: u32) -> Result<bool, Error> {
         let messages = match self.messages.try_acquire_many(messages) {
             Ok(permit) => permit,
@@ -70,7 +68,7 @@ impl Window {
         Ok(true)
     }
 
-    /// Gives room back.
+    /// Releases capacity.
     pub(crate) fn give(&self, messages: usize, bytes: usize) {
         self.bytes.add_permits(bytes);
         self.messages.add_permits(messages);

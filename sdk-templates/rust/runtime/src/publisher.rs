@@ -2,7 +2,7 @@
 //! window.
 //!
 //! A publish is encoded by its caller, joins the batch that waits for the connection and goes out
-//! with it. Read on in `publish_batch`.
+//! with it. See `publish_batch`.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -29,6 +29,18 @@ use crate::wire_time::YEAR;
 ///
 /// Messages that one task submits to one queue are stored in that order, as long as the broker does
 /// not answer `overloaded`, which sends them a second time.
+///
+/// ```no_run
+/// # async fn example(client: qwerq::Client) -> Result<(), qwerq::Error> {
+/// let publisher = client.publisher("events");
+/// let events = (0..1000).map(|n| qwerq::Message::new(format!("event {n}")));
+/// let receipt = publisher.submit_many(events).await;
+/// for result in receipt.await {
+///     result?;
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone)]
 pub struct Publisher {
     client: Client,
@@ -36,10 +48,10 @@ pub struct Publisher {
     value_rules: Option<PayloadCheck>,
 }
 
-/// Messages that are handed over under one lock at most.
+/// The maximum number of messages enqueued per lock acquisition.
 const CHUNK_MESSAGES_MAX: u32 = 256;
 
-/// Payload bytes that are handed over under one lock at most, unless one message is larger.
+/// The maximum payload bytes enqueued per lock acquisition, unless one message is larger.
 const CHUNK_BYTES_MAX: u32 = 256 * 1024;
 
 impl Publisher {
@@ -51,7 +63,7 @@ impl Publisher {
         Publisher { value_rules, ..self }
     }
 
-    /// Refuses what the client refuses, and what breaks a value rule that is checked.
+    /// Validates the message's options, size and value rules.
     pub(crate) fn check(&self, message: &Message) -> Result<(), Error> {
         self.client.check(message)?;
         self.check_rules(message)
@@ -61,13 +73,13 @@ impl Publisher {
         self.value_rules.map_or(Ok(()), |check| check(&message.payload))
     }
 
-    /// The queue's name.
+    /// Returns the queue's name.
     #[must_use]
     pub fn queue(&self) -> &str {
         &self.publish_queue.queue
     }
 
-    /// The client that this publisher uses.
+    /// Returns the client that this publisher uses.
     #[must_use]
     pub fn client(&self) -> &Client {
         &self.client
@@ -77,9 +89,10 @@ impl Publisher {
     /// message was written, it is not sent.
     ///
     /// # Errors
-    /// [`Error::Refused`] when the broker says no (`schema-violation`, `queue-full`, ...),
-    /// [`Error::Unavailable`] when it stayed overloaded, [`Error::Disconnected`] when the
-    /// connection was lost with the message on its way and no idempotency key, [`Error::Closed`].
+    /// Fails with [`Error::Refused`] if the broker rejects the message (`schema-violation`,
+    /// `queue-full`, ...), [`Error::Unavailable`] if it stays overloaded, [`Error::Disconnected`]
+    /// if the connection is lost while a message without an idempotency key is in flight, or
+    /// [`Error::Closed`].
     pub async fn publish(&self, message: Message) -> Result<Published, Error> {
         let receipt = self.submit(message).await?;
         Awaited::new(self, receipt).result().await
@@ -88,8 +101,8 @@ impl Publisher {
     /// Publishes one message and waits at most `limit` until it is durable.
     ///
     /// # Errors
-    /// See [`Publisher::publish`]. `timeout` says whether the message was sent:
-    /// [`Error::maybe_stored`].
+    /// See [`Publisher::publish`]. After a `timeout`, [`Error::maybe_stored`] reports whether the
+    /// message may have been sent.
     pub async fn publish_within(
         &self,
         limit: Duration,
@@ -104,12 +117,12 @@ impl Publisher {
         result.unwrap_or_else(|_| Err(Error::publish_timeout(limit, awaited.give_up())))
     }
 
-    /// Hands a message in and returns as soon as the window has room. The receipt may be awaited
-    /// later, or dropped: the message goes out either way.
+    /// Queues a message for sending, waiting only for space in the publish window. Await the
+    /// receipt for the broker's confirmation. The message is sent even if the receipt is dropped.
     ///
     /// # Errors
-    /// [`Error::Closed`], `invalid-argument` for a wrong lane, priority or delay key, or
-    /// `message-too-large` for what no frame can carry.
+    /// Fails with [`Error::Closed`], `invalid-argument` for a wrong lane, priority or delay key, or
+    /// `message-too-large` if the message exceeds the frame limit.
     pub async fn submit(&self, mut message: Message) -> Result<Receipt, Error> {
         self.client.shared().yield_without_runtime().await;
         let window = self.client.window();
@@ -140,8 +153,8 @@ impl Publisher {
         Ok(Ok(self.enter(message, cost, end)))
     }
 
-    /// Hands many messages in, waiting for room as needed, under few locks; one receipt for all.
-    /// The cheapest way to publish much.
+    /// Queues several messages for sending, waiting for space in the publish window as needed.
+    /// Returns one receipt for all of them. This is the most efficient way to publish in bulk.
     pub async fn submit_many(&self, messages: impl IntoIterator<Item = Message>) -> BatchReceipt {
         let mut receipt = BatchReceipt::default();
         self.enter_many(messages, &mut receipt).await;
@@ -201,8 +214,8 @@ impl Publisher {
         }
     }
 
-    /// Publishes many, waits for all, and fails when one of them is refused. One bad message does
-    /// not fail its neighbours: the error has the results of all.
+    /// Publishes a batch, waits for all results and fails if any message is refused. The other
+    /// messages are still published, and the error holds every result.
     ///
     /// # Errors
     /// [`BatchError`] with one result for each message.
@@ -213,9 +226,9 @@ impl Publisher {
         publish_all::all(self.publish_batch(messages).await)
     }
 
-    /// The same with options for all messages. What a message says itself counts. An idempotency
-    /// key is one for the whole batch: the first message gets it as it is, the others with their
-    /// place, `KEY#1`, `KEY#2` and so on.
+    /// Like [`Publisher::publish_all`], with default options that each message can override. A
+    /// shared idempotency key `KEY` is used as is for the first message, then as `KEY#1`, `KEY#2`
+    /// and so on.
     ///
     /// # Errors
     /// See [`Publisher::publish_all`].
@@ -227,8 +240,8 @@ impl Publisher {
         publish_all::all(self.publish_batch_with(messages, options).await)
     }
 
-    /// Publishes many and waits for all; one result each, in their order. One bad message does not
-    /// fail its neighbours. Whoever does not look at the results takes [`Publisher::publish_all`].
+    /// Publishes a batch and returns one result per message, in order. A refused message does not
+    /// affect the others. Use [`Self::publish_all`] if you do not inspect each result.
     pub async fn publish_batch(
         &self,
         messages: impl IntoIterator<Item = Message>,
@@ -238,7 +251,8 @@ impl Publisher {
         awaited.result().await
     }
 
-    /// The same with options for all messages; see [`Publisher::publish_all_with`].
+    /// Like [`Self::publish_batch`], with default options for all messages; see
+    /// [`Publisher::publish_all_with`].
     pub async fn publish_batch_with(
         &self,
         messages: impl IntoIterator<Item = Message>,
@@ -250,11 +264,12 @@ impl Publisher {
         }
     }
 
-    /// Publishes all or none, in one frame, and waits.
+    /// Publishes a batch in one frame and waits until it is durable. Either all messages are stored
+    /// or none are.
     ///
     /// # Errors
-    /// The refusal of the first bad message; `message-too-large` when one frame cannot carry them
-    /// all; see [`Publisher::publish`].
+    /// Returns the error of the first refused message, or `message-too-large` if the batch exceeds
+    /// the frame limit. See also [`Publisher::publish`].
     pub async fn publish_atomic(
         &self,
         messages: impl IntoIterator<Item = Message>,
@@ -272,11 +287,11 @@ impl Publisher {
         }
     }
 
-    /// Hands in messages that are stored all or none, in one frame; returns as soon as there is
-    /// room in the window. When one is refused, the others' results say `atomic-refused`.
+    /// Queues an all-or-nothing batch for sending, waiting only for space in the publish window. If
+    /// one message is refused, the others fail with `atomic-refused`.
     ///
     /// # Errors
-    /// `message-too-large` when one frame cannot carry them all; [`Error::Closed`].
+    /// Fails with `message-too-large` when one frame cannot carry them all; [`Error::Closed`].
     pub async fn submit_atomic(
         &self,
         messages: impl IntoIterator<Item = Message>,
@@ -338,7 +353,7 @@ impl Publisher {
     }
 }
 
-/// Tells hooks of messages that were not handed in.
+/// Reports `error` to the hooks of messages that were never enqueued.
 fn tell(ends: impl IntoIterator<Item = Option<PublishEnd>>, error: Error) -> Error {
     let result = Err(error);
     ends.into_iter().flatten().for_each(|end| end(&result));
@@ -346,17 +361,16 @@ fn tell(ends: impl IntoIterator<Item = Option<PublishEnd>>, error: Error) -> Err
     error
 }
 
-/// Receipts that somebody waits for. Dropped before the results are there, it takes back what has
-/// not been written.
+/// A guard around an awaited receipt. Dropping it early withdraws unsent messages.
 struct Awaited<'p, R: Places> {
     publisher: &'p Publisher,
     receipt: R,
     over: bool,
 }
 
-/// Where results will be.
+/// A receipt that exposes its result slots.
 trait Places: Future + Unpin {
-    /// Each outcome with those of its places that are still waited for.
+    /// Returns the slots that are still pending, by outcome.
     fn places(&self) -> impl Iterator<Item = (&Arc<Outcome<Published>>, Range<u32>)>;
 }
 
@@ -371,7 +385,7 @@ impl<'p, R: Places> Awaited<'p, R> {
         result
     }
 
-    /// Says whether something may have been sent.
+    /// Returns whether something may have been sent.
     fn give_up(&mut self) -> bool {
         self.over = true;
         let mut maybe_sent = false;
@@ -406,8 +420,8 @@ impl Places for BatchReceipt {
     }
 }
 
-/// The result of one submitted message, once it is there. Dropping it does not take the message
-/// back.
+/// A future that resolves to the result of a submitted message. Dropping it does not cancel the
+/// publish.
 #[derive(Debug)]
 #[must_use = "the message is durable only when its receipt says so"]
 pub struct Receipt {
@@ -422,7 +436,7 @@ impl Future for Receipt {
     }
 }
 
-/// The results of many submitted messages, in their order.
+/// A future that resolves to the results of a submitted batch, in input order.
 #[derive(Debug, Default)]
 #[must_use = "the messages are durable only when their receipt says so"]
 pub struct BatchReceipt {
@@ -432,9 +446,9 @@ pub struct BatchReceipt {
 
 #[derive(Debug)]
 enum Part {
-    /// Handed in: these places of the outcome.
+    /// Enqueued messages and their result slots.
     Stored(Arc<Outcome<Published>>, Range<u32>),
-    /// Never handed in.
+    /// A message that failed before it was enqueued.
     Failed(Error),
 }
 

@@ -17,6 +17,20 @@ use crate::subscription::{ConsumeOptions, Subscription};
 use crate::value_rules::payload_check;
 
 /// A handle to a queue whose messages are of type `M`. Cheap to clone.
+///
+/// ```no_run
+/// # async fn example(orders: qwerq::Queue<String>, order: String) -> Result<(), qwerq::Error> {
+/// orders.publish(&order).await?;
+///
+/// let mut subscription = orders.consume(qwerq::ConsumeOptions::new()).await?;
+/// while let Some(message) = subscription.next().await {
+///     let message = message?;
+///     println!("{:?}", message.body);
+///     message.ack()?;
+/// }
+/// # Ok(())
+/// # }
+/// ```
 pub struct Queue<M> {
     publisher: Publisher,
     contract: ContractInfo,
@@ -32,7 +46,7 @@ impl<M: prost::Message + Default> Queue<M> {
         Queue { publisher, contract, message: PhantomData }
     }
 
-    /// The contract that this handle was made for.
+    /// Returns the contract that this handle was made for.
     #[must_use]
     pub fn contract(&self) -> &ContractInfo {
         &self.contract
@@ -71,8 +85,8 @@ impl<M: prost::Message + Default> Queue<M> {
         self.publisher.publish_within(limit, encode(message).with(options)).await
     }
 
-    /// Publishes many and fails when one of them is refused; the error has the results of all. An
-    /// item is a message, or a message and its options:
+    /// Publishes a batch and fails if any message is refused. The error holds every result. An item
+    /// is a message, or a message and its options:
     ///
     /// ```
     /// # async fn example<M: qwerq::prost::Message + Default>(orders: qwerq::Queue<M>, new: Vec<M>) -> Result<(), qwerq::Error> {
@@ -94,7 +108,8 @@ impl<M: prost::Message + Default> Queue<M> {
         self.publisher.publish_all(messages.into_iter().map(encode_item)).await
     }
 
-    /// The same with options for all messages; see [`Publisher::publish_all_with`].
+    /// Like [`Queue::publish_all`], with default options for all messages; see
+    /// [`Publisher::publish_all_with`].
     ///
     /// # Errors
     /// See [`Publisher::publish_all`].
@@ -110,7 +125,7 @@ impl<M: prost::Message + Default> Queue<M> {
         self.publisher.publish_all_with(messages.into_iter().map(encode_item), options).await
     }
 
-    /// Publishes many with options for all; one result each, in their order. See
+    /// Like [`Self::publish_batch`], with default options for all messages; see
     /// [`Publisher::publish_all_with`].
     pub async fn publish_batch_with<'m, I>(
         &self,
@@ -124,8 +139,8 @@ impl<M: prost::Message + Default> Queue<M> {
         self.publisher.publish_batch_with(messages.into_iter().map(encode_item), options).await
     }
 
-    /// Publishes many; one result each, in their order. One bad message does not fail its
-    /// neighbours. Whoever does not look at the results takes [`Queue::publish_all`].
+    /// Publishes a batch and returns one result per message, in order. A refused message does not
+    /// affect the others. Use [`Self::publish_all`] if you do not inspect each result.
     pub async fn publish_batch<'m>(
         &self,
         messages: impl IntoIterator<Item = &'m M>,
@@ -136,10 +151,12 @@ impl<M: prost::Message + Default> Queue<M> {
         self.publisher.publish_batch(messages.into_iter().map(encode)).await
     }
 
-    /// Publishes all or none, in one frame.
+    /// Publishes a batch in one frame and waits until it is durable. Either all messages are stored
+    /// or none are.
     ///
     /// # Errors
-    /// The first item's refusal; see [`Client::publish`].
+    /// Returns the error of the first refused message, or `message-too-large` if the batch exceeds
+    /// the frame limit. See also [`Publisher::publish`].
     pub async fn publish_atomic<'m>(
         &self,
         messages: impl IntoIterator<Item = &'m M>,
@@ -150,8 +167,8 @@ impl<M: prost::Message + Default> Queue<M> {
         self.publisher.publish_atomic(messages.into_iter().map(encode)).await
     }
 
-    /// Hands one message in and returns as soon as there is room in the window; the receipt may be
-    /// awaited later.
+    /// Queues a message for sending, waiting only for space in the publish window. Await the
+    /// receipt for the broker's confirmation. The message is sent even if the receipt is dropped.
     ///
     /// # Errors
     /// See [`Publisher::submit`].
@@ -159,7 +176,7 @@ impl<M: prost::Message + Default> Queue<M> {
         self.publisher.submit(encode(message).with(options)).await
     }
 
-    /// The untyped publisher under this contract.
+    /// Returns the untyped publisher under this contract.
     #[must_use]
     pub fn publisher(&self) -> &Publisher {
         &self.publisher
@@ -189,8 +206,8 @@ impl<M: prost::Message + Default> Queue<M> {
         })
     }
 
-    /// Pulls decoded messages; see [`Client::fetch`]. One that does not decode is in its place,
-    /// still leased.
+    /// Pulls and decodes messages; see [`Client::fetch`]. A message that fails to decode is
+    /// returned as an `Err` item and is still leased.
     ///
     /// # Errors
     /// See [`Client::fetch`].
@@ -251,7 +268,7 @@ pub struct TypedSubscription<M> {
 }
 
 impl<M: prost::Message + Default> TypedSubscription<M> {
-    /// The next message; `None` when the subscription has ended. Cancel safe.
+    /// Waits for the next message. Returns `None` once the subscription has ended. Cancel safe.
     pub async fn next(&mut self) -> Option<Result<Typed<M>, ReceiveError>> {
         let delivery = match self.inner.next().await? {
             Ok(delivery) => delivery,
@@ -260,13 +277,13 @@ impl<M: prost::Message + Default> TypedSubscription<M> {
         Some(Typed::decode(delivery, self.message_type).map_err(ReceiveError::Undecodable))
     }
 
-    /// The untyped subscription, for batches or raw payloads.
+    /// Returns the untyped subscription, for batches or raw payloads.
     #[must_use]
     pub fn untyped(&mut self) -> &mut Subscription {
         &mut self.inner
     }
 
-    /// See [`Subscription::close`].
+    /// Ends the subscription and all of its leases. See [`Subscription::close`].
     ///
     /// # Errors
     /// See [`Subscription::close`].
@@ -274,7 +291,8 @@ impl<M: prost::Message + Default> TypedSubscription<M> {
         self.inner.close().await
     }
 
-    /// See [`Subscription::drain`].
+    /// Ends the subscription but keeps the leases of messages already received. See
+    /// [`Subscription::drain`].
     ///
     /// # Errors
     /// See [`Subscription::drain`].
@@ -307,7 +325,7 @@ impl<M: prost::Message + Default> Typed<M> {
 }
 
 impl<M> Typed<M> {
-    /// See [`Delivery::ack`].
+    /// Acknowledges the message. See [`Delivery::ack`].
     ///
     /// # Errors
     /// See [`Delivery::ack`].
@@ -315,7 +333,8 @@ impl<M> Typed<M> {
         self.delivery.ack()
     }
 
-    /// See [`Delivery::ack_confirmed`].
+    /// Acknowledges the message and waits until the ack is durable. See
+    /// [`Delivery::ack_confirmed`].
     ///
     /// # Errors
     /// See [`Delivery::ack_confirmed`].
@@ -323,7 +342,7 @@ impl<M> Typed<M> {
         self.delivery.ack_confirmed().await
     }
 
-    /// See [`Delivery::nack`].
+    /// Fails this attempt and retries after the queue's backoff. See [`Delivery::nack`].
     ///
     /// # Errors
     /// See [`Delivery::nack`].
@@ -331,7 +350,7 @@ impl<M> Typed<M> {
         self.delivery.nack()
     }
 
-    /// See [`Delivery::nack_after`].
+    /// Fails this attempt and retries after `delay`. See [`Delivery::nack_after`].
     ///
     /// # Errors
     /// See [`Delivery::nack_after`].
@@ -339,7 +358,7 @@ impl<M> Typed<M> {
         self.delivery.nack_after(delay)
     }
 
-    /// See [`Delivery::snooze`].
+    /// Postpones the message without using up an attempt. See [`Delivery::snooze`].
     ///
     /// # Errors
     /// See [`Delivery::snooze`].
@@ -347,7 +366,7 @@ impl<M> Typed<M> {
         self.delivery.snooze(delay)
     }
 
-    /// See [`Delivery::reject`].
+    /// Rejects the message without further retries. See [`Delivery::reject`].
     ///
     /// # Errors
     /// See [`Delivery::reject`].
@@ -355,7 +374,7 @@ impl<M> Typed<M> {
         self.delivery.reject(reason)
     }
 
-    /// See [`Delivery::release`].
+    /// Requeues the message without using up an attempt. See [`Delivery::release`].
     ///
     /// # Errors
     /// See [`Delivery::release`].
@@ -363,7 +382,7 @@ impl<M> Typed<M> {
         self.delivery.release()
     }
 
-    /// See [`Delivery::settle`].
+    /// Applies a settlement to the message. See [`Delivery::settle`].
     ///
     /// # Errors
     /// See [`Delivery::settle`].
@@ -371,7 +390,7 @@ impl<M> Typed<M> {
         self.delivery.settle(settlement)
     }
 
-    /// See [`Delivery::extend`].
+    /// Changes the length of the lease. See [`Delivery::extend`].
     ///
     /// # Errors
     /// See [`Delivery::extend`].
@@ -379,7 +398,7 @@ impl<M> Typed<M> {
         self.delivery.extend(length).await
     }
 
-    /// See [`Delivery::progress`].
+    /// Reports progress. See [`Delivery::progress`].
     ///
     /// # Errors
     /// See [`Delivery::progress`].
@@ -387,17 +406,17 @@ impl<M> Typed<M> {
         self.delivery.progress(percent, text)
     }
 
-    /// The message apart from its delivery.
+    /// Splits this value into the decoded message and its delivery.
     pub fn into_parts(self) -> (M, Delivery) {
         (self.body, self.delivery)
     }
 }
 
-/// Why a typed subscription yields no message.
+/// The error returned by [`TypedSubscription::next`].
 #[derive(Debug, thiserror::Error)]
 pub enum ReceiveError {
-    /// The payload is not the message that the contract says. The delivery is still leased: reject
-    /// it, or nack it.
+    /// The payload could not be decoded as the contract's message type. The delivery is still
+    /// leased: reject it, or nack it.
     #[error("{0}")]
     Undecodable(Box<Undecodable>),
     /// The subscription has ended.
@@ -411,13 +430,13 @@ pub enum ReceiveError {
 pub struct Undecodable {
     /// The delivery, still leased.
     pub delivery: Delivery,
-    /// What is wrong with its payload.
+    /// The underlying decoding error.
     #[source]
     pub error: DecodeError,
 }
 
 impl Undecodable {
-    /// Sends the message to failure handling with the decoding error as the reason.
+    /// Rejects the message with the decoding error as the reason.
     ///
     /// # Errors
     /// See [`Delivery::reject`].
@@ -425,7 +444,7 @@ impl Undecodable {
         self.delivery.reject(self.error.to_string())
     }
 
-    /// The raw payload.
+    /// Returns the raw payload.
     #[must_use]
     pub fn payload(&self) -> &Bytes {
         &self.delivery.payload

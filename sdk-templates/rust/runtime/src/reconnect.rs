@@ -1,5 +1,5 @@
-//! What outlives a connection: open subscriptions, work that was never written, publishes that may
-//! go out again. And how those are told whom no further connection can help.
+//! Carries subscriptions, unsent work and retryable publishes across reconnects, and fails work
+//! that cannot be retried.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -19,21 +19,20 @@ use crate::shared::{Command, Open, Shared};
 use crate::shutdown::{Close, Shutdown};
 use crate::watchdog::Watch;
 
-/// A publish that has waited so long for a broker is logged.
+/// A publish that has waited this long for a broker is logged.
 const PUBLISH_SLOW: Duration = Duration::from_secs(5);
 
-/// What outlives a connection.
+/// The state that survives a reconnect.
 #[derive(Debug, Default)]
 pub(crate) struct Resumable {
     pub(crate) open: BTreeMap<u32, Opened>,
-    /// Requests that have not been written, by their ids: the oldest first. Whoever gives one up
-    /// takes it out.
+    /// Unsent requests by id, oldest first. Cancelled requests are removed.
     pub(crate) requests: BTreeMap<u32, Request>,
     pub(crate) commands: VecDeque<Command>,
     pub(crate) publish_queues: VecDeque<Arc<PublishQueue>>,
-    /// The client closes.
+    /// Set once the client is closing.
     pub(crate) shutdown: Option<Shutdown>,
-    /// From the first subscription on.
+    /// The runtime watchdog, started with the first subscription.
     pub(crate) watch: Option<Arc<Watch>>,
     /// When to log that publishes wait, unless a broker answers one before.
     pub(crate) publish_slow_at: Option<Instant>,
@@ -42,9 +41,9 @@ pub(crate) struct Resumable {
 #[derive(Debug)]
 pub(crate) struct Opened {
     pub(crate) open: Open,
-    /// Who waits for the first CONSUME_ACK.
+    /// The caller waiting for the first CONSUME_ACK.
     pub(crate) reply: Option<oneshot::Sender<Result<wire::ConsumeAck, Error>>>,
-    /// UNSUBSCRIBE is on its way; what still arrives goes back.
+    /// Whether UNSUBSCRIBE was sent. Messages that still arrive are released.
     pub(crate) ending: bool,
 }
 
@@ -53,7 +52,7 @@ impl Resumable {
         self.publish_queues.iter().any(|publish_queue| !publish_queue.is_empty())
     }
 
-    /// Keeps the time for which publishes have waited without an answer, and logs when it is long.
+    /// Logs a warning when publishes have waited too long for a reply.
     pub(crate) fn time_publishes(&mut self, shared: &Shared, are_waiting: bool, now: Instant) {
         match self.publish_slow_at {
             _ if !are_waiting => self.publish_slow_at = None,
@@ -61,7 +60,8 @@ impl Resumable {
             due => {
                 if due.is_some() {
                     shared.log.warn(format_args!(
-                        "a publish has waited {PUBLISH_SLOW:?} for the broker, and goes on waiting"
+                        "a publish has waited {PUBLISH_SLOW:?} for the broker, and is still \
+                         waiting"
                     ));
                 }
                 self.publish_slow_at = Some(now + PUBLISH_SLOW);
@@ -69,7 +69,7 @@ impl Resumable {
         }
     }
 
-    /// Whether something waits that somebody wanted done.
+    /// Returns whether any publish, settlement or request is unsent.
     fn has_unsent(&self) -> bool {
         self.has_unsent_work() || !self.requests.is_empty()
     }
@@ -81,7 +81,7 @@ impl Resumable {
             || self.commands.iter().any(|command| matches!(command, Command::Settle(_)))
     }
 
-    /// The client is to be closed. Says whether nobody has wanted that before.
+    /// Starts or joins a shutdown. Returns `true` for the first close request.
     pub(crate) fn begin_closing(&mut self, close: Close, now: Instant) -> bool {
         let Some(shutdown) = &mut self.shutdown else {
             self.shutdown = Some(Shutdown::new(close, now));
@@ -91,7 +91,7 @@ impl Resumable {
         false
     }
 
-    /// The client is to be closed; there is no connection.
+    /// Starts a shutdown while disconnected.
     fn close(&mut self, close: Close) {
         self.begin_closing(close, Instant::now());
         for opened in std::mem::take(&mut self.open).into_values() {
@@ -102,8 +102,7 @@ impl Resumable {
         }
     }
 
-    /// Until when a closing client looks for a connection; it has been long enough when that is not
-    /// in the future.
+    /// Returns when a closing client stops trying to reconnect.
     pub(crate) fn gives_up_at(&mut self, shared: &Shared) -> Option<Instant> {
         let now = Instant::now();
         if self.shutdown.as_mut()?.ends_work(now, shared.is_busy(), false) {
@@ -115,7 +114,7 @@ impl Resumable {
         Some(if idle { now } else { shutdown.deadline(now) })
     }
 
-    /// Takes what was left while there is no connection, and does what needs none.
+    /// Drains the inbox while disconnected and runs the commands that need no connection.
     pub(crate) fn take_orders(&mut self, shared: &Shared) {
         let (commands, publish_queues) = shared.take();
         self.publish_queues.extend(publish_queues);
@@ -127,7 +126,7 @@ impl Resumable {
                     self.unsubscribe(number);
                     answer(reply, Ok(()));
                 }
-                // It speaks of what ended with the connection.
+                // These commands refer to state that ended with the connection.
                 Command::Post { opcode: Opcode::CallResponse, .. } | Command::Turn { .. } => {}
                 Command::Close(close) => self.close(close),
                 Command::Subscribe(_, reply) if self.shutdown.is_some() => {
@@ -140,7 +139,7 @@ impl Resumable {
         }
     }
 
-    /// A subscription ends of which no broker knows.
+    /// Ends a subscription locally while disconnected.
     fn unsubscribe(&mut self, number: u32) {
         if let Some(opened) = self.open.remove(&number) {
             opened.open.buffer.end(None);
@@ -148,7 +147,7 @@ impl Resumable {
         self.commands.retain(|command| !matches!(command, Command::Subscribe(open, _) if open.buffer.number() == number));
     }
 
-    /// There will be no further connection: tells everybody why.
+    /// Fails all pending work with `error`, because the client will not reconnect.
     pub(crate) fn fail(mut self, shared: &Shared, error: &Error) {
         shared.close();
         let (commands, publish_queues) = shared.end();
@@ -189,8 +188,8 @@ impl Resumable {
     }
 }
 
-/// Fails all that waits to be published to a queue, for there is no connection any more. What had
-/// been sent on an earlier one may be stored, whatever became of the later ones.
+/// Fails a queue's pending publishes. Batches sent on any earlier connection are reported as
+/// possibly stored.
 pub(crate) fn fail_publish_queue(shared: &Shared, publish_queue: &PublishQueue, error: &Error) {
     while let Some(batch) = publish_queue.take() {
         match batch.lost_at {
@@ -228,7 +227,7 @@ pub(crate) fn resolve(
     shared.window.give(messages, bytes);
 }
 
-/// To its caller a message that the client sent twice was published once.
+/// Clears the `duplicate` flag if the client's own resend caused it.
 fn as_asked(
     batch: &Batch,
     entry: &Entry,
@@ -246,8 +245,7 @@ pub(crate) fn resolve_all(shared: &Shared, batch: &Batch, error: &Error) {
     resolve(shared, batch, batch.entries.iter().map(|_| Err(error.clone())));
 }
 
-/// What of a batch is still wanted: messages whose callers gave up before they were written are not
-/// sent. An atomic batch stays whole.
+/// Removes unsent messages whose callers gave up. An atomic batch stays whole.
 pub(crate) fn wanted(shared: &Shared, batch: Batch) -> Option<Batch> {
     if !batch.outcome.has_given_up() {
         return Some(batch);
@@ -259,7 +257,7 @@ pub(crate) fn wanted(shared: &Shared, batch: Batch) -> Option<Batch> {
     wanted
 }
 
-/// What of a batch may go out again after its connection was lost; the rest is told.
+/// Returns the messages that are safe to resend after a disconnect, and fails the rest.
 pub(crate) fn survivors(
     shared: &Shared,
     mut batch: Batch,
@@ -277,7 +275,7 @@ pub(crate) fn survivors(
     })
 }
 
-/// What of a batch that is about to go out again the broker will still know; the rest is told.
+/// Fails messages whose generated keys the broker may have forgotten by now, and returns the rest.
 pub(crate) fn in_time(shared: &Shared, batch: Batch, now: Instant) -> Option<Batch> {
     match batch.lost_at {
         Some(lost_at) if now.duration_since(lost_at) > RETRY_BUDGET => {
@@ -287,8 +285,8 @@ pub(crate) fn in_time(shared: &Shared, batch: Batch, now: Instant) -> Option<Bat
     }
 }
 
-/// Those that `may` be sent twice; the rest may have been stored. A part of an atomic batch would
-/// break it, so it is kept as a whole or not at all.
+/// Keeps the messages that `may` be resent and fails the rest as possibly stored. An atomic batch
+/// is kept or failed as a whole.
 fn keep(shared: &Shared, batch: Batch, may: impl Fn(Key) -> bool) -> Option<Batch> {
     let all = batch.entries.iter().all(|entry| may(entry.key));
     if all {
@@ -322,7 +320,7 @@ pub(crate) fn fail_note(note: Note, error: &Error) {
 
 pub(crate) fn answer(reply: Option<oneshot::Sender<Result<(), Error>>>, result: Result<(), Error>) {
     if let Some(reply) = reply {
-        // Whoever does not wait any more needs no answer.
+        // The caller may have stopped waiting, so send errors are ignored.
         let _ = reply.send(result);
     }
 }

@@ -1,5 +1,4 @@
-//! One request, one reply: how a call on the client becomes a correlated frame, and what becomes of
-//! it when the connection is lost.
+//! Correlated requests, their replies and their retry policy after a disconnect.
 
 use std::sync::Arc;
 
@@ -12,7 +11,7 @@ use crate::error::Error;
 use crate::feature::Needed;
 use crate::lease::Leases;
 
-/// An encoded request, with what the table of opcodes says about it.
+/// An encoded request with its properties from the opcode table.
 pub(crate) struct Encoded {
     pub(crate) opcode: Opcode,
     pub(crate) reply: Opcode,
@@ -36,7 +35,7 @@ impl Encoded {
     }
 }
 
-/// A request on its way.
+/// A pending request.
 #[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) id: u32,
@@ -52,13 +51,13 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    /// It may wait for somebody other than the broker.
+    /// Returns whether the reply depends on another client and may take long.
     pub(crate) fn may_wait(&self) -> bool {
         matches!(self.opcode, Opcode::Call | Opcode::Fetch)
     }
 }
 
-/// The frame that answered, and the leases of the connection that it came by.
+/// A reply frame and the lease table of its connection.
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) opcode: u8,

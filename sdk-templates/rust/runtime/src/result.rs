@@ -1,7 +1,6 @@
-//! Results: what a handler returns with its ack, and the typed handle of a queue whose contract has
-//! a result type.
+//! Acks that carry a handler's result, and the typed handle for queues with a result type.
 //!
-//! `tracking` reads results again.
+//! `tracking` retrieves the results.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -23,7 +22,7 @@ use crate::queue::{Queue, Typed};
 use crate::settlement::Say;
 use crate::tracking::MessageStatus;
 
-/// What an older broker lacks.
+/// The feature's name in `unsupported` errors.
 pub(crate) const RESULTS: &str = "results";
 
 /// A result on its way to the broker.
@@ -54,13 +53,13 @@ pub(crate) fn too_large(result: &[u8]) -> Option<String> {
     let bytes = result.len();
     (bytes > RESULT_BYTES_MAX).then(|| {
         format!(
-            "the result has {bytes} bytes, and the limit is {RESULT_BYTES_MAX}; \
-            store it elsewhere, and return where it is"
+            "the result has {bytes} bytes, and the limit is {RESULT_BYTES_MAX}; store it \
+             elsewhere, and return a reference to it"
         )
     })
 }
 
-/// Acknowledges with a result. `None`: there is no lease, or it has ended.
+/// Acknowledges with a result. `None` if there is no lease, or it has ended.
 fn ack(lease: Option<Lease>, result: AckResult) -> Result<Option<Confirmation>, Error> {
     let Some(lease) = lease else { return Ok(None) };
     if !lease.has_0_1_1() {
@@ -72,21 +71,22 @@ fn ack(lease: Option<Lease>, result: AckResult) -> Result<Option<Confirmation>, 
 }
 
 impl Delivery {
-    /// The message is done, and its record keeps `result` for [`Client::wait`]. Does not wait for
-    /// the broker. A result that breaks the contract makes the message a dead letter, and the
-    /// client logs that.
+    /// Acknowledges the message and stores `result` for [`Client::wait`]. Does not wait for the
+    /// broker. A result that breaks the contract makes the message a dead letter, and the client
+    /// logs that.
     ///
     /// # Errors
-    /// `message-too-large` above 64 KiB; the message becomes a dead letter. `unsupported` if the
-    /// broker is too old; it is left to its lease then.
+    /// Fails with `message-too-large` if the result exceeds 64 KiB, which dead-letters the message.
+    /// Fails with `unsupported` if the broker is too old, which leaves the lease to expire.
     pub fn ack_with(mut self, result: impl Into<Bytes>) -> Result<(), Error> {
         ack(self.take_lease(), AckResult::new(result.into(), None)).map(drop)
     }
 
-    /// The same; returns when that is durable.
+    /// Like [`Delivery::ack_with`], but waits until the ack is durable.
     ///
     /// # Errors
-    /// Those of [`Delivery::ack_with`] and [`Delivery::ack_confirmed`], and `schema-violation`.
+    /// Fails with `schema-violation`, or any error of [`Delivery::ack_with`] or
+    /// [`Delivery::ack_confirmed`].
     pub async fn ack_with_confirmed(mut self, result: impl Into<Bytes>) -> Result<(), Error> {
         let Some(lease) = self.take_lease() else { return Ok(()) };
         ack(Some(lease), AckResult::new(result.into(), None))?
@@ -105,7 +105,7 @@ pub struct ResultQueue<M, R> {
 }
 
 impl Client {
-    /// A typed handle to the queue of contract `C`, with its results.
+    /// Returns a typed handle to the queue of contract `C`, with its results.
     #[must_use]
     pub fn result_queue<C: ResultContract>(&self) -> ResultQueue<C::Message, C::Result> {
         ResultQueue { queue: self.queue::<C>(), result_type: C::RESULT_TYPE, result: PhantomData }
@@ -113,8 +113,8 @@ impl Client {
 }
 
 impl<M: prost::Message + Default, R: prost::Message + Default> ResultQueue<M, R> {
-    /// Acknowledges a message of a loop with its result. A function under `#[qwerq::consumer]`
-    /// returns the result instead.
+    /// Acknowledges a message with its result, for use in a manual consumer loop. A function
+    /// annotated with `#[qwerq::consumer]` returns the result instead.
     ///
     /// # Errors
     /// See [`Delivery::ack_with`].
@@ -124,7 +124,7 @@ impl<M: prost::Message + Default, R: prost::Message + Default> ResultQueue<M, R>
         ack(message.delivery.take_lease(), result).map(drop)
     }
 
-    /// Where the message with that id stands, with its decoded result.
+    /// Returns the status of the message with this id, including its decoded result.
     ///
     /// # Errors
     /// See [`Client::message_status`]; [`Error::Decode`].
@@ -136,8 +136,8 @@ impl<M: prost::Message + Default, R: prost::Message + Default> ResultQueue<M, R>
         self.queue.status(id, group).await?.decoded(|result| self.decode_result(result))
     }
 
-    /// Waits until the message with that id is acknowledged, and gives its result. `None`: the ack
-    /// had none.
+    /// Waits until the message with that id is acknowledged, and returns its result. `None` if the
+    /// ack had none.
     ///
     /// # Errors
     /// See [`Client::wait`]; [`Error::Decode`].

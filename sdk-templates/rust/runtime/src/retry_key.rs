@@ -1,9 +1,7 @@
-//! Keys of a client's own, for publishes that may have to go out twice: in a cluster the leader may
-//! be gone with the answer on its way.
+//! Client-generated idempotency keys, which make it safe to resend publishes after a leader change.
 //!
-//! The broker tells such keys from the users' and keeps them in another memory: a few for each
-//! client instead of one for each message. docs/protocol.md has their form. The caller's own
-//! idempotency keys are not this file's.
+//! The broker tracks these keys separately from user keys, with a little state per client instead
+//! of an entry per message. docs/protocol.md defines their format.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,10 +10,10 @@ use qwerq_proto::RETRY_NUMBERS_MAX;
 
 use crate::unpoisoned::Unpoisoned;
 
-/// What such a key begins with.
+/// The prefix of a generated key.
 const MARK: char = '\u{1}';
 
-/// Characters that name a client; as many are random.
+/// The length of the random client id.
 const CLIENT_CHARS: usize = 8;
 
 /// How long a publish whose connection was lost is retried. The broker remembers its key for
@@ -29,7 +27,7 @@ pub(crate) struct RetryKeys {
     numbers: Unpoisoned<Numbers>,
 }
 
-/// The numbers from the first that is not settled to the last that was given.
+/// The sequence numbers from the oldest unresolved one to the latest issued.
 #[derive(Debug)]
 struct Numbers {
     first: u64,
@@ -44,7 +42,7 @@ pub(crate) struct RetryKey {
 }
 
 impl RetryKeys {
-    /// Keys that no other client has.
+    /// Creates a generator with a random client id.
     pub(crate) fn new() -> RetryKeys {
         const ALPHABET: &[u8; 64] =
             b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -58,8 +56,8 @@ impl RetryKeys {
         }
     }
 
-    /// The next key. It says how far back the oldest publish is whose outcome is open, so that the
-    /// broker can forget those before it.
+    /// Returns the next key. It includes the distance to the oldest unresolved publish, so that the
+    /// broker can forget earlier ones.
     pub(crate) fn take(&self) -> RetryKey {
         let mut numbers = self.numbers.lock();
         let back = numbers.settled.len() as u64;
@@ -69,7 +67,7 @@ impl RetryKeys {
         RetryKey { number, text: format!("{MARK}{}{number}.{back}", self.client) }
     }
 
-    /// The outcome of those is known: they will never be sent again.
+    /// Marks these publishes as resolved. They will never be resent.
     pub(crate) fn settle(&self, settled: impl Iterator<Item = u64>) {
         let mut numbers = self.numbers.lock();
         for number in settled {

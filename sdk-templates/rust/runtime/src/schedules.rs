@@ -1,8 +1,7 @@
-//! Requests about schedules: one method each, over the broker's own messages in
-//! [`proto::wire`](crate::proto::wire).
+//! Schedule management, using the message types of [`proto::wire`](crate::proto::wire).
 //!
-//! A change needs the rights `manage` and `publish` for the queue. A broker that is too old for
-//! schedules gives `unsupported`.
+//! Changes require the `manage` and `publish` permissions on the queue. Brokers without schedules
+//! return `unsupported`.
 
 use qwerq_proto::op;
 use qwerq_proto::wire::{ScheduleInfo, ScheduleList, ScheduleName, ScheduleSet};
@@ -21,33 +20,33 @@ impl Client {
     /// changes nothing.
     ///
     /// # Errors
-    /// `schedule-exists`, `invalid-argument`, `schema-violation`; see [`Error`].
+    /// Fails with `schedule-exists`, `invalid-argument` or `schema-violation`; see [`Error`].
     pub async fn create_schedule(&self, schedule: &ScheduleSet) -> Result<ScheduleInfo, Error> {
         self.ask_needing(needed_by(schedule), op::ScheduleCreate, schedule).await
     }
 
-    /// Changes the fields of a schedule that are set. It begins anew if its times change, or if the
+    /// Updates the schedule fields that are set. The schedule restarts if its timing changes or the
     /// broker's clock was set back.
     ///
     /// # Errors
-    /// `schedule-not-found`, `invalid-argument`, `schema-violation`; see [`Error`].
+    /// Fails with `schedule-not-found`, `invalid-argument` or `schema-violation`; see [`Error`].
     pub async fn update_schedule(&self, schedule: &ScheduleSet) -> Result<ScheduleInfo, Error> {
         self.ask_needing(needed_by(schedule), op::ScheduleUpdate, schedule).await
     }
 
-    /// A schedule with its message, its next times and its last run.
+    /// Returns a schedule with its message, upcoming run times and last run.
     ///
     /// # Errors
-    /// `schedule-not-found`; see [`Error`].
+    /// Fails with `schedule-not-found`; see [`Error`].
     pub async fn schedule_info(&self, queue: &str, name: &str) -> Result<ScheduleInfo, Error> {
         self.ask(op::ScheduleInfo, &named(queue, name)).await
     }
 
-    /// The schedules of a queue, or of all queues that the token may look at, without their
+    /// Returns the schedules of a queue, or of all queues visible to the token, without their
     /// messages.
     ///
     /// # Errors
-    /// `queue-not-found`; see [`Error`].
+    /// Fails with `queue-not-found`; see [`Error`].
     pub async fn list_schedules(&self, queue: Option<&str>) -> Result<Vec<ScheduleInfo>, Error> {
         let (mut list, mut all) = (
             ScheduleList { queue: queue.unwrap_or_default().to_owned(), after: String::new() },
@@ -63,26 +62,26 @@ impl Client {
         }
     }
 
-    /// Pauses a schedule. Its times are dropped until it is resumed.
+    /// Pauses a schedule. Its runs are skipped until it is resumed.
     ///
     /// # Errors
-    /// `schedule-not-found`; see [`Error`].
+    /// Fails with `schedule-not-found`; see [`Error`].
     pub async fn pause_schedule(&self, queue: &str, name: &str) -> Result<ScheduleInfo, Error> {
         self.ask(op::SchedulePause, &named(queue, name)).await
     }
 
-    /// Lets a paused schedule go on with its next time.
+    /// Resumes a paused schedule from its next run time.
     ///
     /// # Errors
-    /// `schedule-not-found`; see [`Error`].
+    /// Fails with `schedule-not-found`; see [`Error`].
     pub async fn resume_schedule(&self, queue: &str, name: &str) -> Result<ScheduleInfo, Error> {
         self.ask(op::ScheduleResume, &named(queue, name)).await
     }
 
-    /// Publishes the message of a schedule once, now. Its times stay as they are.
+    /// Publishes a schedule's message once, immediately, without affecting its regular runs.
     ///
     /// # Errors
-    /// `schedule-not-found`, and those of a publish; see [`Error`].
+    /// Fails with `schedule-not-found`, and those of a publish; see [`Error`].
     pub async fn run_schedule(&self, queue: &str, name: &str) -> Result<ScheduleInfo, Error> {
         self.ask(op::ScheduleRun, &named(queue, name)).await
     }
@@ -90,7 +89,7 @@ impl Client {
     /// Deletes a schedule. The messages that it has published stay.
     ///
     /// # Errors
-    /// `schedule-not-found`; see [`Error`].
+    /// Fails with `schedule-not-found`; see [`Error`].
     pub async fn delete_schedule(&self, queue: &str, name: &str) -> Result<(), Error> {
         self.ask(op::ScheduleDelete, &named(queue, name)).await.map(drop)
     }

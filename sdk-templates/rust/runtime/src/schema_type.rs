@@ -1,9 +1,9 @@
-//! Which type of a schema a Rust type stands for.
+//! Traits that map Rust types to schema types.
 //!
 //! `qwer-q gen` and the attributes `#[qwerq::queue]`, `#[qwerq::message]`, `#[qwerq::enumeration]`
 //! and `#[qwerq::oneof]` implement these traits, and only for types that were checked against a
-//! contract: whoever finds `MessageType` on a type may rely on its fields. The expansions of macros
-//! compare names where a type stands in another; what belongs to a queue is in `contract`.
+//! contract. Macro expansions compare the names to check nested types. Queue-level traits are in
+//! `contract`.
 
 /// A Rust type that holds a message of a schema.
 #[diagnostic::on_unimplemented(

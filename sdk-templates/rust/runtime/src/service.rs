@@ -16,6 +16,14 @@ use crate::value_rules::{PayloadCheck, payload_check};
 use qwerq_proto::ErrorCode;
 
 /// A handle to a queue that is called with `Req` and replies with `Rep`. Cheap to clone.
+///
+/// ```no_run
+/// # async fn example(pricing: qwerq::Service<u64, u64>, request: u64) -> Result<(), qwerq::Error> {
+/// let quote = pricing.call(&request).await?;
+/// println!("{quote:?}");
+/// # Ok(())
+/// # }
+/// ```
 pub struct Service<Req, Rep> {
     client: Client,
     contract: ContractInfo,
@@ -55,13 +63,13 @@ where
         }
     }
 
-    /// The contract that this handle was made for.
+    /// Returns the contract that this handle was made for.
     #[must_use]
     pub fn contract(&self) -> &ContractInfo {
         &self.contract
     }
 
-    /// Asks and waits for the reply, at most 30 s.
+    /// Sends a request and waits up to 30 s for the reply.
     ///
     /// # Errors
     /// See [`Client::call`]; [`Error::Decode`] when the reply is not a `Rep`.
@@ -69,7 +77,7 @@ where
         self.call_within(TIMEOUT_DEFAULT, request).await
     }
 
-    /// Asks and waits for the reply, at most `timeout`.
+    /// Sends a request and waits up to `timeout` for the reply.
     ///
     /// # Errors
     /// See [`Service::call`].
@@ -83,12 +91,14 @@ where
             .map_err(|source| decode_error(self.contract.queue, self.reply_type, source))
     }
 
-    /// Has `handler` answer calls, up to 32 at once, until the client is closed or the future
-    /// dropped. A handler that panics answers with `internal`. One that goes on past its caller's
-    /// deadline is not interrupted; [`CallInfo::remaining`] tells it.
+    /// Serves up to 32 calls concurrently with `handler`, until the client closes or the future is
+    /// dropped.
+    ///
+    /// A panic is reported to the caller as `internal`. Handlers are not interrupted at the
+    /// caller's deadline; they can check [`CallInfo::remaining`].
     ///
     /// # Errors
-    /// See [`Client::serve`], and whatever ends the serving.
+    /// Fails like [`Client::serve`], or with the error that later ends the subscription.
     pub async fn serve<H, F>(&self, handler: H) -> Result<(), Error>
     where
         H: Fn(Req, CallInfo) -> F + Send + Sync + 'static,
@@ -99,8 +109,8 @@ where
         self.serve_until(std::future::pending(), ServeOptions::default(), handler).await
     }
 
-    /// As [`Service::serve`], until `stop` completes: then nothing new is taken on, and what has
-    /// begun is finished.
+    /// Like [`Service::serve`], but stops accepting calls when `stop` completes, then waits for
+    /// running handlers.
     ///
     /// # Errors
     /// See [`Service::serve`].
@@ -124,7 +134,7 @@ where
         ended
     }
 
-    /// Serves calls one by one.
+    /// Returns a responder for receiving calls in a manual loop.
     ///
     /// # Errors
     /// See [`Client::serve`].
@@ -181,8 +191,8 @@ where
     Req: prost::Message + Default,
     Rep: prost::Message + Default,
 {
-    /// The next call; one that does not decode is answered with an error here and skipped.
-    /// Otherwise as [`Responder::next`].
+    /// Waits for the next call, like [`Responder::next`]. Calls that fail to decode are answered
+    /// with an error and skipped.
     pub async fn next(&mut self) -> Option<Result<TypedCall<Req, Rep>, Error>> {
         loop {
             let call = match self.inner.next().await? {
@@ -196,14 +206,14 @@ where
                 Err(source) => {
                     let error =
                         decode_error(self.contract.queue, self.contract.message_type, source);
-                    // Without a connection the caller has been told already.
+                    // If the connection is gone, the caller has already received an error.
                     let _ = call.fail(ErrorCode::SchemaViolation, error.to_string());
                 }
             }
         }
     }
 
-    /// See [`Responder::close`].
+    /// Stops serving. See [`Responder::close`].
     ///
     /// # Errors
     /// See [`Responder::close`].
@@ -217,13 +227,13 @@ where
 pub struct TypedCall<Req, Rep> {
     /// The request.
     pub body: Req,
-    /// Headers, deadline, raw payload.
+    /// The underlying call, with its headers, deadline and raw payload.
     pub call: Call,
     reply: PhantomData<fn(Rep)>,
 }
 
 impl<Req, Rep: prost::Message> TypedCall<Req, Rep> {
-    /// Replies.
+    /// Sends the reply to the caller.
     ///
     /// # Errors
     /// See [`Call::reply`].
@@ -231,7 +241,7 @@ impl<Req, Rep: prost::Message> TypedCall<Req, Rep> {
         self.call.reply(Message::new(reply.encode_to_vec()))
     }
 
-    /// Replies that the request cannot be served.
+    /// Sends an error to the caller instead of a reply.
     ///
     /// # Errors
     /// See [`Call::fail`].

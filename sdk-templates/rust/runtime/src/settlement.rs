@@ -1,7 +1,7 @@
-//! What a client says about leases, and the frames that say it: ACK, NACK, REJECT, RELEASE and
-//! EXTEND_VISIBILITY, many leases each. PROGRESS and an ACK with a result have one lease.
+//! Settlements and their frames. ACK, NACK, REJECT, RELEASE and EXTEND_VISIBILITY each carry many
+//! leases. PROGRESS and an ACK with a result have one lease.
 //!
-//! Which leases there are is known to `lease`.
+//! `lease` tracks the leases themselves.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,55 +16,56 @@ use crate::progress::Progress;
 use crate::result::AckResult;
 use crate::wire_time::millis;
 
-/// A lease id as the broker gave it.
+/// An opaque lease id issued by the broker.
 pub type LeaseId = [u8; LEASE_ID_BYTES];
 
-/// Leases of one frame at most.
+/// The maximum number of leases per frame.
 pub(crate) const NOTE_LEASES_MAX: usize = 4096;
 
 /// The reason of a snooze.
 pub(crate) const SNOOZED: &str = "snoozed";
 
-/// The same for a broker without the feature `0.1.1`.
+/// The snooze reason for a broker without the `0.1.1` feature.
 pub(crate) const SNOOZED_AND_COUNTED: &str =
     "snoozed, but this broker is older than 0.1.1 and counts an attempt";
 
 /// Protobuf field of `Settle.lease_ids` and of `Progress.lease_id`.
 const LEASE_IDS_FIELD: u32 = 1;
 
-/// What is said about leases.
+/// A consumer's decision about a leased message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Settlement {
-    /// Done; the group never sees the message again.
+    /// The message was processed. The group does not receive it again.
     Ack,
-    /// Failed; deliver it again, after the queue's backoff or the given delay. Counts an attempt.
+    /// The attempt failed and is counted. The message is redelivered after a delay.
     Nack {
-        /// Instead of the queue's `retry_backoff`; zero: at once.
+        /// Overrides the queue's `retry_backoff`. Zero retries immediately.
         delay: Option<Duration>,
-        /// Goes into the dead letter's headers; may be empty.
+        /// The error to record if the message is dead-lettered. May be empty.
         reason: String,
     },
-    /// Hopeless; failure handling at once.
+    /// The message failed permanently. The queue's `on_failure` policy applies without further
+    /// retries.
     Reject {
-        /// Goes into the dead letter's headers.
+        /// The error to record if the message is dead-lettered. May be empty.
         reason: String,
     },
-    /// Not begun; back to the queue without counting an attempt.
+    /// Returns the message to the queue without using up an attempt.
     Release,
-    /// Not now; deliver it again after the delay. Counts no attempt, and the message keeps its
-    /// ordering key. A broker before 0.1.1 counts one.
+    /// Postpones the message without using up an attempt, except on brokers older than 0.1.1. Later
+    /// messages with the same ordering key keep waiting for it.
     Snooze {
         /// How long the message waits.
         delay: Duration,
     },
 }
 
-/// A settlement or a renewal, as a frame says it.
+/// An action on a lease: a settlement, renewal or progress report.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Say {
     Settle(Settlement),
-    /// The settlement of a failed handler, and where it failed.
+    /// The settlement of a failed handler, with its stack trace.
     Failed(Settlement, String),
     /// An ack with a result.
     Result(Box<AckResult>),
@@ -98,18 +99,17 @@ impl Say {
     }
 }
 
-/// The same thing said about several leases: one frame.
+/// One action applied to several leases, sent as one frame.
 #[derive(Debug)]
 pub(crate) struct Note {
     pub(crate) say: Say,
     pub(crate) leases: Vec<LeaseId>,
-    /// Where the answers go, if somebody wants them.
+    /// The result slots, if a confirmation was requested.
     pub(crate) outcome: Option<Arc<Outcome<()>>>,
 }
 
 impl Note {
-    /// Appends the frame that says it. The leases, which may be many, are written without an
-    /// allocation each.
+    /// Appends this note's frame without allocating per lease.
     pub(crate) fn encode(&self, out: &mut BytesMut, id: Option<u32>) {
         match &self.say {
             Say::Progress(Progress { percent, text }) => {

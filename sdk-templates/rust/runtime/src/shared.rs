@@ -1,5 +1,5 @@
-//! What a client's handles and its connection task have in common: the inbox of work, the publish
-//! window, what waits to be published.
+//! State shared by client handles and the connection task: the command inbox, the publish window
+//! and pending publishes.
 //!
 //! Handles leave work here and wake the task (`connection`, `session`), which picks it up. Neither
 //! ever waits for the other under a lock.
@@ -47,14 +47,14 @@ pub(crate) struct Shared {
     pub(crate) messages_held: Arc<AtomicUsize>,
     /// Calls that arrived and have not been answered.
     pub(crate) calls_held: AtomicUsize,
-    /// What one frame carries at most beside its overhead, in bytes, as last negotiated.
+    /// The negotiated frame limit in bytes, minus overhead.
     frame_room: AtomicUsize,
-    /// Whether the broker, when last heard, was a node of a cluster.
+    /// Whether the most recent broker was a cluster node.
     cluster: AtomicBool,
-    /// The version that it gave.
+    /// The most recent broker's version.
     pub(crate) broker_version: Unpoisoned<String>,
     pub(crate) connection: watch::Sender<ConnectionState>,
-    /// How closing the client went, once that is over.
+    /// The result of the completed shutdown.
     closed_with: OnceLock<Result<(), Error>>,
     pub(crate) retry_keys: RetryKeys,
     /// Wakes each worker when the broker wants a handler cancelled.
@@ -80,7 +80,7 @@ pub(crate) struct Inbox {
 #[derive(Debug)]
 pub(crate) enum Command {
     Request(Request),
-    /// Nobody waits for that request any more.
+    /// Cancels the request with this id.
     Cancel(u32),
     Subscribe(Open, oneshot::Sender<Result<wire::ConsumeAck, Error>>),
     Unsubscribe {
@@ -93,7 +93,7 @@ pub(crate) enum Command {
         opcode: Opcode,
         payload: Vec<u8>,
     },
-    /// Leases of no connection, such as detached ones.
+    /// Settles leases by id, such as detached ones.
     Settle(Note),
     /// A handler waits until the task has run; see `turn`. Dropping `done` is the answer.
     Turn {
@@ -113,7 +113,7 @@ pub(crate) struct Open {
     pub(crate) adaptive: bool,
 }
 
-/// What a subscription is fed with.
+/// A subscription's buffer of deliveries or calls.
 #[derive(Debug, Clone)]
 pub(crate) enum AnyBuffer {
     Deliveries(Arc<SubscriptionBuffer<Delivery>>),
@@ -145,7 +145,7 @@ impl Shared {
         }
     }
 
-    /// What wakes a new worker at [`Shared::wake_workers`].
+    /// Registers a worker to be woken by [`Shared::wake_workers`].
     pub(crate) fn add_worker(&self) -> Arc<WakeUp> {
         let (wake_up, mut workers) = (Arc::new(WakeUp::default()), self.workers.lock());
         workers.retain(|worker| worker.strong_count() > 0);
@@ -153,7 +153,7 @@ impl Shared {
         wake_up
     }
 
-    /// The broker wants a handler cancelled. Its lease says which one.
+    /// Wakes all workers to check their leases for cancellations.
     pub(crate) fn wake_workers(&self) {
         self.workers.lock().iter().filter_map(Weak::upgrade).for_each(|worker| worker.wake());
     }
@@ -170,8 +170,7 @@ impl Shared {
         }
     }
 
-    /// Refuses a client whose runtime has ended. The error has no room for the cause, so the log
-    /// gets it.
+    /// Fails if the client's runtime has ended. Logs the cause, which the error cannot carry.
     pub(crate) fn check_runtime(&self) -> Result<(), Error> {
         if !self.has_lost_its_runtime.load(Ordering::Relaxed) {
             return Ok(());
@@ -183,7 +182,7 @@ impl Shared {
         Err(Error::Closed)
     }
 
-    /// Whether the program works on something.
+    /// Returns whether the program holds any message or call.
     pub(crate) fn is_busy(&self) -> bool {
         self.messages_held.load(Ordering::Acquire) > 0
             || self.calls_held.load(Ordering::Acquire) > 0
@@ -213,7 +212,7 @@ impl Shared {
         self.cluster.store(is, Ordering::Relaxed);
     }
 
-    /// What waits to be published to that queue, under that contract.
+    /// Returns the pending batches for this queue and contract.
     pub(crate) fn publish_queue(
         &self,
         queue: &str,
@@ -238,7 +237,7 @@ impl Shared {
             .collect()
     }
 
-    /// Leaves a command for the task.
+    /// Queues a command for the task.
     pub(crate) fn command(&self, command: Command) -> Result<(), Error> {
         let mut inbox = self.inbox.lock();
         if inbox.closed {
@@ -250,7 +249,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Leaves a frame without a reply for the task.
+    /// Queues a frame without a reply for the task.
     pub(crate) fn post(&self, opcode: Opcode, payload: Vec<u8>) -> Result<(), Error> {
         self.command(Command::Post { opcode, payload })
     }
@@ -269,33 +268,33 @@ impl Shared {
         self.wake_up.wake();
     }
 
-    /// Takes all that has been left.
+    /// Drains the inbox.
     pub(crate) fn take(&self) -> (VecDeque<Command>, VecDeque<Arc<PublishQueue>>) {
         let mut inbox = self.inbox.lock();
         (std::mem::take(&mut inbox.commands), std::mem::take(&mut inbox.publish_queues))
     }
 
-    /// Accepts nothing more.
+    /// Stops accepting commands and publishes.
     pub(crate) fn close(&self) {
         self.inbox.lock().closed = true;
         self.window.close();
     }
 
-    /// The client has been closed, and it went like this.
+    /// Records the result of the shutdown.
     pub(crate) fn closed_with(&self, result: Result<(), Error>) {
         // A client closes once.
         let _ = self.closed_with.set(result);
     }
 
-    /// Waits until the client is closed, and says how that went. A client that gave up by itself
-    /// has told whoever waited for something.
+    /// Waits until the client is closed and returns the result. A client that stopped reconnecting
+    /// returns `Ok`, having already failed its pending operations.
     pub(crate) async fn closed(&self) -> Result<(), Error> {
         let _ =
             self.connection.subscribe().wait_for(|state| *state == ConnectionState::Closed).await;
         self.closed_with.get().cloned().unwrap_or(Ok(()))
     }
 
-    /// The task ends: takes all that has been left, for the last time.
+    /// Drains the inbox for the last time as the task exits.
     pub(crate) fn end(&self) -> (VecDeque<Command>, VecDeque<Arc<PublishQueue>>) {
         self.inbox.lock().ended = true;
         self.take()
@@ -303,7 +302,7 @@ impl Shared {
 }
 
 impl Open {
-    /// CONSUME, now.
+    /// Builds the CONSUME request for the subscription's current state.
     pub(crate) fn to_wire(&self) -> wire::Consume {
         let consume = match &self.buffer {
             AnyBuffer::Deliveries(buffer) => wire::Consume {
@@ -342,9 +341,8 @@ impl AnyBuffer {
         }
     }
 
-    /// The connection is gone: drops what nobody has taken yet and whose lease or caller went with
-    /// it. What came without a lease is as good as before, and a reader that keeps its own position
-    /// would never see it again.
+    /// Drops buffered calls and leased messages after a disconnect. Unleased messages are kept,
+    /// because the reader resumes after them.
     pub(crate) fn disconnected(&self) {
         match self {
             AnyBuffer::Deliveries(buffer) => {
@@ -361,7 +359,7 @@ impl AnyBuffer {
         }
     }
 
-    /// Drops what nobody has taken yet.
+    /// Removes all buffered items.
     pub(crate) fn clear(&self) {
         match self {
             AnyBuffer::Deliveries(buffer) => drop(buffer.clear()),

@@ -1,6 +1,5 @@
-//! A client that closes: how long the program may finish what it has, how long the broker may take
-//! to confirm it, and who is told. It outlives connections, so that a broker that restarts in
-//! between loses nothing.
+//! The deadlines and waiters of a graceful shutdown. This state survives reconnects, so a broker
+//! restart during shutdown loses nothing.
 
 use std::time::Duration;
 
@@ -13,27 +12,27 @@ use crate::reconnect::answer;
 /// How long a closing client waits for a broker that answers nothing.
 pub(crate) const CONFIRM_LIMIT: Duration = Duration::from_secs(5);
 
-/// The client is to be closed.
+/// A request to close the client.
 #[derive(Debug)]
 pub(crate) struct Close {
-    /// How long handlers may take to finish what they have.
+    /// How long running handlers may take to finish.
     pub(crate) grace: Duration,
-    /// Who waits for it.
+    /// The caller waiting for the result, if any.
     pub(crate) reply: Option<oneshot::Sender<Result<(), Error>>>,
 }
 
 /// The state of a client that closes.
 #[derive(Debug)]
 pub(crate) struct Shutdown {
-    /// Until then the broker may agree that nothing more is handed over.
+    /// The deadline for the broker to confirm unsubscribes.
     agree_until: Instant,
-    /// Until then the program may finish what it has.
+    /// The end of the grace period.
     work_until: Instant,
-    /// Set when the program has finished, and moved by each answer: until then the broker must
-    /// answer something.
+    /// The deadline for the broker's next reply. Set once the program has finished, and extended by
+    /// each reply.
     confirm_until: Option<Instant>,
     replies: Vec<oneshot::Sender<Result<(), Error>>>,
-    /// Something was lost with a connection, and nobody knows whether it was carried out.
+    /// Whether a connection was lost with unconfirmed work.
     unconfirmed: bool,
 }
 
@@ -48,14 +47,14 @@ impl Shutdown {
         }
     }
 
-    /// Somebody else wants it as well, perhaps sooner.
+    /// Adds another close request, which may shorten the grace period.
     pub(crate) fn join(&mut self, close: Close, now: Instant) {
         self.work_until = self.work_until.min(now + close.grace);
         self.replies.extend(close.reply);
     }
 
-    /// Whether the program has just finished, or had its time: then nothing more is accepted.
-    /// `busy` says that it holds something, `expecting` that the broker may still hand over calls.
+    /// Returns `true` once, when the program becomes idle or the grace period ends. `busy` means
+    /// that it holds work, and `expecting` that calls may still arrive.
     pub(crate) fn ends_work(&mut self, now: Instant, busy: bool, expecting: bool) -> bool {
         let goes_on = (busy && now < self.work_until)
             || (expecting && now < self.agree_until.min(self.work_until));
@@ -71,19 +70,19 @@ impl Shutdown {
         self.confirm_until.is_some()
     }
 
-    /// The broker has answered something, so it may take its time for the rest.
+    /// Extends the confirmation deadline after a reply.
     pub(crate) fn answered(&mut self, now: Instant) {
         if let Some(until) = &mut self.confirm_until {
             *until = now + CONFIRM_LIMIT;
         }
     }
 
-    /// Whether the broker has had its time as well.
+    /// Returns whether the confirmation deadline has passed.
     pub(crate) fn is_over(&self, now: Instant) -> bool {
         self.confirm_until.is_some_and(|until| now >= until)
     }
 
-    /// When there is something to decide next.
+    /// Returns the next shutdown deadline.
     pub(crate) fn deadline(&self, now: Instant) -> Instant {
         let next_work = if now < self.agree_until {
             self.agree_until.min(self.work_until)
@@ -93,13 +92,13 @@ impl Shutdown {
         self.confirm_until.unwrap_or(next_work)
     }
 
-    /// A connection was lost with something unanswered on its way.
+    /// Records that a connection was lost with unconfirmed work.
     pub(crate) fn lose(&mut self) {
         self.unconfirmed = true;
     }
 
-    /// Tells those who wait how it went, and returns it for those who ask later. `unsent`:
-    /// something never left.
+    /// Sends the result to all waiters and returns it. `unsent` means that some work was never
+    /// sent.
     pub(crate) fn finish(self, unsent: bool) -> Result<(), Error> {
         let failed = self.unconfirmed || unsent;
         let result = if failed {

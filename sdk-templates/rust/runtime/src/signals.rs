@@ -1,5 +1,5 @@
-//! Ctrl-C and SIGTERM. Listened to once, from before the first message is taken: a listener made
-//! anew in each round of a loop would miss the signal that comes in between.
+//! Ctrl-C and SIGTERM handling. The listener is installed once, before consuming starts, because
+//! recreating it in a loop could miss a signal.
 
 use std::io;
 use std::process;
@@ -13,11 +13,11 @@ use crate::connection_state::ConnectionState;
 use crate::shared::Command;
 use crate::shutdown::Close;
 
-/// A SIGTERM within this time after another signal says the same: `timeout` and some shells send it
-/// twice, and managers send it after a Ctrl-C.
+/// A SIGTERM this soon after another signal is a duplicate. `timeout` and some shells send it
+/// twice, and process managers send it after Ctrl-C.
 const SAME_SIGNAL: Duration = Duration::from_secs(1);
 
-/// What ended a process, as shells say it: 128 and the signal's number.
+/// Exit codes by shell convention: 128 plus the signal number.
 const INTERRUPTED: i32 = 130;
 #[cfg(unix)]
 const TERMINATED: i32 = 143;
@@ -33,7 +33,7 @@ pub(crate) struct Signals {
 
 #[cfg(unix)]
 impl Signals {
-    /// From now on neither signal ends the process by itself.
+    /// Starts listening, which disables the default process termination.
     pub(crate) fn listen() -> io::Result<Signals> {
         use tokio::signal::unix::{SignalKind, signal};
         let (interrupt, terminate) =
@@ -41,7 +41,7 @@ impl Signals {
         Ok(Signals { interrupt, terminate, terminations: Terminations::default() })
     }
 
-    /// The next of them, as the exit code that it stands for.
+    /// Waits for the next signal and returns its exit code.
     pub(crate) async fn next(&mut self) -> i32 {
         loop {
             tokio::select! {
@@ -66,19 +66,19 @@ pub(crate) struct Signals {
 
 #[cfg(windows)]
 impl Signals {
-    /// From now on the signal does not end the process by itself.
+    /// Starts listening, which disables the default process termination.
     pub(crate) fn listen() -> io::Result<Signals> {
         Ok(Signals { interrupt: tokio::signal::windows::ctrl_c()? })
     }
 
-    /// The next one, as the exit code that it stands for.
+    /// Waits for the next signal and returns its exit code.
     pub(crate) async fn next(&mut self) -> i32 {
         let _ = self.interrupt.recv().await;
         INTERRUPTED
     }
 }
 
-/// Which SIGTERM says something new.
+/// Filters out duplicate SIGTERMs.
 #[cfg_attr(windows, expect(dead_code, reason = "there is no SIGTERM"))]
 #[derive(Debug, Default)]
 struct Terminations {
@@ -102,9 +102,10 @@ impl Terminations {
 }
 
 impl Client {
-    /// Closes the client at Ctrl-C or SIGTERM, as [`Client::close`] does. For programs that consume
-    /// in a loop of their own, which ends then. The second signal ends the process, after what the
-    /// program still holds was given back. Two SIGTERM within a second are one.
+    /// Calls [`Client::close`] on Ctrl-C or SIGTERM, which ends manual consumer loops.
+    ///
+    /// A second signal returns unsettled messages to the queue and exits the process. Two SIGTERMs
+    /// within a second count as one.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -121,7 +122,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// When the process cannot listen for signals.
+    /// Fails if the signal handlers cannot be installed.
     pub fn close_on_signals(&self) -> io::Result<()> {
         let mut signals = Signals::listen()?;
         let (client, grace) = (Arc::downgrade(self.shared()), self.shared().settings.grace);

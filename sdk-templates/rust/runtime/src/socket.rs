@@ -1,6 +1,5 @@
-//! A TCP stream that still works while its runtime shuts down. Such a runtime watches no socket any
-//! more, so the stream then asks the operating system directly. `connection` uses that for the last
-//! words of a client that nobody has closed.
+//! A TCP stream that falls back to direct system calls during runtime shutdown. `connection` uses
+//! it to flush a client that was never closed.
 
 use std::cell::Cell;
 use std::io::{self, IoSlice, Read, Write};
@@ -17,13 +16,14 @@ enum Mode {
 }
 
 thread_local! {
-    /// A socket lies under TLS and in a box, where its connection cannot reach it.
+    /// Thread-local because the socket is boxed and may be wrapped in TLS, out of the connection's
+    /// reach.
     static MODE: Cell<Mode> = const { Cell::new(Mode::Driven) };
 }
 
-/// Calls `work`. Sockets that it uses leave their runtime for good, and wake nobody: whoever gets
-/// `Pending` must ask again. Also says whether it has used one, which a stream of another
-/// [`Dial`](crate::Dial) is not.
+/// Runs `work`, permanently detaching the sockets that it uses from the runtime. They register no
+/// wakers, so the caller must poll. Also returns whether such a socket was used, which is not the
+/// case with a custom [`Dial`](crate::Dial).
 pub(crate) fn without_runtime<T>(work: impl FnOnce() -> T) -> (T, bool) {
     MODE.set(Mode::Direct { was_used: false });
     let result = work();
@@ -34,7 +34,7 @@ pub(crate) fn without_runtime<T>(work: impl FnOnce() -> T) -> (T, bool) {
 pub(crate) enum Socket {
     Driven(TcpStream),
     Direct(std::net::TcpStream),
-    /// It could not leave its runtime.
+    /// Detaching from the runtime failed.
     Broken,
 }
 

@@ -1,11 +1,11 @@
-//! Why a handler does not serve a request: what its caller gets instead of a reply.
+//! The error type of service handlers.
 
 use std::fmt;
 
 use qwerq_proto::ErrorCode;
 
-/// A handler's refusal. Any error turns into one with the code `internal` by `?`, so that its text
-/// reaches the caller.
+/// The error that a service handler returns to its caller. The `?` operator converts any error to a
+/// status with the code `internal`, so the error's text reaches the caller.
 ///
 /// ```
 /// use qwerq::{ErrorCode, Status};
@@ -22,15 +22,15 @@ use qwerq_proto::ErrorCode;
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
-    /// Tells the caller whether the request, the moment or the responder is to blame: by the code's
-    /// class.
+    /// The error code. Its class distinguishes invalid requests, temporary failures and responder
+    /// faults.
     pub code: ErrorCode,
-    /// One sentence for people.
+    /// A human-readable explanation.
     pub message: String,
 }
 
 impl Status {
-    /// A refusal.
+    /// Creates a status from an error code and a message.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Status {
         Status { code, message: message.into() }
     }

@@ -15,25 +15,25 @@ use crate::fields::{Fields, Value, malformed, text};
 use crate::request::Encoded;
 use crate::wire_time::from_epoch_millis;
 
-/// A stored message with its times.
+/// A stored message with its due time and expiry time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StoredMessage {
     /// The message. The `seq` of a delayed one is 0: it gets its position when it is due.
     pub message: Peeked,
-    /// When it falls due; none: it is not delayed.
+    /// When the message becomes due. `None` if it is not delayed.
     pub due_at: Option<SystemTime>,
-    /// When it expires; none: never.
+    /// When the message expires, if ever.
     pub expires_at: Option<SystemTime>,
-    /// What the SQS port keeps beside the message, such as binary attributes. A broker before 0.1.1
-    /// gives none.
+    /// Extra data that the SQS port stores with the message, such as binary attributes. A broker
+    /// older than 0.1.1 omits it.
     pub attachment: Bytes,
-    /// The latest time at which it, or a message that replaces it, falls due; none: it has no
+    /// The latest time at which it, or a message that replaces it, becomes due. `None` if it has no
     /// `max_delay`.
     pub latest_due_at: Option<SystemTime>,
-    /// The parts that it waits for.
+    /// The parts that this fan-in message waits for.
     pub parts: Option<wire::Parts>,
-    /// The message that waits for it, if one still does.
+    /// The fan-in message that this message is a part of, if it is still waiting.
     pub part: Option<wire::Part>,
 }
 
@@ -41,21 +41,20 @@ pub struct StoredMessage {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StoredPage {
-    /// The messages. A page of a dump may have none, and still have a next one.
+    /// The messages. In a dump, this may be empty even if more pages follow; check `next`.
     pub messages: Vec<StoredMessage>,
-    /// The `after` of the next page; none: this is the last one.
+    /// The `after` of the next page. `None` if this is the last one.
     pub next: Option<String>,
-    /// Of a dump: how many messages have come into the queue since its first page. The dump does
-    /// not have them.
+    /// The number of messages that arrived after the dump started and are not included in it.
     pub later: u64,
 }
 
 impl Client {
-    /// Looks at up to `max` delayed messages, in the order in which they fall due. `after` is the
-    /// `next` of the page before.
+    /// Reads up to `max` delayed messages, in the order in which they become due. `after` is the
+    /// `next` of the previous page.
     ///
     /// # Errors
-    /// `queue-not-found`, `unsupported` if the broker is too old; see [`Error`].
+    /// Fails with `queue-not-found`, or with `unsupported` if the broker is too old; see [`Error`].
     pub async fn peek_delayed(
         &self,
         queue: &str,
@@ -71,7 +70,7 @@ impl Client {
         self.page(Encoded::new(None, op::PeekDelayed, &request)).await
     }
 
-    /// Looks at the delayed message that has a delay key.
+    /// Reads the delayed message that has a delay key.
     ///
     /// # Errors
     /// See [`Client::peek_delayed`].
@@ -93,13 +92,15 @@ impl Client {
             .find(|found| found.message.delay_key.as_deref() == Some(delay_key)))
     }
 
-    /// Reads a page of the messages that a queue had at the first page: those with a position, and
-    /// then the delayed ones. Each comes once, also if it falls due meanwhile. With `group` it
-    /// leaves out what that group has settled. A client has one dump at a time.
+    /// Reads one page of a queue dump.
+    ///
+    /// A dump covers the messages stored when its first page was read, with delayed messages last.
+    /// Each appears once, even if it becomes due meanwhile. If `group` is set, messages that it has
+    /// settled are omitted. A client can run one dump at a time.
     ///
     /// # Errors
-    /// As [`Client::peek_delayed`]; `group-not-found`; `invalid-argument` if the connection was
-    /// lost since the first page.
+    /// Same as [`Client::peek_delayed`]; `group-not-found`; `invalid-argument` if the connection
+    /// was lost since the first page.
     pub async fn dump(
         &self,
         queue: &str,

@@ -19,97 +19,101 @@ use crate::subscription_buffer::SubscriptionBuffer;
 use crate::turn;
 use crate::wire_time::{epoch_millis, millis};
 
-/// Messages that a subscription holds at most when nobody says.
+/// The default prefetch.
 const PREFETCH_DEFAULT: u32 = 32;
 
-/// The most that a broker grants.
+/// The broker's maximum prefetch.
 pub(crate) const PREFETCH_MAX: u32 = 65_536;
 
-/// So many messages wait until the settlements before them are written, at the start of a
-/// subscription and from a redelivered message on. One of them may be what crashed the process, and
-/// the broker counts an attempt only for the oldest message that a crash leaves.
+/// The number of messages, after subscribing or after a redelivery, that wait for earlier
+/// settlements to be flushed. One of them may crash the process, and the broker charges an attempt
+/// only to the oldest unsettled message.
 const SUSPECTS: u32 = 32;
 
-/// How to consume.
+/// Options for [`Client::consume`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConsumeOptions {
-    /// The consumer group. Empty: `default` on a queue; no group, a reader of its own, on a stream.
+    /// The consumer group. If empty, a queue uses the `default` group and a stream is read without
+    /// a group.
     pub group: String,
-    /// Unsettled messages at most. 0: 32, or twice `concurrency` if that is more.
+    /// The maximum number of unsettled messages. If 0, defaults to 32 or twice `concurrency`,
+    /// whichever is greater.
     pub prefetch: u32,
-    /// Unsettled payload bytes at most. 0: 16 MiB.
+    /// The maximum total payload size of unsettled messages, in bytes. Defaults to 16 MiB if 0.
     pub prefetch_bytes: u64,
-    /// Messages worked on at once; only the oldest so many count an attempt when the connection is
-    /// lost. 0: 1. At most 65,536, as many as the broker gives.
+    /// The number of messages processed concurrently, up to 65,536. After a disconnect, only the
+    /// oldest `concurrency` messages use up an attempt. Defaults to 1 if 0.
     pub concurrency: u32,
-    /// How long a lease lasts between renewals. `None`: as the queue says.
+    /// How long a lease lasts between renewals. Defaults to the queue's visibility timeout.
     pub visibility_timeout: Option<Duration>,
-    /// Where a new group, or a reader without one, begins.
+    /// The start position. Defaults to the beginning for a new group, and to the end for a stream
+    /// reader without a group.
     pub start_at: Option<StartAt>,
-    /// Follow the tail without a group and without leases.
+    /// Whether to observe newly published messages without a group or leases. Defaults to `false`.
     pub tail: bool,
     /// The fingerprint of the contract that the consumer was generated from.
     pub contract: Option<[u8; 32]>,
 }
 
 impl ConsumeOptions {
-    /// The queue's default group, prefetch 32, one message at a time.
+    /// Creates the default options: the queue's default group, a prefetch of 32 and a concurrency
+    /// of 1.
     #[must_use]
     pub fn new() -> ConsumeOptions {
         ConsumeOptions::default()
     }
 
-    /// Consumes in that group.
+    /// Sets the consumer group. Defaults to `default` on a queue and to no group on a stream.
     #[must_use]
     pub fn group(mut self, group: impl Into<String>) -> ConsumeOptions {
         self.group = group.into();
         self
     }
 
-    /// Holds at most so many unsettled messages.
+    /// Sets the maximum number of unsettled messages. Defaults to 32 or twice the concurrency,
+    /// whichever is greater.
     #[must_use]
     pub fn prefetch(mut self, messages: u32) -> ConsumeOptions {
         self.prefetch = messages;
         self
     }
 
-    /// Holds at most so many unsettled payload bytes.
+    /// Sets the maximum total payload size of unsettled messages. Defaults to 16 MiB.
     #[must_use]
     pub fn prefetch_bytes(mut self, bytes: u64) -> ConsumeOptions {
         self.prefetch_bytes = bytes;
         self
     }
 
-    /// Says how many messages are worked on at once.
+    /// Sets the number of messages that the consumer processes concurrently. Defaults to 1.
     #[must_use]
     pub fn concurrency(mut self, messages: u32) -> ConsumeOptions {
         self.concurrency = messages;
         self
     }
 
-    /// Sets how long a lease lasts between renewals.
+    /// Sets how long a lease lasts between renewals. Defaults to the queue's visibility timeout.
     #[must_use]
     pub fn visibility_timeout(mut self, timeout: Duration) -> ConsumeOptions {
         self.visibility_timeout = Some(timeout);
         self
     }
 
-    /// Says where a new group, or a reader without one, begins.
+    /// Sets the start position of a new group or of a reader without a group.
     #[must_use]
     pub fn start_at(mut self, start: StartAt) -> ConsumeOptions {
         self.start_at = Some(start);
         self
     }
 
-    /// Follows the tail without a group and without leases.
+    /// Observes newly published messages without a group or leases.
     #[must_use]
     pub fn tail(mut self) -> ConsumeOptions {
         self.tail = true;
         self
     }
 
-    /// Unsettled messages at most, with the default put in: enough for as many as are worked on at
-    /// once.
+    /// Returns the effective prefetch. The default scales with the concurrency.
     pub(crate) fn prefetch_or_default(&self) -> u32 {
         match self.prefetch {
             0 => self.concurrency.saturating_mul(2).clamp(PREFETCH_DEFAULT, PREFETCH_MAX),
@@ -117,8 +121,8 @@ impl ConsumeOptions {
         }
     }
 
-    /// CONSUME; a reader that keeps its own position goes on at `position` after a reconnect. A
-    /// tail can only begin at the end.
+    /// Builds the CONSUME request. A reader without a group resumes at `position` after a
+    /// reconnect. A tail can only begin at the end.
     pub(crate) fn to_wire(
         &self,
         number: u32,
@@ -155,16 +159,16 @@ impl ConsumeOptions {
     }
 }
 
-/// Where a group or a reader begins.
+/// The start position of a consumer group or reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StartAt {
-    /// With the oldest message that is there.
+    /// The oldest stored message.
     Beginning,
-    /// With the next message that is published.
+    /// The next message to be published.
     End,
-    /// With that seq or offset.
+    /// The message with this sequence number or stream offset.
     Offset(u64),
-    /// With the first message published at or after that time.
+    /// The first message published at or after this time.
     Time(SystemTime),
 }
 
@@ -181,14 +185,15 @@ impl StartAt {
     }
 }
 
-/// An open subscription. It is opened again after every reconnect; deliveries of the lost
-/// connection that nobody has taken yet vanish from it, since their leases have ended. So do those
-/// that the broker takes back. Of the leased messages that wait, the one with the highest priority
-/// comes first, but none passes one with the same ordering key.
+/// A stream of deliveries from a queue, created by [`Client::consume`].
 ///
-/// However it ends, a message that was taken from it and dropped unsettled costs an attempt, and
-/// one that nobody has taken goes back uncounted. Dropping it unsubscribes as
-/// [`Subscription::drain`] does, without waiting.
+/// It resubscribes after a reconnect. Prefetched messages are discarded if their lease ends with
+/// the connection or the broker revokes it. Leased messages are returned by priority, but never
+/// overtake a message with the same ordering key.
+///
+/// When the subscription ends, messages that were received and dropped unsettled use up an attempt.
+/// Prefetched messages do not. Dropping it unsubscribes as [`Subscription::drain`] does, without
+/// waiting.
 #[derive(Debug)]
 pub struct Subscription {
     client: ConsumerHandle,
@@ -199,7 +204,7 @@ pub struct Subscription {
     credit: Credit,
     /// How many of the next messages are suspects; see [`SUSPECTS`].
     suspects: u32,
-    /// A wait for the socket that was cancelled; the next call goes on with it.
+    /// A flush wait that was cancelled. The next call resumes it.
     written: Option<oneshot::Receiver<()>>,
     /// Unsubscribed, or ended by the broker.
     over: bool,
@@ -238,33 +243,33 @@ impl Subscription {
         }
     }
 
-    /// The queue's name.
+    /// Returns the queue's name.
     #[must_use]
     pub fn queue(&self) -> &str {
         &self.buffer.queue
     }
 
-    /// The group that it consumes in, as the broker says; empty for a reader without one.
+    /// Returns the consumer group, or an empty string for a reader without one.
     #[must_use]
     pub fn group(&self) -> &str {
         &self.group
     }
 
-    /// The group was there before, so `start_at` was ignored.
+    /// Returns whether the group already existed, in which case `start_at` was ignored.
     #[must_use]
     pub fn group_existed(&self) -> bool {
         self.group_existed
     }
 
-    /// Of [a tail with a filter](Client::tail_where): how many messages the broker could not
-    /// evaluate so far, and why not the first one. They do not match.
+    /// Returns how many messages a [filtered tail](Client::tail_where) has skipped because the
+    /// filter could not be evaluated, and the first such error.
     #[must_use]
     pub fn unevaluated(&self) -> wire::Searched {
         self.buffer.unevaluated()
     }
 
-    /// The next delivery. `None` when the subscription has ended; before that, once, the error that
-    /// ended it, if any. A lost connection is not an end. Cancel safe.
+    /// Waits for the next delivery, across reconnects. Returns `None` once the subscription has
+    /// ended. If an error ended it, that error is returned first. Cancel safe.
     pub async fn next(&mut self) -> Option<Result<Delivery, Error>> {
         loop {
             if let Err(error) = self.refill().await? {
@@ -286,8 +291,8 @@ impl Subscription {
         }
     }
 
-    /// As [`Subscription::next`], but the message still counts as waiting. A worker takes it when
-    /// its handler begins.
+    /// Same as [`Subscription::next`], but the message still counts as waiting. A worker takes it
+    /// when its handler begins.
     pub(crate) async fn next_waiting(&mut self, at_once: u32) -> Option<Result<Delivery, Error>> {
         if let Err(error) = self.refill().await? {
             return Some(Err(error));
@@ -301,7 +306,7 @@ impl Subscription {
         Some(Ok(self.pop()))
     }
 
-    /// The same, if there is a message that need not wait for anything.
+    /// Like `next_waiting`, but returns `None` instead of waiting.
     pub(crate) fn try_next_waiting(&mut self) -> Option<Delivery> {
         self.sort_in();
         (!self.ready.is_empty() && !self.is_next_suspect()).then(|| self.pop())
@@ -320,8 +325,8 @@ impl Subscription {
         })
     }
 
-    /// A delivery is large, and each call that returns one copies it. So this is inlined, and looks
-    /// at the delivery where it lies.
+    /// Takes the next delivery. Deliveries are large, so this is inlined and inspects it in place
+    /// to avoid copies.
     #[inline]
     fn pop(&mut self) -> Delivery {
         let next = self.ready.front().expect("the caller has refilled");
@@ -331,17 +336,17 @@ impl Subscription {
         self.ready.pop_front().expect("the caller has refilled")
     }
 
-    /// The next message may crash the process. What was settled before it must not be lost with it.
+    /// Waits until earlier settlements are flushed, in case the next message crashes the process.
     async fn settlements_written(&mut self) {
         let _ = self.written.get_or_insert_with(|| turn::ask(self.client.shared(), true)).await;
         self.written = None;
     }
 
-    /// Appends all deliveries that are there, waiting for the first; returns how many. `None` and
-    /// errors as with [`Subscription::next`]. Cancel safe.
+    /// Waits for at least one delivery, appends all available ones to `into` and returns their
+    /// count. Ends and fails like [`Subscription::next`]. Cancel safe.
     ///
-    /// The program works on the oldest of a batch: when the subscription ends, only that one of the
-    /// unsettled ones costs an attempt.
+    /// If the subscription ends before the batch is settled, only its oldest unsettled message uses
+    /// up an attempt.
     pub async fn next_batch(&mut self, into: &mut Vec<Delivery>) -> Option<Result<usize, Error>> {
         let before = into.len();
         let taken = Taken::Together(self.client.next_batch());
@@ -382,12 +387,13 @@ impl Subscription {
         refilled
     }
 
-    /// Ends the subscription and all leases that came by it, those of deliveries that are being
-    /// worked on too: settle these first, or use [`Subscription::drain`]. Settlements made so far
-    /// still count.
+    /// Ends the subscription and all of its leases, including those of messages still being
+    /// processed. Settle them first, or use [`Subscription::drain`]. Settlements made so far still
+    /// count.
     ///
     /// # Errors
-    /// [`Error::Disconnected`] or [`Error::Closed`]; the leases have ended then as well.
+    /// Fails with [`Error::Disconnected`] or [`Error::Closed`]. In both cases all leases have
+    /// ended.
     pub async fn close(mut self) -> Result<(), Error> {
         self.unsubscribe(false).await
     }
@@ -396,25 +402,26 @@ impl Subscription {
     /// are settled or dropped.
     ///
     /// # Errors
-    /// [`Error::Disconnected`] or [`Error::Closed`]; the leases have ended then.
+    /// Fails with [`Error::Disconnected`] or [`Error::Closed`]. In both cases all leases have
+    /// ended.
     pub async fn drain(mut self) -> Result<(), Error> {
         self.unsubscribe(true).await
     }
 
-    /// Changes how much the subscription may hold; 0 messages pause it.
+    /// Changes the prefetch limits. Setting `messages` to 0 pauses the subscription.
     ///
     /// # Errors
-    /// [`Error::Closed`].
+    /// Fails with [`Error::Closed`].
     pub fn set_prefetch(&self, messages: u32, bytes: u64) -> Result<(), Error> {
         self.credit.set(messages, bytes);
         self.buffer.set_credit(messages, bytes);
         self.client.credit(self.buffer.number, messages, bytes)
     }
 
-    /// Lets the broker go on sending what needs no settlement.
+    /// Sends more credit for unleased messages when it is due.
     fn replenish(&mut self, about_to_wait: bool) {
         if let Some((messages, bytes)) = self.credit.due(about_to_wait) {
-            // A closed client sends nothing more, and the buffer says so.
+            // If the client is closed, the buffer reports that.
             let _ = self.client.credit(self.buffer.number, messages, bytes);
         }
     }

@@ -1,5 +1,5 @@
-//! Where the connection leaves what arrived for a subscription, and where its holder waits for it.
-//! Credit bounds it: the broker sends no more than the prefetch.
+//! The buffer between the connection task and a subscription's consumer. The prefetch limit bounds
+//! its size.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::unpoisoned::Unpoisoned;
 pub(crate) struct SubscriptionBuffer<T> {
     pub(crate) number: u32,
     pub(crate) queue: Arc<str>,
-    /// The filter of a tail. Empty: it has none.
+    /// The filter of a tail. Empty if it has none.
     pub(crate) filter: String,
     /// Its holder acknowledges with results, which an older broker would drop.
     pub(crate) returns_results: bool,
@@ -31,12 +31,11 @@ struct State<T> {
     end: End,
     /// The position after the last item, for readers that keep their own.
     position: Option<u64>,
-    /// What the holder wants to have at most, messages and bytes, if it has said so since the
-    /// subscription was opened.
+    /// The message and byte limits, if the consumer changed them after subscribing.
     credit: Option<(u32, u64)>,
-    /// What the filter could not evaluate.
+    /// The messages that the filter could not evaluate.
     unevaluated: Searched,
-    /// That of the first leased message.
+    /// The priority of the first leased message.
     priority: Option<u8>,
 }
 
@@ -115,8 +114,7 @@ impl<T> SubscriptionBuffer<T> {
         None
     }
 
-    /// Ends the buffer: after what is already there comes the error, if there is one, and then
-    /// nothing.
+    /// Closes the buffer. The consumer receives the remaining items, then `error` if set.
     pub(crate) fn end(&self, error: Option<Error>) {
         let mut state = self.state.lock();
         if matches!(state.end, End::Open) {
@@ -125,33 +123,33 @@ impl<T> SubscriptionBuffer<T> {
         state.wake();
     }
 
-    /// Removes what nobody has taken yet.
+    /// Removes all buffered items.
     pub(crate) fn clear(&self) -> VecDeque<T> {
         std::mem::take(&mut self.state.lock().items)
     }
 
-    /// Keeps of what nobody has taken yet only what `keep` says.
+    /// Keeps only the buffered items that satisfy `keep`.
     pub(crate) fn retain(&self, keep: impl Fn(&T) -> bool) {
         self.state.lock().items.retain(keep);
     }
 
-    /// The holder has changed how much it wants, which outlives the connection.
+    /// Stores new prefetch limits, to be restored after a reconnect.
     pub(crate) fn set_credit(&self, messages: u32, bytes: u64) {
         self.state.lock().credit = Some((messages, bytes));
     }
 
-    /// What the holder has changed it to.
+    /// Returns the changed prefetch limits, if any.
     pub(crate) fn credit(&self) -> Option<(u32, u64)> {
         self.state.lock().credit
     }
 
-    /// Where a reader that keeps its own position goes on.
+    /// Returns the resume position of a reader without a group.
     pub(crate) fn position(&self) -> Option<u64> {
         self.state.lock().position
     }
 
-    /// Moves everything that has arrived behind `into`; ready with `None` when the buffer is over,
-    /// with an error once before that.
+    /// Appends all buffered items to `into`. A closed, empty buffer returns its error once, if any,
+    /// and then `None`.
     pub(crate) fn poll_take(
         &self,
         into: &mut VecDeque<T>,

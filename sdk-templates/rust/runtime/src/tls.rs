@@ -1,27 +1,27 @@
-//! TLS on the streams that a [`Dial`](crate::Dial) has opened. What is trusted, and the words for
-//! what is not, are the crate `qwerq-tls`'s.
+//! TLS over the streams opened by a [`Dial`](crate::Dial). The `qwerq-tls` crate provides trust
+//! stores and certificate error messages.
 
 use std::io;
 use std::path::PathBuf;
 
 use crate::dial::Stream;
 
-/// Names the file with the authorities that are trusted, unless the program names one.
+/// The environment variable that names the default CA file.
 #[cfg(feature = "tls")]
 const CA_SETTING: &str = "QWERQ_TLS_CA";
 
-/// Whom to trust. The files are read at each connect, so a renewed one needs no new client.
+/// TLS settings. Files are read on each connect, so renewed certificates need no new client.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Tls {
-    /// PEM; none: what the variable names, or else the authorities of the system.
+    /// The PEM file of trusted CAs. Defaults to `QWERQ_TLS_CA`, then to the system's CAs.
     pub(crate) ca: Option<PathBuf>,
-    /// The name that the broker's certificate must have; none: that of the address.
+    /// The name expected in the broker's certificate. Defaults to the address's host.
     pub(crate) server_name: Option<String>,
 }
 
 #[cfg(feature = "tls")]
 impl Tls {
-    /// Shakes hands with whoever answers at `address`.
+    /// Performs the TLS handshake with `address`.
     pub(crate) async fn over(
         &self,
         address: &str,
@@ -46,16 +46,15 @@ impl Tls {
 
 #[cfg(not(feature = "tls"))]
 impl Tls {
-    /// Says what is missing.
+    /// Always fails, because the `tls` feature is disabled.
     pub(crate) async fn over(&self, _: &str, _: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
-        let text =
-            "this program speaks no TLS: it was built without the feature `tls` of the crate qwerq";
+        let text = "TLS is not available: this program was built without the `tls` feature of the qwerq \
+             crate";
         Err(io::Error::new(io::ErrorKind::Unsupported, text))
     }
 }
 
-/// Whether another attempt would fail in the same way: a certificate or a file is not as it should
-/// be.
+/// Returns whether the error is permanent, such as an invalid certificate or CA file.
 pub(crate) fn is_final(error: &io::Error) -> bool {
     #[cfg(feature = "tls")]
     if let Some(cause) = error.get_ref() {

@@ -1,4 +1,4 @@
-//! Requests about tokens, which are an admin's: one method each, over the broker's own messages.
+//! Token management. All requests require the `admin` permission.
 
 use std::time::Duration;
 
@@ -12,20 +12,21 @@ use crate::feature::Feature;
 pub use qwerq_proto::wire::{Token, TokenListResponse as TokenList, TokenRight};
 
 impl Client {
-    /// All tokens, and whether the broker is open to everybody.
+    /// Lists all tokens and reports whether the broker allows unauthenticated access.
     ///
     /// # Errors
-    /// `forbidden` without the right `admin`; see [`Error`].
+    /// Fails with `forbidden` without the `admin` permission; see [`Error`].
     pub async fn list_tokens(&self) -> Result<TokenList, Error> {
         self.ask(op::TokenList, &wire::TokenList {}).await
     }
 
-    /// Makes a token of a secret that the caller has made, of which the broker gets the SHA-256
-    /// only. It ends after `valid`, if that is said.
+    /// Creates a token from the SHA-256 hash of a secret that the caller generated. The token
+    /// expires after `valid`, or never if that is `None`.
     ///
     /// # Errors
-    /// `token-exists`, `invalid-name`, `invalid-argument`, `forbidden`, `unsupported` if the broker
-    /// is too old for a right such as `orders:billing`; see [`Error`].
+    /// Fails with `token-exists`, `invalid-name`, `invalid-argument`, `forbidden`, or with
+    /// `unsupported` if the broker is too old for a permission such as `orders:billing`; see
+    /// [`Error`].
     pub async fn create_token(
         &self,
         name: &str,
@@ -46,10 +47,10 @@ impl Client {
         self.ask_needing(needs, op::TokenCreate, &create).await.map(drop)
     }
 
-    /// Gives a token another secret. The former one stays valid for `keep_former`, if that is said.
+    /// Replaces a token's secret. The previous secret stays valid for `keep_former`, if set.
     ///
     /// # Errors
-    /// `token-not-found`, `forbidden`; see [`Error`].
+    /// Fails with `token-not-found` or `forbidden`; see [`Error`].
     pub async fn rotate_token(
         &self,
         name: &str,
@@ -68,13 +69,14 @@ impl Client {
     /// Revokes a token and ends its connections.
     ///
     /// # Errors
-    /// `token-not-found`, `invalid-argument` for the last admin's, `forbidden`; see [`Error`].
+    /// Fails with `token-not-found`, `invalid-argument` for the last admin token, `forbidden`; see
+    /// [`Error`].
     pub async fn revoke_token(&self, name: &str) -> Result<(), Error> {
         self.ask(op::TokenRevoke, &wire::TokenRevoke { name: name.to_owned() }).await.map(drop)
     }
 }
 
-/// 0 where nothing is said.
+/// Converts to milliseconds, with 0 for `None`.
 fn millis(duration: Option<Duration>) -> u64 {
     duration.map_or(0, |duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
 }

@@ -1,5 +1,5 @@
-//! What has become of a message: its status, and waiting for its end. The client polls, so the
-//! broker keeps no waiters, and any process that knows the id can ask.
+//! Queries a message's status and waits for it to finish. The client polls, so the broker keeps no
+//! waiters, and any process that knows the id can ask.
 
 use std::time::{Duration, SystemTime};
 
@@ -15,29 +15,29 @@ use crate::progress::Progress;
 use crate::queue::Queue;
 use crate::wire_time::{YEAR, from_epoch_millis};
 
-/// The first and the longest pause between two questions of [`Client::wait`].
+/// The initial and maximum polling intervals of [`Client::wait`].
 const PAUSE_FIRST: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Where a message stands in one group.
+/// The state of a message in one consumer group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Stage {
-    /// It is not due yet.
+    /// The message is not due yet.
     Delayed,
-    /// It waits for a consumer.
+    /// The message is waiting for a consumer.
     Waiting,
-    /// A consumer holds it.
+    /// The message is leased to a consumer.
     InFlight,
-    /// It waits for its next attempt.
+    /// The message is waiting for its next attempt.
     Retrying,
-    /// Its handler has snoozed it.
+    /// The handler postponed the message.
     Snoozed,
-    /// It is in the dead letter queue.
+    /// The message is in the dead letter queue.
     DeadLetter,
-    /// The group has ended it; [`MessageStatus::outcome`] says how.
+    /// The group has finished the message; see [`MessageStatus::outcome`].
     Finished,
-    /// It is in a stream without groups.
+    /// The message is in a stream without groups.
     Stored,
     /// The queue has no such message, no dead letter and no record of it.
     Unknown,
@@ -45,17 +45,17 @@ pub enum Stage {
     Other,
 }
 
-/// How a message has ended.
+/// The final outcome of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Ending {
-    /// A consumer has acknowledged it.
+    /// A consumer acknowledged the message.
     Acknowledged,
-    /// It became a dead letter.
+    /// The message was dead-lettered.
     DeadLettered,
-    /// The queue's `on_failure` or an operator has dropped it.
+    /// The queue's `on_failure` policy or an operator dropped the message.
     Dropped,
-    /// Its time to live has passed.
+    /// The message's time to live expired.
     Expired,
     /// An outcome that is newer than this client.
     Other,
@@ -65,33 +65,34 @@ pub enum Ending {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MessageStatus<R = Bytes> {
-    /// Where it stands.
+    /// The state of a message in one consumer group.
     pub state: Stage,
-    /// How it has ended; none: it has not, or no record says how.
+    /// The final outcome, or `None` if the message is unfinished or has no record.
     pub outcome: Option<Ending>,
     /// The group; empty if the queue has none.
     pub group: String,
-    /// The attempt that runs, or else the next one. After the end: how many it has had.
+    /// The number of the current or next attempt. For a finished message, the total number of
+    /// attempts.
     pub attempt: u32,
-    /// The last report of the attempt that runs.
+    /// The latest progress report of the current attempt.
     pub progress: Option<Progress>,
-    /// The result of its ack.
+    /// The result that the handler returned, if any.
     pub result: Option<R>,
-    /// The error that ended it, or else that of its last failed attempt.
+    /// The final error, or the error of the most recent failed attempt.
     pub error: Option<String>,
-    /// The reason of its dead letter, such as `rejected`.
+    /// The dead letter reason, such as `rejected`.
     pub reason: Option<String>,
-    /// The token has neither `call` nor `look`, so the result, the error and the reason are left
-    /// out.
+    /// Whether the result, error and reason are omitted because the token has neither the `call`
+    /// nor the `look` permission.
     pub withheld: bool,
-    /// When the broker accepted it; none if it is unknown.
+    /// When the broker accepted the message; none if it is unknown.
     pub published_at: Option<SystemTime>,
-    /// When it falls due, or when its next attempt does.
+    /// When the delayed message or its next retry is due.
     pub due_at: Option<SystemTime>,
-    /// When it ended.
+    /// When the message finished.
     pub ended_at: Option<SystemTime>,
-    /// A sentence for people. For an unknown message it says how far back the records reach, or how
-    /// to switch them on.
+    /// A human-readable note. For an unknown message, it explains how far back records go or how to
+    /// enable them.
     pub note: String,
 }
 
@@ -172,13 +173,13 @@ fn question(queue: &str, id: MessageId, group: Option<&str>, waits: bool) -> wir
 }
 
 impl Client {
-    /// Where the newest message with that id stands. Without `group` it is about `default`, or else
-    /// about the queue's oldest group. It first waits for the results of what this client has
-    /// submitted to the queue.
+    /// Returns the status of the newest message with this id. `group` defaults to `default`, or
+    /// else to the queue's oldest group. Waits for this client's pending publishes to the queue
+    /// first.
     ///
     /// # Errors
-    /// `queue-not-found`, `group-not-found`, `unsupported` if the broker is too old. An unknown id
-    /// is no error.
+    /// Fails with `queue-not-found`, `group-not-found`, or with `unsupported` if the broker is too
+    /// old. An unknown id is no error.
     pub async fn message_status(
         &self,
         queue: &str,
@@ -189,14 +190,28 @@ impl Client {
         self.ask(op::MessageStatus, &question(queue, id, group, false)).await.map(MessageStatus::of)
     }
 
-    /// Waits until the message with that id is acknowledged, and gives its result. `None`: the ack
-    /// had none. The queue must keep records. It goes on after a lost connection.
+    /// Waits until the message with this id is acknowledged and returns its result, if any. The
+    /// queue must keep records of finished messages (`keep_finished`). The wait continues across
+    /// reconnects.
+    ///
+    /// ```no_run
+    /// # async fn example(client: qwerq::Client) -> Result<(), qwerq::Error> {
+    /// use std::time::Duration;
+    ///
+    /// let job = client.publish("reports", qwerq::Message::new("monthly")).await?;
+    /// let result = client.wait("reports", job.id, Duration::from_secs(60), None).await?;
+    /// println!("{result:?}");
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
-    /// `message-failed` if the message became a dead letter, was dropped or has expired; the detail
-    /// `error` is the handler's. `message-not-found` if the id is unknown, or the message is
-    /// removed meanwhile. `timeout`, which leaves the message as it is. `records-off`, `forbidden`
-    /// without the right `call` or `look`, and those of [`Client::message_status`].
+    /// Fails with `message-failed` if the message was dead-lettered, dropped or expired; the
+    /// `error` detail holds the handler's error.
+    ///
+    /// Also fails with `message-not-found` if the id is unknown or the message is deleted
+    /// meanwhile, `timeout` (which does not affect the message), `records-off`, `forbidden` without
+    /// the `call` or `look` permission, or any error of [`Client::message_status`].
     pub async fn wait(
         &self,
         queue: &str,
@@ -209,8 +224,8 @@ impl Client {
             .await
             .unwrap_or_else(|_| {
                 let text = format!(
-                    "message {id} of queue {queue} was not seen to end within \
-                {timeout:?}; wait again, or ask for its status"
+                    "message {id} of queue {queue} was not reported as finished within \
+                     {timeout:?}; wait again, or ask for its status"
                 );
                 Err(Error::local(ErrorCode::Timeout, text))
             })
@@ -240,7 +255,7 @@ impl Client {
 }
 
 impl<M: prost::Message + Default> Queue<M> {
-    /// Where the message with that id stands.
+    /// Returns the status of the message with this id.
     ///
     /// # Errors
     /// See [`Client::message_status`].

@@ -1,5 +1,5 @@
-//! The request STATUS: what is wrong with the broker and its queues. The reply is a message of
-//! [`wire`], which may get more fields.
+//! The STATUS request, which reports problems with the broker and its queues. The reply is a
+//! message of [`wire`], which may gain fields in later versions.
 
 use qwerq_proto::{op, wire};
 
@@ -7,13 +7,13 @@ use crate::client::Client;
 use crate::error::Error;
 
 impl Client {
-    /// What is wrong, since when, why, and what helps. It describes the `limit` worst troubles: 20
-    /// for 0, and at most 1,000. With a `queue` it checks only that one. Otherwise it checks the
-    /// broker, and all queues that the token may look at.
+    /// Returns the `limit` most severe current problems, with their start times, causes and
+    /// remedies. `limit` defaults to 20 if 0 and is at most 1,000. If `queue` is `None`, checks the
+    /// broker and all queues visible to the token.
     ///
     /// # Errors
-    /// `unsupported` if the broker is too old; `forbidden` and `queue-not-found` for a queue; see
-    /// [`Error`].
+    /// Fails with `unsupported` if the broker is too old; `forbidden` and `queue-not-found` for a
+    /// queue; see [`Error`].
     pub async fn status(
         &self,
         queue: Option<&str>,

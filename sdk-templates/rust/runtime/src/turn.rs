@@ -1,4 +1,4 @@
-//! Gives the connection its turn between two handlers. Without it, handlers that block their thread
+//! Yields to the connection task between handlers. Without it, handlers that block their thread
 //! would run one after the other, and acknowledgements, renewals, heartbeats and signals would wait
 //! for all of them.
 //!
@@ -18,8 +18,8 @@ use crate::unpoisoned::Unpoisoned;
 /// Handlers that begin within this time after a turn need no other one.
 const INTERVAL: Duration = Duration::from_millis(1);
 
-/// A turn wakes every handler that waits for it. So the interval grows by its length for each so
-/// many handlers that run at once.
+/// A turn wakes every waiting handler, so one `INTERVAL` is added for each group of this many
+/// concurrent handlers.
 const HANDLERS_PER_INTERVAL: u32 = 256;
 
 /// The turns of one client.
@@ -52,7 +52,7 @@ impl Turns {
     }
 }
 
-/// Waits until one of `at_once` handlers may begin, and gives that time. Cancel safe.
+/// Waits until one of `at_once` handlers may begin, and returns that time. Cancel safe.
 pub(crate) async fn before_handler(shared: &Arc<Shared>, at_once: u32) -> Instant {
     let turns = &shared.turns;
     loop {

@@ -1,5 +1,5 @@
-//! A mutex without poison: what it guards is always consistent between statements, so a panicking
-//! holder spoils nothing.
+//! A mutex that ignores poisoning. The guarded data is consistent between statements, so a panic
+//! cannot corrupt it.
 //!
 //! Held for a few instructions only, never across an await.
 

@@ -6,7 +6,7 @@ use qwerq_proto::ErrorCode;
 use crate::contract::Contract;
 use crate::error::{BrokenRule, Error, Refusal};
 
-/// As many as the broker lists.
+/// The maximum number of violations reported, matching the broker.
 const RULES_LISTED_MAX: usize = 20;
 
 /// Checks the value rules of a message type. With `with = ["validate"]`, generated code needs it
@@ -29,18 +29,18 @@ const RULES_LISTED_MAX: usize = 20;
     note = "implement `qwerq::ValueRules` for it, or remove \"validate\" from `with` in qwerq.toml"
 )]
 pub trait ValueRules {
-    /// The rules that the message breaks; none if it is valid.
+    /// Returns the rules that the message violates, or an empty list if it is valid.
     fn broken_rules(&self) -> Vec<BrokenRule>;
 }
 
-/// A function that gives the value rules that a message breaks; see [`Contract::VALUE_RULES`].
+/// A function that returns the value rules that a message breaks; see [`Contract::VALUE_RULES`].
 pub type RuleCheck<M> = fn(&M) -> Vec<BrokenRule>;
 
-/// The same for publishers and callers, which have only the payload.
+/// A function that checks the value rules of an encoded payload.
 pub(crate) type PayloadCheck = fn(&[u8]) -> Result<(), Error>;
 
 impl BrokenRule {
-    /// A broken rule, by the path of its field, its id, and what it says to people.
+    /// Creates a violation from a field path, a rule id and a human-readable message.
     pub fn new(
         field: impl Into<String>,
         rule: impl Into<String>,
@@ -50,7 +50,7 @@ impl BrokenRule {
     }
 }
 
-/// What checks the payloads of a contract; `None` if its rules are not checked.
+/// Returns the contract's payload check, if client-side validation is enabled.
 pub(crate) fn payload_check<C: Contract>() -> Option<PayloadCheck> {
     let check_payload: PayloadCheck =
         |payload| match <C::Message as prost::Message>::decode(payload) {

@@ -1,8 +1,8 @@
-//! Wakes the connection's task when somebody left work for it. Waking it twice costs one atomic
-//! load, so that a burst of publishes costs one wake-up.
+//! Wakes the connection task when work is queued. Waking it twice costs one atomic load, so that a
+//! burst of publishes costs one wake-up.
 //!
-//! The rule that makes this safe: leave the work (under its lock) first, wake the task second; the
-//! task asks whether it was woken first, and looks for work second.
+//! To avoid lost wake-ups, producers queue work before waking the task, and the task clears the
+//! flag before checking for work.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Waker};
@@ -16,7 +16,7 @@ pub(crate) struct WakeUp {
 }
 
 impl WakeUp {
-    /// Says that there is work.
+    /// Signals that work is available.
     pub(crate) fn wake(&self) {
         if self.woken.load(Ordering::Acquire) || self.woken.swap(true, Ordering::AcqRel) {
             return;
@@ -27,8 +27,7 @@ impl WakeUp {
         }
     }
 
-    /// Whether there has been work since the last time; if not, the task of `cx` is woken when
-    /// there is.
+    /// Registers the waker of `cx`, then returns and clears the wake-up flag.
     pub(crate) fn was_woken(&self, cx: &Context<'_>) -> bool {
         {
             let mut waker = self.waker.lock();

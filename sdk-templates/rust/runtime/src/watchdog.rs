@@ -1,11 +1,11 @@
-//! One thread that looks after the runtimes of all clients that consume or serve. It gives each
-//! runtime an empty task four times a second.
+//! A thread that detects blocked runtimes of clients that consume or serve. It spawns an empty task
+//! on each four times a second.
 //!
 //! - A runtime with several threads may have left its timers and sockets to the thread that a
 //!   handler blocks. The task wakes another thread, which takes them over. So leases are renewed,
 //!   and time limits work.
 //! - If the task does not run, all threads are blocked. Only a thread outside of the runtime can
-//!   say so.
+//!   report that.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -19,8 +19,8 @@ use crate::unpoisoned::Unpoisoned;
 
 const ROUND: Duration = Duration::from_millis(250);
 
-/// A runtime is reported when it has been blocked for so long, or for a heartbeat interval if that
-/// is shorter.
+/// A runtime is reported when it has been blocked for this long, or for a heartbeat interval if
+/// that is shorter.
 const BLOCKED_MAX: Duration = Duration::from_secs(5);
 
 /// The thread runs while this is not empty.
@@ -69,7 +69,7 @@ impl Watch {
 
     fn report(&self) {
         let text = format_args!(
-            "the runtime has been blocked for {:?}: a handler is stuck or computes. The client \
+            "the runtime has been blocked for {:?}: a handler is stuck or CPU-bound. The client \
              cannot renew leases or send heartbeats, so messages may be delivered again. Move \
              blocking work to tokio::task::spawn_blocking",
             self.limit

@@ -1,5 +1,4 @@
-//! Apps against a scripted broker: what they ask for, what they say about messages, how many they
-//! handle at once, and how they end.
+//! Apps against a scripted broker: subscriptions, settlements, concurrency and shutdown.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 

@@ -1,5 +1,4 @@
-//! What a signal does to a client that consumes in a loop of its own. One test, since signals are
-//! for the whole process.
+//! Signal handling in a manual consumer loop. One test, because signals are process-wide.
 
 #![cfg(unix)]
 

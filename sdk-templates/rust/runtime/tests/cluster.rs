@@ -1,5 +1,4 @@
-//! What a client does when brokers are nodes of a cluster: it finds the leader, follows it, and
-//! what it publishes is stored once.
+//! The client against a cluster: leader discovery, failover and deduplicated retries.
 
 use std::time::Duration;
 

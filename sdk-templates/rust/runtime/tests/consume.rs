@@ -1,5 +1,4 @@
-//! Consuming against a scripted broker: what is delivered, what is said about it and when, and how
-//! subscriptions end.
+//! Consuming against a scripted broker: deliveries, settlements and the end of subscriptions.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 

@@ -1,5 +1,4 @@
-//! Dead letters against a scripted broker: what is asked, and that bulk work goes on until all is
-//! done.
+//! Dead letter requests and their pagination, against a scripted broker.
 
 use std::time::{Duration, UNIX_EPOCH};
 

@@ -1,5 +1,4 @@
-//! Where the client meets the program around it: futures that are dropped, runtimes that end,
-//! errors that wrap, and where they arose.
+//! Dropped futures, runtime shutdown, wrapped errors and error locations.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 

@@ -1,4 +1,4 @@
-//! What the client logs, and how it folds repeats.
+//! Client log output and the suppression of repeated lines.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 

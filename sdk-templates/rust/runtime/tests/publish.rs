@@ -1,5 +1,4 @@
-//! Publishing against a scripted broker: what goes into which frame, what waits for what, what each
-//! caller gets back.
+//! Publishing against a scripted broker: batching, backpressure and per-message results.
 
 use std::time::{Duration, UNIX_EPOCH};
 

@@ -1,4 +1,4 @@
-//! What signals do to an app. One test, since signals are for the whole process.
+//! Signal handling in an app. One test, because signals are process-wide.
 
 #![cfg(unix)]
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]

@@ -1,5 +1,4 @@
-//! The check of contracts at start, against a scripted broker: what is a difference, what is said
-//! of it, and what follows.
+//! The startup contract check against a scripted broker: mismatches, messages and policies.
 
 use crate::support::{Peer, connected};
 use qwerq::proto::{Opcode, wire};

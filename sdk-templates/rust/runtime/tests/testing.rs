@@ -1,5 +1,4 @@
-//! Handlers under `#[qwerq::consumer]` and `#[qwerq::service]`, driven by `qwerq::testing`: what
-//! they are given, and what follows from what they say.
+//! Consumers and services run through `qwerq::testing`: their arguments and outcomes.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as expected")]
 

@@ -1,29 +1,29 @@
-//! Why an app did not start, or ended before it was told to.
+//! Startup and runtime errors of an app.
 
 use std::io;
 
 use crate::error::Error;
 use crate::worker::MissingState;
 
-/// What ended an [`App`](crate::App), or kept it from starting.
+/// The error that stopped an [`App`](crate::App) or prevented it from starting.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AppError {
-    /// Nothing would ever happen.
+    /// The app has no workers and no services.
     #[error(
         "the app has nothing to do; give it a consumer with `.worker(..)` or a service with \
          `.service(..)`"
     )]
     Empty,
-    /// A worker wants a state that the app was not given.
+    /// A handler requires a state type that was not registered with the app.
     #[error("worker {worker} cannot run: {missing}")]
     MissingState {
         /// The path of the worker's function.
         worker: &'static str,
-        /// What it wants.
+        /// The missing state type.
         missing: MissingState,
     },
-    /// Handlers could not tell which one they get.
+    /// Two state values of the same type were registered, which is ambiguous.
     #[error("the app was given two states of type {0}; wrap one of them in a type of its own")]
     StateTwice(&'static str),
     /// A worker could not subscribe, or its subscription ended.
@@ -31,28 +31,28 @@ pub enum AppError {
     Worker {
         /// The path of the worker's function.
         worker: &'static str,
-        /// Its queue.
+        /// The worker's queue.
         queue: &'static str,
-        /// What the client says.
+        /// The underlying client error.
         source: Error,
     },
     /// A service could not subscribe to a method's calls, or its subscription ended.
-    #[error("service {service}, calls of {queue}: {source}")]
+    #[error("service {service} on queue {queue}: {source}")]
     Service {
         /// The service's name.
         service: &'static str,
         /// The method's queue.
         queue: &'static str,
-        /// What the client says.
+        /// The underlying client error.
         source: Error,
     },
-    /// The app could not be told to stop.
+    /// The signal handlers could not be installed.
     #[error("cannot listen for signals: {0}; run the app with `run_until` instead")]
     Signals(#[source] io::Error),
-    /// The connection was lost while the app was stopping; what was handled last may be delivered
-    /// once more.
+    /// The connection was lost during shutdown. The last messages handled may be redelivered.
     #[error(
-        "the last messages were handled, but the broker may not know: {0}; it delivers them again"
+        "the last messages were handled, but the broker did not confirm them and may redeliver \
+         them: {0}"
     )]
     Close(#[source] Error),
 }

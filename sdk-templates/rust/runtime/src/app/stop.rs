@@ -1,6 +1,5 @@
-//! How an app's parts learn that it is stopping. There are two words, and the second only follows
-//! the first: stop taking work, and give up what still runs. Whoever listens late hears them as
-//! well.
+//! Broadcasts an app's two shutdown phases: stop taking work, then abort running work. Late
+//! subscribers still see the current phase.
 
 use std::sync::Arc;
 
@@ -13,11 +12,11 @@ enum Phase {
     Abandoned,
 }
 
-/// Says it.
+/// The sending half of the shutdown signal.
 #[derive(Debug, Clone)]
 pub(crate) struct Stopper(Arc<watch::Sender<Phase>>);
 
-/// Hears it.
+/// The receiving half of the shutdown signal.
 #[derive(Debug, Clone)]
 pub(crate) struct Stop(watch::Receiver<Phase>);
 
@@ -27,12 +26,12 @@ impl Stopper {
         (Stopper(Arc::new(sender)), Stop(receiver))
     }
 
-    /// Take nothing more.
+    /// Asks tasks to stop taking new work.
     pub(crate) fn stop(&self) {
         self.raise(Phase::Stopping);
     }
 
-    /// Give up what still runs.
+    /// Asks tasks to abort running work.
     pub(crate) fn abandon(&self) {
         self.raise(Phase::Abandoned);
     }
@@ -63,7 +62,7 @@ impl Stop {
         self.reached(Phase::Abandoned).await;
     }
 
-    /// An app that was dropped says nothing more; then all of its parts have been dropped as well.
+    /// Waits for `phase`. Never completes if the app was dropped, which also drops its tasks.
     async fn reached(&self, phase: Phase) {
         let mut phases = self.0.clone();
         if phases.wait_for(|now| *now >= phase).await.is_err() {

@@ -1,6 +1,5 @@
-//! How a session ends: the client closes, the broker sends it away, or the connection is lost.
-//! `shutdown` has the times of a client that closes, and `reconnect` has what the next session
-//! takes over.
+//! Ends a session on close, GOAWAY or disconnect. `shutdown` holds the closing deadlines, and
+//! `reconnect` the state for the next session.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,14 +17,14 @@ use crate::settlement::{Note, Say, Settlement};
 use crate::shared::{AnyBuffer, Command};
 use crate::shutdown::{Close, Shutdown};
 
-/// Why a session ended well.
+/// The reason for a graceful end of a session.
 #[derive(Debug)]
 pub(crate) enum Exit {
     /// Closed by this side, everything confirmed.
     Closed,
     /// Closed by this side, and the broker did not confirm everything in time.
     Unconfirmed,
-    /// The broker asked to go; perhaps it said where.
+    /// The broker asked the client to disconnect, and may have named the new leader.
     GoAway { leader: Option<String> },
 }
 
@@ -54,8 +53,8 @@ impl Session {
         }
     }
 
-    /// The connection is gone: tells everybody who cannot be helped, and hands on what the next
-    /// session can still do.
+    /// Handles a disconnect. Fails work that cannot be retried and returns the rest for the next
+    /// session.
     pub(crate) fn lost(mut self, now: Instant) -> Resumable {
         if self.leases.held() > 0 {
             self.shared.log.warn(format_args!(
@@ -67,8 +66,7 @@ impl Session {
         }
         let mut sent: Vec<Sent> = self.sent.into_values().collect();
         sent.sort_by_key(|sent| sent.end);
-        // Somebody is told below that it was not confirmed, or a message may come again that was
-        // acknowledged.
+        // Either a caller receives an error below, or an acknowledged message may be redelivered.
         let unconfirmed = self.unconfirmed_ack
             || sent.iter().any(|sent| matches!(sent.what, What::Publish(..) | What::Note(_)));
         let mut batches: Vec<(Arc<PublishQueue>, Batch)> = Vec::new();
@@ -81,7 +79,7 @@ impl Session {
                 What::Request(request) if !maybe_stored || request.may_repeat => {
                     self.resumable.requests.insert(request.id, request);
                 }
-                // Whoever does not wait any more needs no answer, here and below.
+                // The caller may have stopped waiting, so send errors are ignored.
                 What::Request(request) if self.agreed.cluster && request.opcode == Opcode::Call => {
                     let text = "the leader changed, or the connection to it was lost, while the \
                         call was under way; whether it ran is not known";
@@ -105,7 +103,7 @@ impl Session {
             }
         }
         put_back(batches, &mut self.resumable.publish_queues);
-        // Frames without a reply speak of things that ended with the connection.
+        // These commands refer to state that ended with the connection.
         self.resumable.commands.retain(|command| !matches!(command, Command::Post { .. }));
         if let Some(shutdown) = self.resumable.shutdown.as_mut().filter(|_| unconfirmed) {
             shutdown.lose();
@@ -165,7 +163,7 @@ impl Session {
         self.resumable.shutdown.is_some()
     }
 
-    /// The client takes nothing more, and the program may finish what it has.
+    /// Stops receiving messages while the program finishes its current work.
     pub(super) fn start_closing(&mut self, close: Close) {
         if !self.resumable.begin_closing(close, Instant::now()) {
             return;
@@ -178,8 +176,8 @@ impl Session {
         }
     }
 
-    /// When the program has finished, or its time is over: gives back what is left, and takes no
-    /// more orders.
+    /// Returns remaining messages and closes the inbox once the program is idle or the grace period
+    /// ends.
     pub(super) fn finish_work(&mut self) {
         let Some(shutdown) = &mut self.resumable.shutdown else { return };
         let expecting = self
@@ -199,7 +197,7 @@ impl Session {
         self.cancel_waiting(&[Opcode::Call]);
     }
 
-    /// Has the broker confirm all that a closing client had to say.
+    /// Asks the broker to confirm a closing client's settlements.
     pub(super) fn confirm_all(&mut self) {
         if self.confirmed || !self.resumable.shutdown.as_ref().is_some_and(Shutdown::has_ended_work)
         {
@@ -213,7 +211,7 @@ impl Session {
             return;
         }
         if self.unconfirmed {
-            // A confirmation of nothing confirms what was said before it.
+            // An empty confirmed ack acts as a barrier for all earlier settlements.
             self.say(Note {
                 say: Say::Settle(Settlement::Ack),
                 leases: Vec::new(),
@@ -224,7 +222,7 @@ impl Session {
         self.confirmed = true;
     }
 
-    /// Cancels what waits for others than the broker, of those opcodes.
+    /// Cancels pending requests with these opcodes.
     fn cancel_waiting(&mut self, opcodes: &[Opcode]) {
         let waiting = |sent: &Sent| matches!(&sent.what, What::Request(request) if opcodes.contains(&request.opcode));
         let ids: Vec<u32> =

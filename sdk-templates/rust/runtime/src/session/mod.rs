@@ -1,12 +1,11 @@
-//! One connection, from HELLO_ACK to its end, without its socket: turns work into bytes to write
+//! The protocol state machine of one connection after the handshake. It turns commands into bytes
 //! and frames into results.
 //!
-//! Time is an argument and sockets are the `connection`'s, so that every rule here can be tested
-//! without either. What outlives a connection (open subscriptions, work that was never written)
-//! leaves as [`Resumable`] and enters the next session.
+//! It takes the time as an argument and leaves I/O to `connection`, so it can be tested in
+//! isolation. Subscriptions and unsent work pass to the next session in [`Resumable`].
 //!
-//! This file has the state, the clock and the commands. Read on in `receive`, `publishes`,
-//! `subscriptions` and `ending`.
+//! This file has the state, the clock and the commands. See `receive`, `publishes`, `subscriptions`
+//! and `ending`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -36,34 +35,33 @@ mod subscriptions;
 
 pub(crate) use ending::Exit;
 
-/// Bytes that may wait for the socket before publishes and requests are left where whoever gives
-/// them up can take them back.
+/// The output buffer limit. Beyond it, publishes and requests stay queued, where they can still be
+/// cancelled.
 const OUT_BYTES_MAX: usize = 1024 * 1024;
 
-/// How often a publish or request is sent again after `overloaded` before the caller gets to know.
+/// The maximum number of retries after `overloaded`.
 const OVERLOADED_RETRIES_MAX: u32 = 10;
 
-/// How long to wait after `overloaded` when the broker does not say.
+/// The retry delay after `overloaded` if the broker suggests none.
 const OVERLOADED_PAUSE: Duration = Duration::from_millis(50);
 
-/// How long the last word to a broker that said GOAWAY may take.
+/// The time allowed for the final writes after GOAWAY.
 const LAST_WORD_LIMIT: Duration = Duration::from_secs(1);
 
-/// How long a node of a cluster may be silent, while something is expected of it, before it is
-/// asked whether it is there.
+/// How long a cluster node may be silent with work pending before it is probed.
 const ASK_AFTER: Duration = Duration::from_secs(1);
 
-/// What HELLO_ACK settled.
+/// The parameters negotiated in the handshake.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Agreed {
     pub(crate) max_frame_bytes: u32,
     /// PUBLISH frames that may be unanswered.
     pub(crate) window_requests: usize,
-    /// Bytes of them.
+    /// The maximum total size of unanswered PUBLISH frames.
     pub(crate) window_bytes: usize,
-    /// After so long without a word this side sends a heartbeat.
+    /// The idle time after which the client sends a heartbeat.
     pub(crate) heartbeat: Duration,
-    /// After so long without a word from the broker it counts as dead.
+    /// The silence after which the broker is considered dead.
     pub(crate) silence: Duration,
     /// The broker is a node of a cluster, so that another one may take over.
     pub(crate) cluster: bool,
@@ -88,33 +86,33 @@ pub(crate) struct Session {
     publishing_bytes: usize,
     /// Leases have been settled without asking for a confirmation since the last one.
     unconfirmed: bool,
-    /// One of them was acknowledged.
+    /// Whether the unconfirmed settlements include an ack.
     unconfirmed_ack: bool,
-    /// Work that waits for a time.
+    /// Delayed retries and their due times.
     later: Vec<(Instant, Later)>,
-    /// Handlers that wait for this task, and how many bytes must be written for each. `None`: all
-    /// up to the settlements that are noted.
+    /// Handlers waiting for this task, each with the stream offset that must be written first.
+    /// `None` stands for the end of the queued settlements.
     turns: Vec<(Option<u64>, oneshot::Sender<()>)>,
     heard_at: Instant,
     said_at: Instant,
-    /// The question who is in the cluster.
+    /// The request id of the latest cluster status probe.
     question: Option<u32>,
-    /// Nothing was heard since it was asked.
+    /// Whether no frame has arrived since that probe.
     unanswered: bool,
-    /// Where the other nodes of the cluster serve clients, if they lead.
+    /// The client addresses of the other cluster nodes.
     others: Vec<String>,
     phase: Phase,
-    /// The client closes, and the broker has confirmed all that it was told.
+    /// Whether the broker has confirmed everything during shutdown.
     confirmed: bool,
-    /// The broker does not lead any more; perhaps it said who does.
+    /// Set when the node loses leadership. Holds the new leader's address, if known.
     deposed: Option<Option<String>>,
 }
 
 /// A correlated frame that has not been answered.
 #[derive(Debug)]
 struct Sent {
-    /// Where it ends in the stream of bytes: unless that much has been written, the broker cannot
-    /// have acted on it.
+    /// The frame's end offset in the output stream. The broker cannot have acted on it until that
+    /// many bytes are written.
     end: u64,
     what: What,
 }
@@ -138,11 +136,12 @@ enum Later {
 #[derive(Debug)]
 enum Phase {
     Running,
-    /// The broker said GOAWAY: nothing new, and away when all is answered or at that time.
+    /// GOAWAY was received. The session starts no new requests and ends when it is idle or at
+    /// `until`.
     Draining {
         until: Instant,
         leader: Option<String>,
-        /// The time was over, and leases that were still held have been given back.
+        /// Whether the deadline passed and the remaining leases were released.
         given_back: bool,
     },
 }
@@ -200,16 +199,15 @@ impl Session {
         session
     }
 
-    /// A node that is paused or cut off closes no connection. Any frame is an answer, and this one
-    /// also says where the others are.
+    /// Probes the node, since a suspended or partitioned node does not close its connections. Any
+    /// frame proves liveness, and the reply also lists the other nodes.
     fn ask_who_is_there(&mut self) {
         let id = self.shared.next_request();
         self.put(Opcode::ClusterStatus, Some(id), &wire::ClusterStatus {});
         (self.question, self.unanswered) = (Some(id), true);
     }
 
-    /// When that must be asked next; `None`: nothing is expected of the broker, or it is asked
-    /// already.
+    /// Returns when the next probe is due, or `None` if the session is idle or a probe is pending.
     fn asks_at(&self) -> Option<Instant> {
         let expects = !self.sent.is_empty() || !self.resumable.open.is_empty();
         let asks = self.agreed.cluster
@@ -231,7 +229,7 @@ impl Session {
         Ok(())
     }
 
-    /// Where another leader may be, while this one does not answer.
+    /// Returns the other nodes' addresses while the current node is unresponsive.
     pub(crate) fn successors(&self) -> Option<&[String]> {
         (self.unanswered && !self.others.is_empty()).then_some(&self.others)
     }
@@ -247,14 +245,12 @@ impl Session {
         self.said_at = now;
     }
 
-    /// Picks up what has been left to be asked, published and settled, as far as the connection
-    /// takes it.
+    /// Encodes pending requests, publishes and settlements, up to the connection's limits.
     pub(crate) fn pump(&mut self) {
         let (commands, publish_queues) = self.shared.take();
         self.resumable.commands.extend(commands);
         self.resumable.publish_queues.extend(publish_queues);
-        // An UNSUBSCRIBE comes before what it gives back, which the subscription would get again
-        // otherwise.
+        // Send UNSUBSCRIBE before releasing messages, or the subscription would receive them again.
         self.obey_commands();
         self.finish_work();
         self.say_notes();
@@ -266,7 +262,7 @@ impl Session {
         self.confirm_all();
     }
 
-    /// Everything that was due is done: lets the handlers begin that waited for that.
+    /// Resumes the handlers whose awaited writes have completed.
     pub(crate) fn end_turns(&mut self) {
         self.turns.retain(|(end, _)| end.is_none_or(|end| end > self.written));
     }
@@ -289,7 +285,7 @@ impl Session {
         deadline
     }
 
-    /// Does what the time demands.
+    /// Runs due timers: heartbeats, lease renewals and retries.
     ///
     /// # Errors
     /// When the broker has been silent for too long.
@@ -304,8 +300,7 @@ impl Session {
             && now >= *until
         {
             (*until, *given_back) = (now + LAST_WORD_LIMIT, true);
-            // That the broker goes is no failed attempt, which it would be if the connection just
-            // ended.
+            // Release explicitly, because a plain disconnect would count as a failed attempt.
             self.leases.release_all();
         }
         self.sweep_leases(now);
@@ -329,7 +324,7 @@ impl Session {
             self.ask_who_is_there();
         }
         if now >= self.said_at + self.agreed.heartbeat {
-            // A socket that takes nothing is not helped by more.
+            // Skip the heartbeat if the socket is already backed up.
             if self.out.is_empty() {
                 self.put(Opcode::Heartbeat, None, &wire::Heartbeat {});
             }
@@ -412,7 +407,7 @@ impl Session {
         }
     }
 
-    /// Writes what is asked for, as far as the buffer allows.
+    /// Encodes pending requests until the buffer is full.
     fn send_requests(&mut self) {
         while self.out.len() < OUT_BYTES_MAX && !matches!(self.phase, Phase::Draining { .. }) {
             let Some((_, request)) = self.resumable.requests.pop_first() else {
@@ -455,7 +450,7 @@ impl Session {
         let Some(What::Request(request)) = self.sent.get(&id).map(|sent| &sent.what) else {
             return;
         };
-        // What does not wait is answered by the time a cancellation could arrive.
+        // Other requests complete before a cancellation could arrive.
         let may_wait = request.may_wait();
         self.sent.remove(&id);
         if may_wait {
@@ -479,7 +474,7 @@ impl Session {
         self.sent.insert(id, Sent { end: self.queued, what });
     }
 
-    /// The broker has answered it.
+    /// Removes an answered request from the pending set.
     fn forget(&mut self, id: u32) -> Option<Sent> {
         let sent = self.sent.remove(&id)?;
         if let Some(shutdown) = &mut self.resumable.shutdown {

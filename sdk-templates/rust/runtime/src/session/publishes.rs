@@ -43,7 +43,8 @@ impl Session {
         }
     }
 
-    /// What of a batch this broker understands; the rest is told. An atomic batch stays whole.
+    /// Fails the messages that this broker does not support and returns the rest. An atomic batch
+    /// stays whole.
     fn supported(&self, batch: Batch) -> Option<Batch> {
         let batch = self.without(
             batch,
@@ -95,7 +96,8 @@ impl Session {
         let bytes = publish_frame::payload_len(&publish_queue, &batch);
         if bytes + 4 > self.agreed.max_frame_bytes as usize {
             let text = format!(
-                "a publish of {bytes} bytes is over the broker's frame limit; send less at once"
+                "a publish of {bytes} bytes exceeds the broker's frame limit; send a smaller \
+                 message or batch"
             );
             resolve_all(&self.shared, &batch, &Error::local(ErrorCode::MessageTooLarge, text));
             return;

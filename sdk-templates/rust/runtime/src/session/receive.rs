@@ -1,5 +1,4 @@
-//! Frames that arrive: each goes to the request that it answers, or to the part of the session that
-//! it concerns.
+//! Dispatches incoming frames to pending requests and subscriptions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,14 +18,14 @@ use crate::reconnect::{answer, fail_note, resolve_all};
 use crate::request::Reply;
 use crate::settlement::{Note, Say};
 
-/// How long after GOAWAY what is in flight may take.
+/// The time allowed for in-flight work after GOAWAY.
 const DRAIN_LIMIT: Duration = Duration::from_secs(5);
 
 impl Session {
-    /// Takes a frame in.
+    /// Processes an incoming frame.
     ///
     /// # Errors
-    /// When the frame makes no sense: the connection cannot be trusted any further.
+    /// Fails on a protocol violation. The connection must then be closed.
     pub(crate) fn receive(&mut self, frame: Frame, now: Instant) -> Result<(), Error> {
         (self.heard_at, self.unanswered) = (now, false);
         let Some(opcode) = Opcode::from_u8(frame.opcode) else {
@@ -123,14 +122,14 @@ impl Session {
         }
     }
 
-    /// Nobody waits for the answer to a handler's ack, so the log says what became of its result.
+    /// Logs a refused result, since no caller awaits a handler's ack.
     fn log_refused_result(&self, note: &Note, error: &Error) {
         if matches!(note.say, Say::Result(_)) {
             self.shared.log.warn(format_args!("the broker refused a result: {error}"));
         }
     }
 
-    /// Messages that nobody fetches any more go back uncounted.
+    /// Releases the messages of a cancelled fetch.
     fn on_orphan(&mut self, frame: Frame, now: Instant) -> Result<(), Error> {
         if frame.opcode == Opcode::Fetched as u8 {
             self.leases.release_fetched(&frame.payload, now)?;
@@ -199,7 +198,7 @@ impl Session {
                 }
                 error => {
                     self.shared.log.warn(format_args!(
-                        "the broker refused a frame that wants no answer: {error}"
+                        "the broker refused a fire-and-forget request: {error}"
                     ));
                     Ok(())
                 }
@@ -209,7 +208,7 @@ impl Session {
 
     fn on_go_away(&mut self, frame: Frame, now: Instant) -> Result<(), Error> {
         let go_away: wire::GoAway = decode(frame)?;
-        debug!(reason = go_away.reason, leader = go_away.leader, "the broker says GOAWAY");
+        debug!(reason = go_away.reason, leader = go_away.leader, "received GOAWAY from the broker");
         if matches!(self.phase, Phase::Running) {
             let leader = (!go_away.leader.is_empty()).then_some(go_away.leader);
             self.phase = Phase::Draining { until: now + DRAIN_LIMIT, leader, given_back: false };
@@ -217,10 +216,10 @@ impl Session {
         Ok(())
     }
 
-    /// The broker does not lead any more: whatever it had been asked may be done or not, and
-    /// another connection is to be asked.
+    /// Ends the session because the node lost leadership. Pending requests may or may not have been
+    /// applied.
     pub(super) fn depose(&mut self, said: &Error) {
-        debug!(%said, "the broker does not lead any more");
+        debug!(%said, "the broker is no longer the leader");
         self.deposed =
             Some(said.refusal().and_then(|refusal| refusal.detail("leader")).map(str::to_owned));
     }

@@ -20,7 +20,7 @@ use crate::shared::AnyBuffer;
 use crate::shutdown::Shutdown;
 use crate::{feature, filters};
 
-/// How long a subscription waits before it tries again what the broker could not do just then.
+/// The delay before resubscribing after a temporary error.
 const RESUBSCRIBE_PAUSE: Duration = Duration::from_secs(1);
 
 impl Session {
@@ -73,8 +73,8 @@ impl Session {
         }
     }
 
-    /// A caller is told; a subscription that was open before tries again what the broker cannot do
-    /// just now, and else ends.
+    /// Handles a refused CONSUME. An initial subscribe returns the error. A resubscribe retries
+    /// temporary errors and ends on others.
     pub(super) fn on_consume_refused(&mut self, number: u32, error: Error, now: Instant) {
         let Some(opened) = self.resumable.open.get_mut(&number) else {
             return;
@@ -108,11 +108,11 @@ impl Session {
         };
         opened.ending = true;
         if let AnyBuffer::Deliveries(buffer) = &opened.open.buffer {
-            // Calls that are on their way are answered; their buffer ends when the broker has
-            // agreed.
+            // Call buffers stay open until the broker confirms, so that calls in transit are
+            // answered.
             buffer.end(None);
         }
-        // What is given back is said lease by lease, since some of it costs an attempt.
+        // Return leases individually, because only some of them use up an attempt.
         self.leases.leave_subscription(number, keep_leases);
         let id = self.shared.next_request();
         self.put(
@@ -123,7 +123,7 @@ impl Session {
         self.remember(id, What::Unsubscribe(number, reply));
     }
 
-    /// Nothing more comes for it.
+    /// Removes the subscription and closes its buffer.
     pub(super) fn forget_subscription(&mut self, number: u32) {
         if let Some(opened) = self.resumable.open.remove(&number) {
             opened.open.buffer.end(None);
@@ -168,7 +168,7 @@ impl Session {
                 );
                 buffer.push(deliveries.into_iter(), next_position);
             }
-            // They crossed an UNSUBSCRIBE.
+            // These messages were sent before the broker saw UNSUBSCRIBE.
             None => deliveries.into_iter().for_each(|delivery| drop(delivery.release())),
         }
         Ok(())
@@ -192,15 +192,14 @@ impl Session {
         let opened = self.resumable.open.get(&call.subscription);
         let buffer = opened.map(|opened| &opened.open.buffer);
         if self.resumable.shutdown.as_ref().is_some_and(Shutdown::has_ended_work) {
-            // Nobody can answer by way of the inbox any more.
+            // The inbox is closed, so decline the call directly.
             self.put(Opcode::CallResponse, None, &call::not_started(call.call_id));
             return Ok(());
         }
         let call = Call::new(call, Arc::downgrade(&self.shared), now);
         let unwanted = match buffer {
             Some(AnyBuffer::Calls(buffer)) => {
-                // The broker has given the places of those to others. Their handlers never see
-                // them.
+                // Drop expired calls. The broker has already reused their slots.
                 buffer.retain(|call| !call.remaining().is_zero());
                 buffer.offer(call)
             }
@@ -212,7 +211,7 @@ impl Session {
         Ok(())
     }
 
-    /// Renews the leases that are due, and says which ones have run out.
+    /// Renews due leases and logs expired ones.
     pub(super) fn sweep_leases(&mut self, now: Instant) {
         for (subscription, ran_out) in self.leases.sweep(now) {
             let buffer = subscription
@@ -225,7 +224,7 @@ impl Session {
                 RanOut::AfterMaxLease => "after max_lease",
                 RanOut::BeforeRenewal => {
                     "before the client could renew it, because the runtime was blocked or the \
-                     process stood still"
+                     process was suspended"
                 }
             };
             self.shared.log.warn(format_args!(

@@ -1,5 +1,4 @@
-//! The messages that a [`StandIn`](super::StandIn) has taken, and where each stands. It knows no
-//! connection, and no time passes.
+//! The message store of a [`StandIn`](super::StandIn). It does not simulate time.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -16,7 +15,7 @@ use crate::wire_time::epoch_millis;
 
 #[derive(Debug, Default)]
 pub(super) struct Kept {
-    /// In the order of their publishes. The place is the position.
+    /// In publish order. The index is the sequence number.
     messages: Vec<Stored>,
 }
 
@@ -26,7 +25,7 @@ struct Stored {
     outgoing: Outgoing,
     published_at: SystemTime,
     stage: Stage,
-    /// The place of the message that waits for this part, and the part's index.
+    /// The index of the message that waits for this part, and the part's index.
     part_of: Option<(usize, u32)>,
     /// For each part that this message waits for: whether it was acknowledged, once it has ended.
     parts: Vec<Option<bool>>,
@@ -93,7 +92,7 @@ impl Kept {
             .collect()
     }
 
-    /// The place of the delayed message of a queue that has this delay key or this id.
+    /// The index of the delayed message of a queue that has this delay key or this id.
     fn holder(&self, queue: &str, delay_key: Option<&str>, id: Option<MessageId>) -> Option<usize> {
         if delay_key.is_none() && id.is_none() {
             return None;
@@ -106,7 +105,7 @@ impl Kept {
         })
     }
 
-    /// Removes that message. Says whether there was one.
+    /// Removes that message. Returns whether there was one.
     pub(super) fn remove(
         &mut self,
         queue: &str,
@@ -118,7 +117,7 @@ impl Kept {
         true
     }
 
-    /// The place of the message that makes a publish a duplicate: by its unique key, or because it
+    /// The index of the message that makes a publish a duplicate: by its unique key, or because it
     /// waits for the same parts.
     fn original(&self, outgoing: &Outgoing) -> Option<usize> {
         let flow = outgoing.message.options.flow()?;
@@ -136,7 +135,7 @@ impl Kept {
             .filter(|place| self.messages[*place].waits_for() == Some(parts))
     }
 
-    /// The place of the message that waits for a part; `None`: the part is late.
+    /// The index of the message that waits for a part. `None` if the part is late.
     fn bind(
         &self,
         own_queue: &str,
@@ -199,7 +198,7 @@ impl Kept {
         wire::PublishResult { replaced, late, ..self.messages[place].receipt(place) }
     }
 
-    /// Begins the messages that wait in a queue: the place of each, and what its worker gets.
+    /// Marks a queue's waiting messages as started and returns their indexes and parcels.
     pub(super) fn begin(&mut self, queue: &str) -> Vec<(usize, Parcel)> {
         let mut begun = Vec::new();
         for (place, stored) in self.messages.iter_mut().enumerate() {

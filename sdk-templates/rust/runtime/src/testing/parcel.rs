@@ -19,7 +19,7 @@ use crate::wire_time::epoch_millis;
 use crate::worker::States;
 use crate::worker::ctx::Ctx;
 
-/// A message on its way to a worker: a payload, and what a delivery says beside it.
+/// A test message: a payload and its delivery metadata.
 #[derive(Debug, Clone)]
 #[must_use = "a parcel is nothing until it is delivered"]
 pub struct Parcel {
@@ -38,12 +38,12 @@ pub struct Parcel {
 }
 
 impl Parcel {
-    /// A message, encoded as a publisher would.
+    /// Creates a parcel by encoding `message`.
     pub fn of(message: &impl prost::Message) -> Parcel {
         Parcel::raw(message.encode_to_vec())
     }
 
-    /// A payload as it is, such as one that does not decode.
+    /// Creates a parcel from raw bytes, for example to test an undecodable payload.
     pub fn raw(payload: impl Into<Bytes>) -> Parcel {
         Parcel {
             payload: payload.into(),
@@ -60,25 +60,25 @@ impl Parcel {
         }
     }
 
-    /// Its id. Default: all zero.
+    /// Sets the message id. Defaults to all zeros.
     pub fn id(mut self, id: MessageId) -> Parcel {
         self.id = id;
         self
     }
 
-    /// Its position in the queue. Default: 0.
+    /// Sets the position in the queue. Defaults to 0.
     pub fn seq(mut self, seq: u64) -> Parcel {
         self.seq = seq;
         self
     }
 
-    /// Which delivery it is. Default: 1, the first.
+    /// Sets the attempt number. Defaults to 1.
     pub fn attempt(mut self, attempt: u32) -> Parcel {
         self.attempt = attempt;
         self
     }
 
-    /// When it was published, in whole milliseconds. Default: now.
+    /// Sets the publish time, with millisecond resolution. Defaults to now.
     pub fn published_at(mut self, time: SystemTime) -> Parcel {
         self.published_at = time;
         self
@@ -90,43 +90,43 @@ impl Parcel {
         self
     }
 
-    /// The version of the contract that it was accepted under. Default: 0, none.
+    /// Sets the contract version. Defaults to 0, meaning no contract.
     pub fn schema_version(mut self, version: u32) -> Parcel {
         self.schema_version = version;
         self
     }
 
-    /// Its ordering key. Default: none.
+    /// Sets the ordering key. Unset by default.
     pub fn ordering_key(mut self, key: impl Into<String>) -> Parcel {
         self.ordering_key = Some(key.into());
         self
     }
 
-    /// Its lane. Default: none.
+    /// Sets the lane. Unset by default.
     pub fn lane(mut self, lane: impl Into<String>) -> Parcel {
         self.flow.lane = Some(lane.into());
         self
     }
 
-    /// Its priority. Default: 4.
+    /// Sets the priority. Defaults to 4.
     pub fn priority(mut self, priority: u8) -> Parcel {
         self.flow.priority = Some(priority);
         self
     }
 
-    /// Its delay key. Default: none.
+    /// Sets the delay key. Unset by default.
     pub fn delay_key(mut self, key: impl Into<String>) -> Parcel {
         self.flow.delay_key = Some(key.into());
         self
     }
 
-    /// Messages that retention removed before it. Default: 0.
+    /// Sets the number of preceding messages that retention deleted. Defaults to 0.
     pub fn skipped(mut self, messages: u64) -> Parcel {
         self.skipped = messages;
         self
     }
 
-    /// It has waited for parts, which have ended like this. Default: it has not.
+    /// Makes this a fan-in message whose parts had these outcomes.
     pub fn parts(self, acknowledged: u32, failed: u32, missing: u32) -> Parcel {
         let count = acknowledged.saturating_add(failed).saturating_add(missing);
         let numbers = [
@@ -140,7 +140,7 @@ impl Parcel {
             .fold(self, |parcel, (name, number)| parcel.header(name, number.to_string()))
     }
 
-    /// What a handler would be told of it, for calling the handler directly.
+    /// Builds the [`Ctx`] for this message, for calling a handler directly.
     #[must_use]
     pub fn ctx(self) -> Ctx {
         let (_, stop) = Stopper::new();

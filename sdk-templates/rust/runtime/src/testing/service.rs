@@ -22,7 +22,7 @@ impl TestService {
         TestService { methods: server.methods(), timeout: TIMEOUT_DEFAULT, headers: Headers::new() }
     }
 
-    /// How long callers wait. Default: 30 s. It is told to the handler, nobody looks at a clock.
+    /// Sets the call timeout that the handler sees. It is not enforced. Defaults to 30 s.
     pub fn within(mut self, timeout: Duration) -> TestService {
         self.timeout = timeout;
         self
@@ -34,7 +34,7 @@ impl TestService {
         self
     }
 
-    /// The queues that it serves, one for each method.
+    /// Returns the service's queues, one per method.
     pub fn queues(&self) -> impl Iterator<Item = &'static str> {
         self.methods.iter().map(Method::queue)
     }
@@ -43,10 +43,10 @@ impl TestService {
     /// `internal`, as a caller would see it.
     ///
     /// # Errors
-    /// What the caller would get instead of a reply.
+    /// Returns the error that a real caller would receive.
     ///
     /// # Panics
-    /// When the service has no such method, or its reply is not a `Rep`.
+    /// Panics if the service has no such method or the reply does not decode as `Rep`.
     pub async fn call<Rep: prost::Message + Default>(
         &self,
         queue: &str,
@@ -64,7 +64,10 @@ impl TestService {
         let reply = method.answer(request.encode_to_vec().into(), info, &Log::new(false)).await?;
         match Rep::decode(reply) {
             Ok(reply) => Ok(reply),
-            Err(error) => panic!("the reply of {queue} is not what the test takes it for: {error}"),
+            Err(error) => panic!(
+                "the reply of {queue} does not decode as the expected type: \
+                {error}"
+            ),
         }
     }
 }

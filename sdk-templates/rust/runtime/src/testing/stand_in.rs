@@ -1,6 +1,5 @@
-//! What stands in for a broker when a program publishes, calls or waits for a result. It keeps
-//! every publish (`kept`), has services answer calls, and gives messages to the workers that the
-//! test has named.
+//! An in-memory fake broker. It stores publishes (`kept`), routes calls to services and delivers
+//! messages to test workers.
 
 use std::io;
 use std::sync::Arc;
@@ -33,7 +32,16 @@ use crate::worker::attempt::caught;
 /// Bytes that wait between client and stand-in before a writer waits.
 const STREAM_BYTES: usize = 64 * 1024;
 
-/// Stands in for a broker, for handlers that hold a client: to publish, and to call services.
+/// An in-memory fake broker for testing code that publishes messages or calls services.
+///
+/// ```no_run
+/// # async fn example() -> Result<(), qwerq::Error> {
+/// let (client, outbox) = qwerq::testing::StandIn::new().connect().await;
+/// client.publish("orders", qwerq::Message::new("hello")).await?;
+/// assert_eq!(outbox.published()[0].queue, "orders");
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Default)]
 #[must_use = "nobody is connected to it before `connect`"]
 pub struct StandIn {
@@ -41,7 +49,7 @@ pub struct StandIn {
     workers: Vec<TestWorker>,
 }
 
-/// What was published to a [`StandIn`].
+/// The messages published to a [`StandIn`].
 #[derive(Debug, Clone, Default)]
 pub struct Outbox(Arc<Unpoisoned<Kept>>);
 
@@ -49,22 +57,21 @@ pub struct Outbox(Arc<Unpoisoned<Kept>>);
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Outgoing {
-    /// The queue that it went to.
+    /// The destination queue.
     pub queue: String,
-    /// Payload, headers, keys.
+    /// The payload and publish options.
     pub message: Message,
 }
 
 impl Outbox {
-    /// What was published so far, in order. A publish that returned is in it, unless it was a
-    /// duplicate.
+    /// Returns all messages published so far, in order, excluding duplicates.
     #[must_use]
     pub fn published(&self) -> Vec<Outgoing> {
         self.0.lock().published()
     }
 
-    /// The delayed messages that were neither replaced nor cancelled, in order. Time does not pass,
-    /// so only the end of its parts makes one due.
+    /// Returns the delayed messages that were neither replaced nor cancelled, in order. Delays
+    /// never elapse in a stand-in, but a fan-in message becomes due when its parts finish.
     #[must_use]
     pub fn delayed(&self) -> Vec<Outgoing> {
         self.0.lock().delayed()
@@ -72,10 +79,10 @@ impl Outbox {
 }
 
 impl Outgoing {
-    /// The message as a consumer would read it.
+    /// Decodes the payload as `M`.
     ///
     /// # Errors
-    /// When the payload is no such message.
+    /// Fails if the bytes are not a valid encoding of the expected type.
     pub fn decode<M: prost::Message + Default>(&self) -> Result<M, prost::DecodeError> {
         M::decode(self.message.payload.clone())
     }
@@ -110,30 +117,30 @@ impl Outgoing {
 }
 
 impl StandIn {
-    /// Takes publishes; calls find nobody.
+    /// Creates a stand-in that accepts publishes and has no services or workers.
     pub fn new() -> StandIn {
         StandIn::default()
     }
 
-    /// Has a service answer calls.
+    /// Adds a service that answers calls.
     pub fn service(mut self, server: impl Serve) -> StandIn {
         self.methods.extend(server.methods());
         self
     }
 
-    /// Has a worker handle what is published to its queue, with all attempts. These messages then
-    /// get a status and a result, and end as parts. The stand-in knows no groups, so only the first
-    /// worker of a queue gets messages.
+    /// Adds a worker that handles messages published to its queue, including retries. Those
+    /// messages get a status and a result, and count toward fan-in. The stand-in has no groups, so
+    /// only a queue's first worker receives messages.
     pub fn worker(mut self, worker: TestWorker) -> StandIn {
         self.workers.push(worker);
         self
     }
 
-    /// A client of it, and where its publishes are found. Whatever is no publish, cancel, status or
-    /// call is refused as `unsupported`.
+    /// Returns a connected client and the outbox that records its publishes. Requests other than
+    /// publish, cancel, message status and call fail with `unsupported`.
     ///
     /// # Panics
-    /// Never: nothing can keep it from connecting.
+    /// Does not panic in practice, because the in-memory connection cannot fail.
     pub async fn connect(self) -> (Client, Outbox) {
         let (outbox, methods) = (Outbox::default(), Arc::new(self.methods));
         let workers: Arc<[TestWorker]> = self.workers.into();
@@ -235,7 +242,7 @@ impl Connection {
             Opcode::Heartbeat | Opcode::Cancel => {}
             _ => {
                 let text = format!(
-                    "what stands in for a broker in tests takes publishes and calls, not {}",
+                    "the test stand-in supports publishes and calls, not {}",
                     opcode.name()
                 );
                 say(out, Opcode::Error, id, &ErrorCode::Unsupported.with(text));
@@ -260,7 +267,7 @@ impl Connection {
         }
     }
 
-    /// Answers beside the connection, since a handler may call while it is called.
+    /// Handles a call in a separate task, since its handler may make further calls.
     fn call(&self, call: wire::Call, id: Option<u32>, out: Out) {
         let Some(method) = self.methods.iter().find(|method| method.queue() == call.queue).cloned()
         else {
@@ -292,7 +299,7 @@ fn work(outbox: &Outbox, workers: &Arc<[TestWorker]>) {
         for (place, parcel) in begun {
             let (outbox, workers) = (outbox.clone(), Arc::clone(workers));
             tokio::spawn(async move {
-                // A worker without its state panics. Whoever waits for the message learns that.
+                // A worker with missing state panics. Report that as the message's failure.
                 let ended = caught(workers[number].deliver_until_settled(parcel)).await;
                 let (mut attempts, fate) =
                     ended.unwrap_or_else(|panic| (Vec::new(), Fate::Rejected(panic)));

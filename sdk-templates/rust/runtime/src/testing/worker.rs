@@ -13,10 +13,10 @@ use crate::worker::attempt::{self, End};
 use crate::worker::failure::Failure;
 use crate::worker::{Consumer, States, Worker};
 
-/// Attempts that a queue makes when nobody says; the broker's default.
+/// The broker's default `max_deliveries`.
 const MAX_DELIVERIES_DEFAULT: u32 = 5;
 
-/// A message that is snoozed more often would be snoozed for ever, since no time passes.
+/// A message that is snoozed more often would be snoozed forever, since no time passes.
 const SNOOZES_MAX: usize = 1000;
 
 /// The group of a consumer that names none.
@@ -33,16 +33,16 @@ pub struct TestWorker {
     stop: Stop,
 }
 
-/// What a worker made of one delivery.
+/// The outcome of one delivery to a test worker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Handled {
-    /// What the broker would be told: ack, nack with its delay and reason, snooze with its delay,
-    /// or reject with its reason. An app also puts the type of an error in front of the reason.
+    /// The settlement that would be sent to the broker. A real app also prefixes the reason with
+    /// the error's type name.
     pub settlement: Settlement,
-    /// The handler panicked; the text is in the reason.
+    /// Whether the handler panicked. The settlement's reason contains the panic message.
     pub panicked: bool,
-    /// The payload was not the handler's message, so the handler was not called.
+    /// Whether the payload failed to decode, so the handler was not called.
     pub undecodable: bool,
     /// Every report of progress, in order. A broker gets only a few a second.
     pub progress: Vec<Progress>,
@@ -51,23 +51,23 @@ pub struct Handled {
 }
 
 impl Handled {
-    /// The result as [`ResultQueue::wait`](crate::ResultQueue::wait) would give it.
+    /// Decodes the handler's result, as [`ResultQueue::wait`](crate::ResultQueue::wait) would.
     ///
     /// # Errors
-    /// When it is no such message.
+    /// Fails if the bytes are not a valid encoding of the expected type.
     pub fn decode<R: prost::Message + Default>(&self) -> Result<Option<R>, prost::DecodeError> {
         self.result.clone().map(R::decode).transpose()
     }
 }
 
-/// What became of a message in the end.
+/// The final outcome of a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fate {
-    /// Acknowledged.
+    /// A consumer acknowledged the message.
     Acked,
-    /// Given up by the worker, with its reason.
+    /// The worker rejected the message with this reason.
     Rejected(String),
-    /// Given up by the queue after its `max_deliveries`, with the last attempt's reason.
+    /// The message reached `max_deliveries`. Holds the last attempt's error.
     OutOfAttempts(String),
 }
 
@@ -83,10 +83,10 @@ impl TestWorker {
         }
     }
 
-    /// Something that handlers share; see [`App::state`](crate::App::state).
+    /// Registers shared state; see [`App::state`](crate::App::state).
     ///
     /// # Panics
-    /// When one of that type was given before.
+    /// Panics if a value of this type is already registered.
     pub fn state<T: Clone + Send + Sync + 'static>(mut self, value: T) -> TestWorker {
         let states =
             Arc::get_mut(&mut self.states).expect("handlers borrow the states only while they run");
@@ -97,14 +97,14 @@ impl TestWorker {
         self
     }
 
-    /// Attempts that [`TestWorker::deliver_until_settled`] makes at most. Default: 5, as the
-    /// broker's.
+    /// Sets the maximum number of attempts for [`TestWorker::deliver_until_settled`]. Defaults to
+    /// 5, like the broker.
     pub fn max_deliveries(mut self, attempts: u32) -> TestWorker {
         self.max_deliveries = attempts.max(1);
         self
     }
 
-    /// What the attribute says.
+    /// Returns the worker configuration from the consumer attribute.
     #[must_use]
     pub fn worker(&self) -> &Worker {
         &self.worker
@@ -118,15 +118,15 @@ impl TestWorker {
     /// Delivers a message for the first time.
     ///
     /// # Panics
-    /// As [`TestWorker::deliver`].
+    /// Same as [`TestWorker::deliver`].
     pub async fn send(&self, message: &impl prost::Message) -> Handled {
         self.deliver(Parcel::of(message)).await
     }
 
-    /// Makes one attempt.
+    /// Runs the handler once and returns the outcome.
     ///
     /// # Panics
-    /// When the worker wants a state that it was not given: an app would not start.
+    /// Panics if the worker requires state that was not registered.
     pub async fn deliver(&self, parcel: Parcel) -> Handled {
         if let Err(missing) = (self.worker.check)(&self.states) {
             panic!("worker {} cannot run: {missing}", self.worker.name);
@@ -153,11 +153,12 @@ impl TestWorker {
         }
     }
 
-    /// Makes attempts as a queue would, without its delays, until the message is settled for good.
-    /// Each attempt, and how it ended. After a snooze the same attempt is made again.
+    /// Delivers the message repeatedly, without delays, until it is acknowledged, rejected or out
+    /// of attempts. Returns the outcome of each delivery and the final outcome. A snooze does not
+    /// use up an attempt.
     ///
     /// # Panics
-    /// As [`TestWorker::deliver`], and when the handler snoozes the message 1,000 times.
+    /// Same as [`TestWorker::deliver`], and when the handler snoozes the message 1,000 times.
     pub async fn deliver_until_settled(&self, parcel: Parcel) -> (Vec<Handled>, Fate) {
         let (mut parcel, mut attempts, mut snoozes) = (parcel, Vec::new(), 0);
         loop {

@@ -1,5 +1,5 @@
-//! One attempt at one message: decode, call, and turn what came of it into a settlement. The same
-//! with a broker and without one (`testing`); it knows neither.
+//! Runs one attempt: decodes the message, calls the handler and turns its result into a settlement.
+//! Shared by apps and `testing`.
 
 use std::any::Any;
 use std::future::{Future, poll_fn};
@@ -23,15 +23,15 @@ use crate::worker::{OnUndecodable, Worker, stack};
 /// The reason of an attempt that the app has cut short.
 pub(crate) const STOPPED: &str = "the service stopped before the handler was done";
 
-/// What a handler made of a message.
+/// The outcome of a handler invocation.
 #[derive(Debug)]
 #[doc(hidden)]
 pub enum Outcome {
-    /// `Ok`.
+    /// The handler returned `Ok`.
     Done,
-    /// `Err`.
+    /// The handler returned `Err`.
     Failed(Failure),
-    /// The payload is not the handler's message; it was not called.
+    /// The payload failed to decode, so the handler was not called.
     Undecodable(prost::DecodeError),
 }
 
@@ -98,7 +98,7 @@ pub(crate) async fn run(
     }
 }
 
-/// What the handler has returned, if it is one that returns results.
+/// The handler's result, if it returned one.
 pub(crate) fn result_of(worker: &Worker, ctx: &Ctx) -> Option<Bytes> {
     worker.returns_results.then(|| ctx.result()).flatten()
 }
@@ -132,8 +132,7 @@ pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
         run(&worker, &shared.settings.hooks, &ctx).await.1.map_err(Failure::with_error_type);
     let result =
         result_of(&worker, &ctx).map(|result| AckResult::new(result, worker.options.contract));
-    // Hooks have seen a result that is too large as a failure. It makes a dead letter, whatever
-    // they say.
+    // An oversized result dead-letters the message even if a hook overrides the failure.
     let is_too_large = result.as_ref().is_some_and(|result| result.reason.is_some());
     match if is_too_large { Ok(()) } else { ended } {
         Ok(()) => {
@@ -150,7 +149,7 @@ pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
     std::mem::forget(unfinished);
 }
 
-/// Gives a message back whose handler was cut short.
+/// A guard that nacks the message if its handler is aborted.
 struct Unfinished<'c>(&'c Ctx, &'c Worker);
 
 impl Drop for Unfinished<'_> {
@@ -169,11 +168,11 @@ pub(crate) async fn caught<T>(future: impl Future<Output = T>) -> Result<T, Stri
     .await
 }
 
-/// What a panic said.
+/// Extracts the message from a panic payload.
 fn text(panic: &(dyn Any + Send)) -> String {
     let text = panic
         .downcast_ref::<&str>()
         .copied()
         .or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    text.unwrap_or("without a text").to_owned()
+    text.unwrap_or("no panic message").to_owned()
 }

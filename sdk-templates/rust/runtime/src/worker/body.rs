@@ -1,8 +1,8 @@
-//! What a consumer's first argument can be: a protobuf message, or the bytes as they came.
+//! The types of a consumer's first argument: a protobuf message or raw bytes.
 
 use bytes::Bytes;
 
-/// A message as a consumer takes it.
+/// A type that a consumer can take as its first argument, decoded from the payload.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the message of a consumer",
     label = "the first argument is the message",
@@ -10,14 +10,14 @@ use bytes::Bytes;
         the bytes"
 )]
 pub trait Body: Sized + Send + 'static {
-    /// Reads a payload.
+    /// Decodes a payload.
     ///
     /// # Errors
-    /// When the payload is not such a message.
+    /// Fails if the bytes are not a valid encoding of the expected type.
     fn from_payload(payload: Bytes) -> Result<Self, prost::DecodeError>;
 }
 
-// An error that says what implements prost's trait would hide what the note above says.
+// Listing the implementors of prost's trait would obscure the note above.
 #[diagnostic::do_not_recommend]
 impl<M: prost::Message + Default + 'static> Body for M {
     fn from_payload(payload: Bytes) -> Result<M, prost::DecodeError> {
@@ -25,7 +25,7 @@ impl<M: prost::Message + Default + 'static> Body for M {
     }
 }
 
-/// A payload as it came, for queues without a contract and for consumers that pass messages on. A
+/// An undecoded payload, for queues without a contract and consumers that forward messages. A
 /// consumer that takes it can also return it as its result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Raw(pub Bytes);

@@ -1,5 +1,5 @@
-//! What a handler may know and do about the message that it works on, beside the message itself.
-//! Does not settle it: that follows from what the handler returns; see `attempt`.
+//! The handler context and argument extractors. The handler's return value settles the message; see
+//! `attempt`.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,9 +23,9 @@ use crate::worker::Worker;
 use crate::worker::failure::Failure;
 use crate::worker::state::{MissingState, States};
 
-/// One attempt at one message. Cheap to clone.
+/// The context of one delivery attempt: message metadata, lease and shutdown state. Cheap to clone.
 ///
-/// The lease is renewed for as long as the handler runs; nobody has to ask for it.
+/// The lease is renewed automatically while the handler runs.
 #[derive(Clone)]
 pub struct Ctx {
     attempt: Arc<Attempt>,
@@ -37,11 +37,11 @@ struct Attempt {
     /// Taken when the message is settled.
     lease: Unpoisoned<Option<Lease>>,
     until: Option<Instant>,
-    /// The broker wants to hear when the handler begins.
+    /// Whether the broker asked to be notified when processing starts.
     must_report: bool,
     begun_at: OnceLock<Instant>,
     snoozed: OnceLock<Duration>,
-    /// What the handler has returned.
+    /// The handler's result, if it returned one.
     result: Unpoisoned<Option<Bytes>>,
     /// Takes the progress in a test.
     watched: OnceLock<Arc<Unpoisoned<Watched>>>,
@@ -82,94 +82,95 @@ impl Ctx {
         Ctx { attempt: Arc::new(attempt) }
     }
 
-    /// The queue that the message came from.
+    /// Returns the queue that the message came from.
     #[must_use]
     pub fn queue(&self) -> &str {
         self.attempt.delivery.queue()
     }
 
-    /// The consumer group; empty for a reader without one.
+    /// Returns the consumer group; empty for a reader without one.
     #[must_use]
     pub fn group(&self) -> &str {
         &self.attempt.group
     }
 
-    /// The message's id.
+    /// Returns the message's id.
     #[must_use]
     pub fn id(&self) -> MessageId {
         self.attempt.delivery.id
     }
 
-    /// The message's position in the queue.
+    /// Returns the message's position in the queue.
     #[must_use]
     pub fn seq(&self) -> u64 {
         self.attempt.delivery.seq
     }
 
-    /// Which delivery of this message to this group it is, from 1.
+    /// The delivery attempt number within this group, starting at 1.
     #[must_use]
     pub fn attempt(&self) -> u32 {
         self.attempt.delivery.attempt
     }
 
-    /// When the broker accepted the message.
+    /// Returns when the broker accepted the message.
     #[must_use]
     pub fn published_at(&self) -> SystemTime {
         self.attempt.delivery.published_at
     }
 
-    /// The message's headers.
+    /// Returns the message's headers.
     #[must_use]
     pub fn headers(&self) -> &Headers {
         &self.attempt.delivery.headers
     }
 
-    /// The message's payload, byte for byte as it was published.
+    /// Returns the message's payload, byte for byte as it was published.
     #[must_use]
     pub fn payload(&self) -> &Bytes {
         &self.attempt.delivery.payload
     }
 
-    /// The version of the contract that the message was accepted under; 0 on a queue without one.
+    /// Returns the version of the contract that the message was accepted under; 0 on a queue
+    /// without one.
     #[must_use]
     pub fn schema_version(&self) -> u32 {
         self.attempt.delivery.schema_version
     }
 
-    /// The message's ordering key.
+    /// Returns the message's ordering key.
     #[must_use]
     pub fn ordering_key(&self) -> Option<&str> {
         self.attempt.delivery.ordering_key.as_deref()
     }
 
-    /// The message's lane; none: the unnamed lane.
+    /// The message's lane, or `None` for the unnamed lane.
     #[must_use]
     pub fn lane(&self) -> Option<&str> {
         self.attempt.delivery.lane.as_deref()
     }
 
-    /// The message's priority, from 0 to 9; 4 if the publisher gave none.
+    /// The message's priority, from 0 to 9. Defaults to 4.
     #[must_use]
     pub fn priority(&self) -> u8 {
         self.attempt.delivery.priority
     }
 
-    /// The delay key that the message was published with.
+    /// Returns the delay key that the message was published with.
     #[must_use]
     pub fn delay_key(&self) -> Option<&str> {
         self.attempt.delivery.delay_key.as_deref()
     }
 
-    /// Streams: so many messages before this one were removed by retention before the group saw
-    /// them.
+    /// The number of messages before this one that a stream's retention deleted before the group
+    /// received them.
     #[must_use]
     pub fn skipped(&self) -> u64 {
         self.attempt.delivery.skipped
     }
 
-    /// How much longer the lease is renewed
-    /// ([`ClientBuilder::max_lease`](crate::ClientBuilder::max_lease)). After it the message goes
-    /// to somebody else, whatever the handler does.
+    /// Returns how much longer the lease will be renewed
+    /// ([`ClientBuilder::max_lease`](crate::ClientBuilder::max_lease)). After that, the message is
+    /// redelivered even if the handler has not finished.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.attempt
@@ -177,20 +178,20 @@ impl Ctx {
             .map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()))
     }
 
-    /// Whether the lease has ended already, because its connection was lost, its time is over, or
-    /// the broker has taken the message back. A handler whose work is not safe to do twice at once
-    /// may want to look before it goes on.
+    /// Returns whether the lease has expired, was revoked or was lost with the connection. Check
+    /// this before work that two consumers must not do concurrently.
     #[must_use]
     pub fn is_stale(&self) -> bool {
         self.attempt.cancelled.get().is_some()
             || self.attempt.lease.lock().as_ref().is_some_and(Lease::is_lost)
     }
 
-    /// Makes the lease end `length` from now, and every renewal as long. Only for hints to the
-    /// broker: the lease is renewed by itself.
+    /// Sets the lease to expire `length` from now and uses that length for later renewals. This is
+    /// rarely needed, because the client renews leases automatically.
     ///
     /// # Errors
-    /// `stale-lease`, or [`Error::Disconnected`] when the connection was lost before the answer.
+    /// Fails with `stale-lease`, or [`Error::Disconnected`] when the connection was lost before the
+    /// answer.
     pub async fn extend(&self, length: Duration) -> Result<(), Error> {
         let confirmation = match &*self.attempt.lease.lock() {
             Some(lease) => lease.extend(length)?,
@@ -199,10 +200,10 @@ impl Ctx {
         confirmation.wait().await
     }
 
-    /// Says how far the handler is; see [`Delivery::progress`].
+    /// Reports the handler's progress; see [`Delivery::progress`].
     ///
     /// # Errors
-    /// `unsupported` if the broker is too old.
+    /// Fails with `unsupported` if the broker is too old.
     pub fn progress(&self, percent: u8, text: &str) -> Result<(), Error> {
         let progress = Progress::new(percent, text);
         if let Some(watched) = self.attempt.watched.get() {
@@ -212,8 +213,8 @@ impl Ctx {
         self.attempt.lease.lock().as_ref().map_or(Ok(()), |lease| lease.progress(progress))
     }
 
-    /// Whether the app is stopping. What runs is finished; a handler of long work may return early
-    /// instead.
+    /// Returns whether the app is shutting down. Running handlers may finish, but long-running ones
+    /// can check this to return early.
     #[must_use]
     pub fn is_stopping(&self) -> bool {
         self.attempt.stop.is_stopping()
@@ -224,8 +225,8 @@ impl Ctx {
         self.attempt.stop.stopping().await;
     }
 
-    /// For hooks, after the handler has returned: the delay, if it has snoozed the message. Hooks
-    /// get `Ok` then, although the message is not done.
+    /// Returns the delay if the handler snoozed the message. Hooks use it to tell a snooze from a
+    /// success, since both return `Ok`.
     #[must_use]
     pub fn snoozed(&self) -> Option<Duration> {
         self.attempt.snoozed.get().copied()
@@ -262,7 +263,7 @@ impl Ctx {
         &self.attempt.states
     }
 
-    /// The handler is about to begin. Says whether it may: the lease may have ended while the
+    /// The handler is about to begin. Returns whether it may: the lease may have ended while the
     /// message waited.
     pub(crate) fn begin(&self, now: Instant) -> bool {
         let is_held =
@@ -313,7 +314,7 @@ impl Ctx {
         }
     }
 
-    /// Says what becomes of the message. Only the first call counts, and returns true.
+    /// Settles the message. Only the first call takes effect and returns `true`.
     pub(crate) fn settle(&self, say: Say) -> bool {
         if self.attempt.is_settled.swap(true, Ordering::AcqRel) {
             return false;
@@ -336,8 +337,8 @@ impl fmt::Debug for Ctx {
     }
 }
 
-/// An argument of a consumer after the message: [`Ctx`], [`State`](crate::State), [`Headers`], or
-/// what users make of these.
+/// An extractor for the consumer arguments that follow the message. Implemented by [`Ctx`],
+/// [`State`](crate::State) and [`Headers`], and open to your own types.
 ///
 /// ```
 /// use qwerq::{Ctx, Failure, FromCtx};
@@ -358,16 +359,16 @@ impl fmt::Debug for Ctx {
         `qwerq::FromCtx`"
 )]
 pub trait FromCtx: Sized {
-    /// Makes it for one attempt; a failure is the attempt's.
+    /// Extracts the argument for one attempt.
     ///
     /// # Errors
-    /// What should become of a message for which it cannot be made.
+    /// A failure settles the message as if the handler had returned it.
     fn from_ctx(ctx: &Ctx) -> Result<Self, Failure>;
 
-    /// Whether the app has what this needs; asked once, before anything is consumed.
+    /// Checks that the app has the state that this extractor needs. Called once at startup.
     ///
     /// # Errors
-    /// The state that is missing.
+    /// Returns the missing state type.
     fn check(states: &States) -> Result<(), MissingState> {
         let _ = states;
         Ok(())

@@ -1,8 +1,6 @@
-//! What a handler says about a message that it could not handle: try again, snooze it, or give it
-//! up.
+//! Handler failures, which retry, snooze or reject a message.
 //!
-//! Knows no error type of users; they say by [`IntoFailure`] what their errors mean. Read on in
-//! `attempt` for what follows.
+//! Applications map their own errors with [`IntoFailure`]. `attempt` applies the result.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -12,20 +10,20 @@ use std::time::Duration;
 use crate::settlement::{SNOOZED, Say, Settlement};
 use crate::worker::{Worker, stack};
 
-/// Longest reason that is sent, in bytes, which is as much as the broker keeps of it: a chain of
-/// errors may be long.
+/// The maximum length of a reason that is sent, in bytes, which is as much as the broker keeps of
+/// it: a chain of errors may be long.
 const REASON_BYTES_MAX: usize = 4096;
 
 thread_local! {
     /// While [`Failure::of_error`] writes an error's text: the failures that are part of that text,
-    /// the outermost first.
+    /// outermost first.
     static DISPLAYED: RefCell<Option<Vec<Failure>>> = const { RefCell::new(None) };
 }
 
-/// Why a message was not handled, and what should become of it.
+/// A handler error that decides whether the message is retried, snoozed or rejected.
 ///
-/// Any error turns into one by `?`; the message is then delivered again after the queue's backoff.
-/// A failure inside of that error still counts: see [`Failure::into_error`].
+/// The `?` operator converts any error to a retry after the queue's backoff, unless that error
+/// wraps another `Failure`; see [`Failure::into_error`].
 ///
 /// ```
 /// use std::time::Duration;
@@ -49,9 +47,9 @@ pub struct Failure {
     then: Then,
     /// The path of the type of the error that it was made from.
     error_type: Option<&'static str>,
-    /// Where it was made.
+    /// The source location that created the failure.
     place: &'static Location<'static>,
-    /// Lines of the stack that say more than `place`.
+    /// Stack frames, used instead of `place` when available.
     frames: String,
 }
 
@@ -70,35 +68,37 @@ enum Then {
 }
 
 impl Failure {
-    /// The message comes again after the queue's `retry_backoff`, until its `max_deliveries`.
+    /// Creates a failure that retries the message after the queue's `retry_backoff`, up to
+    /// `max_deliveries` attempts.
     #[track_caller]
     pub fn retry(reason: impl Into<String>) -> Failure {
         Failure::new(reason.into(), Then::Retry { after: None })
     }
 
-    /// The message comes again after `delay`, until the queue's `max_deliveries`.
+    /// Creates a failure that retries the message after `delay`, up to the queue's `max_deliveries`
+    /// attempts.
     #[track_caller]
     pub fn retry_after(delay: Duration, reason: impl Into<String>) -> Failure {
         Failure::new(reason.into(), Then::Retry { after: Some(delay) })
     }
 
-    /// The message is hopeless: to failure handling at once, which is the dead letter queue unless
-    /// the queue says otherwise.
+    /// Creates a failure that skips further retries. The queue's `on_failure` policy applies, which
+    /// dead-letters the message by default.
     #[track_caller]
     pub fn reject(reason: impl Into<String>) -> Failure {
         Failure::new(reason.into(), Then::Reject)
     }
 
-    /// The message comes again after `delay`. That counts no attempt, and the message keeps its
-    /// ordering key. Nothing is logged, and hooks get `Ok`; see
+    /// Postpones the message by `delay` without using up an attempt. Later messages with the same
+    /// ordering key keep waiting for it. Nothing is logged, and hooks get `Ok`; see
     /// [`Ctx::snoozed`](crate::Ctx::snoozed).
     #[track_caller]
     pub fn snooze(delay: Duration) -> Failure {
         Failure::new(SNOOZED.to_owned(), Then::Snooze { delay })
     }
 
-    /// The failure as a standard error. It still decides about the message when it is the cause of
-    /// the error that a handler returns, however deep. `anyhow` also takes a failure as it is:
+    /// Converts the failure to a standard error. It still decides how the message is settled from
+    /// anywhere in the source chain of a handler's error. `anyhow` also takes a failure as it is:
     /// `anyhow!(failure)`, or `.context(failure)`.
     #[must_use]
     pub fn into_error(self) -> Verdict {
@@ -127,7 +127,7 @@ impl Failure {
         }
     }
 
-    /// What generated code says: the debug form of the error, which may have a backtrace.
+    /// Attaches any backtrace in an error's `Debug` output. Called by generated code.
     #[doc(hidden)]
     pub fn with_debug(self, debug: &str) -> Failure {
         self.with_frames(stack::frames(debug))
@@ -142,7 +142,7 @@ impl Failure {
         if let Then::Snooze { delay } = self.then { Some(delay) } else { None }
     }
 
-    /// What the broker is told when it is the failure of that worker's handler.
+    /// Converts the failure to a settlement with a stack trace for `worker`.
     pub(crate) fn into_say(self, worker: &Worker) -> Say {
         if self.snoozes().is_some() {
             return Say::Settle(self.into_settlement());
@@ -155,7 +155,7 @@ impl Failure {
         Say::Failed(self.into_settlement(), stack)
     }
 
-    /// One sentence for whoever looks at the dead letter.
+    /// Returns the error text, which is recorded if the message is dead-lettered.
     #[must_use]
     pub fn reason(&self) -> &str {
         &self.reason
@@ -184,7 +184,7 @@ impl Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // A thread that ends has no variables any more, and runs no handler.
+        // Thread-locals are unavailable while a thread exits.
         let _ = DISPLAYED.try_with(|displayed| {
             displayed.borrow_mut().iter_mut().for_each(|failures| failures.push(self.clone()))
         });
@@ -241,7 +241,7 @@ pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// An error that knows what should become of the message.
+/// Maps an application error to a retry, snooze or rejection.
 ///
 /// A consumer may return any error that can be displayed; without this trait it means
 /// [`Failure::retry`].
@@ -265,7 +265,7 @@ pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
 /// }
 /// ```
 pub trait IntoFailure {
-    /// What this error means for the message.
+    /// Converts this error to the failure that settles the message.
     fn into_failure(self) -> Failure;
 }
 

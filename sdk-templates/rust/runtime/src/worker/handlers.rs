@@ -1,5 +1,5 @@
-//! The handlers of a worker that run, one task each, and their time limits: the worker's `timeout`,
-//! and the end of the last lease. The broker can cancel them too.
+//! Supervises a worker's running handlers, one task each. Cancels them on timeout, on final lease
+//! expiry or at the broker's request.
 //!
 //! The limits are kept here and not in the tasks, because a handler that blocks its thread cannot
 //! look at a timer. One timer serves all.
@@ -21,7 +21,7 @@ use crate::wire_time::YEAR;
 use crate::worker::ctx::Ctx;
 use crate::worker::{Worker, attempt, stack};
 
-/// A handler that still runs so long after its cancellation is stuck.
+/// A handler that still runs this long after its cancellation is stuck.
 pub(crate) const STUCK_AFTER: Duration = Duration::from_secs(5);
 
 /// When to look again at a handler that still waits for the connection's turn.
@@ -31,13 +31,13 @@ pub(crate) struct Handlers {
     worker: Arc<Worker>,
     shared: Arc<Shared>,
     tasks: JoinSet<()>,
-    /// The handlers that take a place of `concurrency`.
+    /// The handlers that count toward `concurrency`.
     running: HashMap<Id, Handler, BuildHasherDefault<IdHasher>>,
     /// The handlers that were cancelled and have not ended, and when each counts as stuck.
     cancelled: HashMap<Id, (Handler, Instant)>,
-    /// No limit is reached before it.
+    /// Fires no later than the earliest deadline.
     timer: Pin<Box<Sleep>>,
-    /// Says that the broker wants a handler of this client cancelled.
+    /// Signals that the broker cancelled one of this client's handlers.
     taken_back: Arc<WakeUp>,
 }
 

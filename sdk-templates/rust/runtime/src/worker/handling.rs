@@ -1,5 +1,6 @@
-//! What ties a function to the worker that its attribute describes: the type of the future that it
-//! returns. So the function stays one that can be called, and `App::worker` takes its name.
+//! Links a consumer function to its worker configuration. The returned future carries a marker type
+//! that implements `Consumer`, so the function stays callable and can be passed to `App::worker` by
+//! name.
 
 use std::fmt;
 use std::future::Future;
@@ -9,8 +10,8 @@ use std::task::{Context, Poll};
 
 use crate::worker::Worker;
 
-/// The future of a function under `#[qwerq::consumer]`; await it as any other. `C` is the consumer
-/// that the attribute describes.
+/// The future of a function annotated with `#[qwerq::consumer]`; await it as any other. `C` is the
+/// consumer that the attribute describes.
 #[must_use = "futures do nothing unless you await them"]
 pub struct Handling<C, T> {
     future: Pin<Box<dyn Future<Output = T> + Send>>,
@@ -38,20 +39,20 @@ impl<C, T> fmt::Debug for Handling<C, T> {
     }
 }
 
-/// What `#[qwerq::consumer]` says about a function.
+/// Implemented by the marker type that `#[qwerq::consumer]` generates for a function.
 pub trait Consumer: 'static {
-    /// The worker that calls the function.
+    /// Returns the worker that calls the function.
     fn worker() -> Worker;
 }
 
-/// A function under `#[qwerq::consumer]`, by its name. `Args` is found by the compiler.
+/// A function annotated with `#[qwerq::consumer]`. The compiler infers `Args`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a consumer",
     label = "not a function under `#[qwerq::consumer]`",
     note = "write #[qwerq::consumer(\"queue\")] above the function"
 )]
 pub trait ConsumerFn<Args> {
-    /// What its attribute says.
+    /// The marker type that carries the attribute's configuration.
     type Consumer: Consumer;
 }
 

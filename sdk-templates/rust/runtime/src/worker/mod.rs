@@ -1,9 +1,9 @@
 //! A worker: a handler and how its queue is consumed. `#[qwerq::consumer]` describes it,
 //! [`App`](crate::App) runs it, and [`testing`](crate::testing) drives it without a broker.
 //!
-//! One attempt is `attempt`, many at once are `handlers`, and `running` feeds them; neither knows
-//! how a message was encoded. What handlers are given is `ctx`, `state` and `body`, what they say
-//! is `failure`, and where they failed is `stack`.
+//! Internally, `running` feeds messages to `handlers`, which runs each `attempt` in a task. `ctx`,
+//! `state` and `body` define handler arguments, `failure` their errors, and `stack` the stack
+//! traces.
 
 use std::fmt;
 use std::panic::Location;
@@ -31,22 +31,21 @@ pub use state::{MissingState, States};
 
 use ctx::Ctx;
 
-/// What becomes of a message whose payload does not decode.
+/// The policy for messages whose payload cannot be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum OnUndecodable {
-    /// To failure handling at once, with the decoder's words as the reason: another attempt would
-    /// read the same bytes.
+    /// Rejects the message with the decoding error, since a retry would read the same bytes. This
+    /// is the default.
     #[default]
     Reject,
-    /// Back to the queue, as after a failed attempt: another consumer of the group may be able to
-    /// read it.
+    /// Fails the attempt and retries, in case another consumer in the group can decode the message.
     Nack,
 }
 
-/// A handler and how its queue is consumed.
+/// A handler with its queue and subscription options.
 pub struct Worker {
     pub(crate) name: &'static str,
-    /// Where its attribute stands.
+    /// The source location of the attribute.
     pub(crate) place: &'static Location<'static>,
     pub(crate) queue: &'static str,
     pub(crate) contract: Option<ContractInfo>,
@@ -54,14 +53,14 @@ pub struct Worker {
     /// How long a handler may run: at least 1 ms, at most a year.
     pub(crate) timeout: Option<Duration>,
     pub(crate) on_undecodable: OnUndecodable,
-    /// Its acks have what the handler returns.
+    /// Whether acks carry the handler's return value.
     pub(crate) returns_results: bool,
     pub(crate) check: fn(&States) -> Result<(), MissingState>,
     pub(crate) handle: fn(Ctx) -> Attempting,
 }
 
 impl Worker {
-    /// What generated code says; see `#[qwerq::consumer]`.
+    /// The constructor used by generated code.
     #[doc(hidden)]
     #[must_use]
     #[track_caller]
@@ -150,31 +149,31 @@ impl Worker {
         self
     }
 
-    /// The function's path, as logs and errors say it.
+    /// Returns the handler function's path, as shown in logs and errors.
     #[must_use]
     pub fn name(&self) -> &'static str {
         self.name
     }
 
-    /// The queue that it consumes.
+    /// Returns the queue that the worker consumes.
     #[must_use]
     pub fn queue(&self) -> &'static str {
         self.queue
     }
 
-    /// How it consumes.
+    /// Returns the subscription options.
     #[must_use]
     pub fn options(&self) -> &ConsumeOptions {
         &self.options
     }
 
-    /// Handlers that run at once.
+    /// Returns the effective concurrency.
     pub(crate) fn at_once(&self) -> u32 {
         self.options.concurrency.clamp(1, PREFETCH_MAX)
     }
 
-    /// The options as the broker is told them: with less than one message for each handler some
-    /// would never have work.
+    /// Returns the options to send to the broker. The prefetch is at least the concurrency, so that
+    /// no handler starves.
     pub(crate) fn consume_options(&self) -> ConsumeOptions {
         let concurrency = self.at_once();
         let prefetch = self.options.prefetch_or_default().max(concurrency);

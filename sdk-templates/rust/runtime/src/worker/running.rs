@@ -1,6 +1,5 @@
-//! A worker that consumes: takes as many messages as may be handled at once, one task each, until
-//! it is told to stop. Then it takes nothing more, gives back what waits unstarted, and finishes
-//! what has begun.
+//! A worker's consume loop. It runs handlers up to the concurrency limit. On shutdown it releases
+//! prefetched messages and waits for running handlers.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,7 +18,7 @@ use crate::worker::ctx::Ctx;
 use crate::worker::handlers::Handlers;
 use crate::worker::state::States;
 
-/// How long handlers that are cut short have to notice.
+/// How long to wait for aborted handlers to exit.
 const CUT_SHORT: Duration = Duration::from_secs(1);
 
 /// A worker whose subscription is open.
@@ -57,12 +56,12 @@ impl Running {
         })
     }
 
-    /// Works until `stop`, or until the subscription ends; an error is what ended it.
+    /// Consumes until `stop` or the end of the subscription, and returns any terminating error.
     pub(crate) async fn run(mut self, stop: Stop) -> Result<(), Error> {
         let mut handlers = Handlers::new(Arc::clone(&self.worker), Arc::clone(&self.shared));
         let ended = self.take(&mut handlers, &stop).await;
-        // Not `Subscription::drain`, which would wait for a broker that may be away: closing the
-        // client waits for what can be waited for.
+        // `Subscription::drain` could hang on an unreachable broker. Closing the client waits with
+        // a timeout instead.
         drop(self.subscription);
         let mut abandoned = pin!(stop.abandoned());
         while !handlers.is_idle() {
@@ -107,7 +106,7 @@ impl Running {
     }
 }
 
-/// Waits for what runs, or cuts it short when the app's patience is over.
+/// Waits for running tasks and aborts them when the grace period ends.
 pub(crate) async fn finish(mut running: JoinSet<()>, stop: &Stop) {
     let mut abandoned = pin!(stop.abandoned());
     loop {

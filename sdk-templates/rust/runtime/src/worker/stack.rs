@@ -1,6 +1,6 @@
-//! Where a handler failed, as its dead letter says it. Rust's errors have no stack, so this gives
-//! the best that is known: the error's backtrace, the place of the panic, of the `?` or of the
-//! verdict, and last the handler itself. The innermost place comes first.
+//! Builds the stack trace recorded in a dead letter. Rust errors carry no stack, so it uses the
+//! error's backtrace or the location of the panic, `?` or verdict, followed by the handler's
+//! location. The innermost frame comes first.
 
 use std::cell::Cell;
 use std::panic::Location;
@@ -8,13 +8,14 @@ use std::sync::Once;
 
 use crate::worker::Worker;
 
-/// Longest stack that is sent, in bytes, which is as much as the broker keeps of it.
+/// The maximum length of a stack that is sent, in bytes, which is as much as the broker keeps of
+/// it.
 const STACK_BYTES_MAX: usize = 4096;
 
-/// What stands before the backtrace in the debug form of an error of `anyhow`.
+/// The heading of the backtrace in `anyhow`'s `Debug` output.
 const BACKTRACE_TITLE: &str = "Stack backtrace:\n";
 
-/// Frames of these crates say nothing about a handler.
+/// Crates whose frames are omitted.
 const LIBRARIES: [&str; 6] = ["std::", "core::", "alloc::", "anyhow::", "tokio::", "qwerq::"];
 
 thread_local! {
@@ -22,7 +23,7 @@ thread_local! {
     static PANIC: Cell<Option<(Option<String>, String)>> = const { Cell::new(None) };
 }
 
-/// The stack of a failure. `inner`: the lines that the failure knows itself.
+/// Builds a stack trace from the failure's `inner` frames and the handler's location.
 pub(crate) fn of(worker: &Worker, inner: &str) -> String {
     let mut stack = format!(
         "{inner}in handler {} at {}:{}",
@@ -67,8 +68,7 @@ pub(crate) fn frames(debug: &str) -> String {
     frames
 }
 
-/// Only the panic hook learns the place of a panic. This one notes it, and then calls the hook that
-/// was there.
+/// Installs a panic hook that records the panic's location and then calls the previous hook.
 pub(crate) fn note_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -77,7 +77,7 @@ pub(crate) fn note_panics() {
             let noted = panic
                 .location()
                 .map(|place| (panic.payload_as_str().map(str::to_owned), line(place)));
-            // A thread that ends has no variables any more.
+            // Thread-locals are unavailable while a thread exits.
             let _ = PANIC.try_with(|last| last.set(noted));
             earlier(panic);
         }));

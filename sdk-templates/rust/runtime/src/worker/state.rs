@@ -1,5 +1,4 @@
-//! What an app's handlers share: one value of each type, by type. Filled before the app runs, never
-//! changed after.
+//! State shared by an app's handlers, keyed by type. It is immutable once the app runs.
 
 use std::any::{Any, TypeId, type_name};
 use std::collections::HashMap;
@@ -9,8 +8,8 @@ use std::ops::Deref;
 use crate::worker::ctx::{Ctx, FromCtx};
 use crate::worker::failure::Failure;
 
-/// An argument of a consumer: the value of that type that was given to
-/// [`App::state`](crate::App::state), cloned.
+/// A consumer argument that holds a clone of the `T` registered with
+/// [`App::state`](crate::App::state).
 ///
 /// ```no_run
 /// use qwerq::{Ctx, State};
@@ -45,7 +44,7 @@ impl<T: Clone + Send + Sync + 'static> FromCtx for State<T> {
 #[derive(Default)]
 pub struct States {
     values: HashMap<TypeId, (&'static str, Box<dyn Any + Send + Sync>)>,
-    /// A type that was given twice, so that nobody knows which one is meant.
+    /// The name of a type that was registered twice, if any.
     twice: Option<&'static str>,
 }
 
@@ -74,7 +73,7 @@ impl fmt::Debug for States {
     }
 }
 
-/// A handler wants a state that the app was not given.
+/// A handler requires a state type that was not registered with the app.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("there is no State<{type_name}>; give the app one with `.state(..)`")]
 pub struct MissingState {

@@ -1,4 +1,4 @@
-//! Whoever was held to a lock is compiled again when the lock changes, and not before.
+//! A crate is recompiled when its lock file changes, and only then.
 
 use std::fs;
 use std::path::{Path, PathBuf};

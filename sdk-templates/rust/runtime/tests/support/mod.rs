@@ -1,5 +1,5 @@
-//! A broker that does what the test says, frame by frame, over in-memory streams: no ports, and
-//! with paused time fully deterministic.
+//! A scripted broker over in-memory streams. It needs no ports and is deterministic with paused
+//! time.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 #![allow(dead_code, reason = "each test binary uses its own part of this")]
