@@ -18,8 +18,8 @@ use qwerq_proto::ErrorCode;
 /// A handle to a queue that is called with `Req` and replies with `Rep`. Cheap to clone.
 ///
 /// ```no_run
-/// # async fn example(pricing: qwerq::Service<u64, u64>, request: u64) -> Result<(), qwerq::Error> {
-/// let quote = pricing.call(&request).await?;
+/// # async fn example(pricing: qwerq::Service<u64, u64>, item: u64) -> Result<(), qwerq::Error> {
+/// let quote = pricing.call(&item).await?;
 /// println!("{quote:?}");
 /// # Ok(())
 /// # }

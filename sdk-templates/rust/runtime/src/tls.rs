@@ -48,8 +48,8 @@ impl Tls {
 impl Tls {
     /// Always fails, because the `tls` feature is disabled.
     pub(crate) async fn over(&self, _: &str, _: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
-        let text = "TLS is not available: this program was built without the `tls` feature of the qwerq \
-             crate";
+        let text = "TLS is not available: this program was built without the `tls` feature of the \
+            qwerq crate";
         Err(io::Error::new(io::ErrorKind::Unsupported, text))
     }
 }
