@@ -1,4 +1,5 @@
-// Package qwerqotel has hooks for OpenTelemetry: a trace goes on from whoever publishes a message to whoever handles it, and both are measured.
+// Package qwerqotel provides OpenTelemetry hooks for the QWER-Q client. The hooks propagate trace
+// context from publishers to handlers and record messaging metrics.
 //
 //	queues.Dial(ctx, address, qwerq.WithHooks(qwerqotel.Hooks()))
 package qwerqotel
@@ -22,7 +23,7 @@ import (
 
 const scope = "qwerq"
 
-// Option changes where spans and measurements go.
+// Option configures [Hooks].
 type Option func(*providers)
 
 type providers struct {
@@ -30,21 +31,23 @@ type providers struct {
 	meters  metric.MeterProvider
 }
 
-// WithTracerProvider has spans made by this provider. Default: the global one.
+// WithTracerProvider sets the provider used to create spans. The default is the global provider.
 func WithTracerProvider(provider trace.TracerProvider) Option {
 	return func(p *providers) { p.tracers = provider }
 }
 
-// WithMeterProvider has measurements made by this provider. Default: the global one.
+// WithMeterProvider sets the provider used to record metrics. The default is the global provider.
 func WithMeterProvider(provider metric.MeterProvider) Option {
 	return func(p *providers) { p.meters = provider }
 }
 
-// Hooks has a span `send QUEUE` for every message that is published, and a span `process QUEUE` for every call of a handler. The second is a child of
-// the first, in whatever program it is: the message's header traceparent says so. A call with several messages has links to their spans
-// instead. A handler's context has its span, so that what it publishes belongs to the trace.
+// Hooks returns hooks that create a "send QUEUE" span for each published message and a "process
+// QUEUE" span for each handler call. The traceparent header makes the process span a child of the
+// send span, even across programs. The span of a batch links to its messages' send spans instead. A
+// handler's context carries its span, so messages published with it join the trace.
 //
-// Beside them are the metrics messaging.client.sent.messages, messaging.client.consumed.messages, messaging.client.operation.duration and
+// The hooks also record the metrics messaging.client.sent.messages,
+// messaging.client.consumed.messages, messaging.client.operation.duration and
 // messaging.process.duration.
 func Hooks(options ...Option) qwerq.Hooks {
 	p := providers{otel.GetTracerProvider(), otel.GetMeterProvider()}
@@ -99,7 +102,7 @@ func Hooks(options ...Option) qwerq.Hooks {
 			}
 			defer func() {
 				if !ended {
-					// The handler panicked; the client says what follows.
+					// The handler panicked. Record the failure and let the panic propagate.
 					finish(errPanic)
 				}
 			}()
@@ -113,23 +116,24 @@ func Hooks(options ...Option) qwerq.Hooks {
 
 var errPanic = errors.New("the handler panicked")
 
-// Context gives a context that belongs to the trace of a message. A loop needs it to go on with the trace; handlers have it already.
+// Context returns a copy of ctx with the trace context from a message's headers. Use it to continue
+// the trace in a Consume loop. Handlers already receive such a context.
 func Context(ctx context.Context, headers qwerq.Headers) context.Context {
 	return propagator().Extract(ctx, incoming(headers))
 }
 
-// sender is the span that a message was published in, as far as its headers say.
+// sender returns the publisher's span context from a message's headers.
 func sender(message *qwerq.Delivery) trace.SpanContext {
 	return trace.SpanContextFromContext(Context(context.Background(), message.Headers))
 }
 
-// propagator writes and reads W3C trace context, which the broker reads, and whatever the program has set, such as baggage.
+// propagator combines the application's propagator with W3C trace context, which the broker reads.
 func propagator() propagation.TextMapPropagator {
 	return propagation.NewCompositeTextMapPropagator(otel.GetTextMapPropagator(), propagation.TraceContext{})
 }
 
 func about(operation, queue string) []attribute.KeyValue {
-	// Its capacity is its length, so that whoever appends makes a copy.
+	// The slice has no spare capacity, so appending to it makes a copy.
 	return []attribute.KeyValue{
 		attribute.String("messaging.system", "qwerq"), attribute.String("messaging.operation.name", operation),
 		attribute.String("messaging.operation.type", operation), attribute.String("messaging.destination.name", queue),
@@ -140,7 +144,7 @@ func messageID(id qwerq.MessageID) attribute.KeyValue {
 	return attribute.String("messaging.message.id", hex.EncodeToString(id[:]))
 }
 
-// end ends a span, and gives what its error adds to measurements.
+// end ends a span and returns the metric attributes for its error.
 func end(span trace.Span, err error) (facts []attribute.KeyValue) {
 	if err != nil {
 		kind := fmt.Sprintf("%T", err)

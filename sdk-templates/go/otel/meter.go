@@ -34,9 +34,9 @@ func newMeter(provider metric.MeterProvider) *meter {
 	}
 	return &meter{
 		sentMessages:     counter("messaging.client.sent.messages", "Messages that the program has published."),
-		consumedMessages: counter("messaging.client.consumed.messages", "Messages that handlers have got."),
-		sendTime:         histogram("messaging.client.operation.duration", "From a publish to its result."),
-		processTime:      histogram("messaging.process.duration", "How long handlers work."),
+		consumedMessages: counter("messaging.client.consumed.messages", "Messages delivered to handlers."),
+		sendTime:         histogram("messaging.client.operation.duration", "Duration of publishes."),
+		processTime:      histogram("messaging.process.duration", "Duration of handler calls."),
 	}
 }
 

@@ -1,4 +1,5 @@
-// Which address to dial next: the leader that was named, then the seeds in random order, each once. Knows no connection and no time.
+// Chooses the address to dial next: the known leader, then each seed once in random order. Does no
+// I/O.
 
 package qwerq
 
@@ -9,7 +10,7 @@ import (
 	"strings"
 )
 
-// Redirects that are followed in one round at most: nodes that name each other must not keep a client busy.
+// Maximum redirects per round, which prevents redirect loops.
 const hopsMax = 3
 
 // route is one round through the addresses.
@@ -44,7 +45,7 @@ func (r *route) next() (address string, ok bool) {
 	return address, true
 }
 
-// redirect: a node named the leader. It is next, unless it was dialled before or there were too many such hops.
+// redirect dials leader next, unless it was already tried or the redirect limit is reached.
 func (r *route) redirect(leader string) {
 	if r.hops >= hopsMax || slices.Contains(r.dialled, leader) {
 		return
@@ -54,7 +55,7 @@ func (r *route) redirect(leader string) {
 	r.waiting = append([]string{leader}, others...)
 }
 
-// addressesOf is what a list such as a:9876,b:9876 has.
+// addressesOf splits a comma-separated address list.
 func addressesOf(list string) []string {
 	var addresses []string
 	for _, address := range strings.Split(list, ",") {
@@ -65,7 +66,7 @@ func addressesOf(list string) []string {
 	return addresses
 }
 
-var errCredentials = errors.New("an address has no user, password or query; write HOST:PORT, and give the token by QWERQ_AUTH_TOKEN")
+var errCredentials = errors.New("an address may contain no user, password or query; use HOST:PORT, and set the token in QWERQ_AUTH_TOKEN")
 
-// hasCredentials says whether an address has a user, a password or a query.
+// hasCredentials reports whether an address has a user, a password or a query.
 func hasCredentials(address string) bool { return strings.ContainsAny(address, "@?") }

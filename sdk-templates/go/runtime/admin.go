@@ -1,20 +1,20 @@
-// Queues, groups and positions, as far as services need them; operators have the command line.
+// The queue and group administration that applications need. The CLI offers the rest.
 
 package qwerq
 
 import "context"
 
-// QueueOptions are a queue's settings. What is zero is the broker's default, or stays as it is.
+// QueueOptions configures a queue. A zero field leaves the setting at its default or current value.
 type QueueOptions struct {
 	// Mode is "queue" or "stream".
 	Mode string
-	// MaxDeliveries is how many counted deliveries come before failure handling.
+	// MaxDeliveries is the number of attempts a message gets before OnFailure applies.
 	MaxDeliveries uint32
-	// OnFailure is "dlq", "drop" or "retry-forever".
+	// OnFailure is the policy for failed messages: "dlq", "drop" or "retry-forever".
 	OnFailure string
 	// SchemaMode is "permissive" or "strict".
 	SchemaMode string
-	// MaxMessages is how many messages are stored at most.
+	// MaxMessages is the maximum number of stored messages.
 	MaxMessages uint64
 }
 
@@ -33,15 +33,16 @@ func optional[T comparable](value T) *T {
 	return &value
 }
 
-// QueueInfo is what the broker says of a queue.
+// QueueInfo holds a queue's message counts and sequence numbers.
 type QueueInfo struct {
-	// Name is the queue's.
+	// Name is the queue's name.
 	Name string
 	// Depth counts messages stored and not settled by all groups, delayed ones included.
 	Depth uint64
-	// Ready, Delayed, BackingOff and InFlight are parts of it.
+	// Ready, Delayed, BackingOff and InFlight count the messages of Depth by state.
 	Ready, Delayed, BackingOff, InFlight uint64
-	// FirstSeq is the oldest stored position, NextSeq the one that the next message gets.
+	// FirstSeq is the sequence number of the oldest stored message. NextSeq is the sequence number
+	// that the next message will get.
 	FirstSeq, NextSeq uint64
 }
 
@@ -49,40 +50,42 @@ func (i *wireQueueInfo) info() QueueInfo {
 	return QueueInfo{i.Name, i.Depth, i.Ready, i.Delayed, i.BackingOff, i.InFlight, i.FirstSeq, i.NextSeq}
 }
 
-// CreateQueue creates a queue; one that exists with the same options is no error.
+// CreateQueue creates a queue. It also succeeds if the queue already exists with the same options.
 func (c *Client) CreateQueue(ctx context.Context, name string, options QueueOptions) (QueueInfo, error) {
 	return c.CreateQueueWithFlow(ctx, name, options, FlowOptions{})
 }
 
-// DeleteQueue deletes a queue with all that it holds.
+// DeleteQueue deletes a queue and all of its messages.
 func (c *Client) DeleteQueue(ctx context.Context, name string) error {
 	return c.request(ctx, opQueueDelete, &wireQueueName{Name: name}, opDone, &wireDone{}, false)
 }
 
-// QueueInfo tells about a queue.
+// QueueInfo returns a queue's current message counts and sequence numbers.
 func (c *Client) QueueInfo(ctx context.Context, name string) (QueueInfo, error) {
 	var info wireQueueInfo
 	err := c.request(ctx, opQueueInfo, &wireQueueName{Name: name}, opQueueInfoResponse, &info, true)
 	return info.info(), err
 }
 
-// CreateGroup creates a consumer group that begins there.
+// CreateGroup creates a consumer group that starts reading at the given position.
 func (c *Client) CreateGroup(ctx context.Context, queue, group string, start StartAt) error {
 	message := &wireGroupRequest{Queue: queue, Group: group, StartAt: start.toWire()}
 	return c.request(ctx, opGroupCreate, message, opDone, &wireDone{}, false)
 }
 
-// Seek makes a group of a stream go on there; its leases and attempts end.
+// Seek moves a stream's consumer group to the given position. It revokes the group's leases and
+// resets its attempt counts.
 func (c *Client) Seek(ctx context.Context, stream, group string, to StartAt) error {
 	return c.request(ctx, opSeek, &wireGroupRequest{Queue: stream, Group: group, StartAt: to.toWire()}, opDone, &wireDone{}, true)
 }
 
-// AckThrough settles all messages of a stream for a group, up to and including that offset.
+// AckThrough acknowledges a stream's messages for a group, up to and including offset.
 func (c *Client) AckThrough(ctx context.Context, stream, group string, offset uint64) error {
 	return c.request(ctx, opCommitOffset, &wireCommitOffset{Queue: stream, Group: group, Offset: offset}, opDone, &wireDone{}, true)
 }
 
-// Peek reads stored messages from a position on, without leases and without a group.
+// Peek returns up to limit stored messages, starting at the sequence number from. It takes no
+// leases and affects no consumer group.
 func (c *Client) Peek(ctx context.Context, queue string, from uint64, limit int) ([]*Delivery, error) {
 	var fetched wireFetched
 	message := &wirePeek{Queue: queue, FromSeq: from, Max: uint32(max(limit, 1))}

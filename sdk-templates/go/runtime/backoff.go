@@ -1,4 +1,4 @@
-// How long to wait before connecting again: exponential with full jitter. Knows no connection and no clock.
+// Reconnect backoff: exponential with full jitter.
 
 package qwerq
 
@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// A connection that lasted so long was a good one; the waits start small again after it.
+// The backoff resets after a connection has lasted this long.
 const goodConnection = 5 * time.Second
 
 type backoff struct {
@@ -16,7 +16,7 @@ type backoff struct {
 	failures  int
 }
 
-// next is the wait before the next attempt; false when there have been enough.
+// next returns the delay before the next attempt, or false if no attempts remain.
 func (b *backoff) next() (time.Duration, bool) {
 	if b.policy.Attempts < 0 || b.policy.Attempts > 0 && b.failures >= b.policy.Attempts {
 		return 0, false
@@ -27,10 +27,10 @@ func (b *backoff) next() (time.Duration, bool) {
 	return rand.N(longest + 1), true
 }
 
-// connected: an attempt succeeded. The waits stay long until the connection has proved good.
+// connected resets the failure count. The delay resets only once the connection proves stable.
 func (b *backoff) connected() { b.failures = 0 }
 
-// connectedFor: a connection ended after so long.
+// connectedFor records the lifetime of a connection that has closed.
 func (b *backoff) connectedFor(lasted time.Duration) {
 	if lasted >= goodConnection {
 		b.doublings = 0

@@ -1,4 +1,4 @@
-// Batches for handlers that work on many messages at once: filled up to a size, and not waited for longer than a time.
+// Collects messages for batch handlers, up to a size and time limit.
 
 package qwerq
 
@@ -14,13 +14,13 @@ const (
 	batchWaitDefault = time.Second
 )
 
-// Batch says how many messages a handler of batches gets at most, and how long the first of them waits for the others. Default: 100 messages,
-// 1 s. Of no effect elsewhere.
+// Batch sets the maximum size of a batch, and how long to wait for it to fill after its first
+// message arrives. The defaults are 100 messages and 1 second. It applies only to batch handlers.
 func Batch(messages int, wait time.Duration) ConsumeOption {
 	return func(o *consumeOptions) { o.batchSize, o.batchWait = max(messages, 1), max(wait, 0) }
 }
 
-// inBatches is the option of every handler of batches.
+// inBatches marks a consumer as a batch handler and applies the batch defaults.
 func inBatches() ConsumeOption {
 	return func(o *consumeOptions) {
 		o.inBatches = true
@@ -30,13 +30,14 @@ func inBatches() ConsumeOption {
 	}
 }
 
-// prefetchForBatches is enough for every batch that is worked on, and for the one that is filled meanwhile.
+// prefetchForBatches is enough for every batch that is worked on, and for the one that is filled
+// meanwhile.
 func (o *consumeOptions) prefetchForBatches() uint32 {
 	return uint32(min(uint64(min(o.batchSize, prefetchMax))*(uint64(max(o.concurrency, 1))+1), prefetchMax))
 }
 
 func eachBatch(handler func(context.Context, []*Delivery) error) *handling {
-	// One batch is filled at a time, so that several that are worked on at once do not share what arrives.
+	// Fill one batch at a time, so that concurrent handlers do not each get a partial batch.
 	var filling sync.Mutex
 	return &handling{
 		take: func(ctx context.Context, s *Subscription) ([]*Delivery, error) {
@@ -48,7 +49,8 @@ func eachBatch(handler func(context.Context, []*Delivery) error) *handling {
 	}
 }
 
-// nextBatch waits for a message, and then for others. When ctx or the subscription ends meanwhile they go back as if they had not been delivered.
+// nextBatch waits for one message, then fills the batch. If ctx or the subscription ends meanwhile,
+// it releases the messages.
 func (s *Subscription) nextBatch(ctx context.Context, size int, wait time.Duration) ([]*Delivery, error) {
 	first, err := s.Next(ctx)
 	if err != nil {
@@ -77,7 +79,7 @@ func (s *Subscription) nextBatch(ctx context.Context, size int, wait time.Durati
 	return batch, nil
 }
 
-// takeMore adds what is here already.
+// takeMore adds buffered messages to the batch without blocking.
 func (s *Subscription) takeMore(batch []*Delivery, size int) []*Delivery {
 	s.client.mu.Lock()
 	defer s.client.mu.Unlock()
@@ -91,7 +93,8 @@ func (s *Subscription) takeMore(batch []*Delivery, size int) []*Delivery {
 	return batch
 }
 
-// together has only the oldest of the messages count an attempt when the client closes before they are settled, as with those of a fetch.
+// together groups the messages like those of a fetch: if the client closes before settling them,
+// only the oldest uses up an attempt.
 func (s *Subscription) together(batch []*Delivery) {
 	s.client.mu.Lock()
 	defer s.client.mu.Unlock()

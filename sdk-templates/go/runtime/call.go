@@ -1,4 +1,4 @@
-// Request and reply through a queue: Call asks, Serve answers. Nothing is stored; deadlines end everything.
+// Request/reply over a queue. Calls are not persisted, and each has a deadline.
 
 package qwerq
 
@@ -14,9 +14,9 @@ import (
 // How long a call waits when its context has no deadline.
 const callTimeoutDefault = 30 * time.Second
 
-var errResponderLeaves = Fail(ErrResponderLost, "the responder is leaving; call again")
+var errResponderLeaves = Fail(ErrResponderLost, "the responder is shutting down; call again")
 
-// Request is what a handler of calls gets.
+// Request is an incoming call, as passed to the handler of [Client.Serve].
 type Request struct {
 	// Queue is the queue that was called.
 	Queue string
@@ -24,11 +24,12 @@ type Request struct {
 	Payload []byte
 	// Headers are the request's headers.
 	Headers Headers
-	// SchemaVersion is the contract version that the request was accepted under; 0 on a queue without one.
+	// SchemaVersion is the contract version that the request was accepted under; 0 on a queue
+	// without one.
 	SchemaVersion uint32
 }
 
-// Reply is a call's answer.
+// Reply is the response to a call.
 type Reply struct {
 	// Payload is the reply's payload.
 	Payload []byte
@@ -36,8 +37,12 @@ type Reply struct {
 	Headers Headers
 }
 
-// Call asks whoever serves the queue and waits for the reply until ctx ends, 30 s if it has no deadline. The error is ErrNoResponders,
-// ErrResponderLost, ErrOverloaded or ErrTimeout, or what the responder answered. Of the options only headers count.
+// Call sends a request to one of the queue's responders and waits for the reply until ctx is done.
+// If ctx has no deadline, the call times out after 30 seconds. Options other than [AddHeader] are
+// ignored.
+//
+// A failed call returns [ErrNoResponders], [ErrResponderLost], [ErrOverloaded], [ErrTimeout], or
+// the responder's error.
 func (c *Client) Call(ctx context.Context, queue string, payload []byte, options ...PublishOption) (Reply, error) {
 	return c.call(ctx, destination{queue: queue}, payload, options)
 }
@@ -64,7 +69,7 @@ func (c *Client) call(ctx context.Context, to destination, payload []byte, optio
 	var response wireCallResponse
 	if err := c.request(ctx, opCall, call, opCallResponse, &response, false); err != nil {
 		if errors.Is(err, context.DeadlineExceeded) {
-			message := fmt.Sprintf("nobody on queue %s replied in time", to.queue)
+			message := fmt.Sprintf("no responder on queue %s replied in time", to.queue)
 			if c.State() == StateReconnecting {
 				message += "; there is no connection to the broker"
 			}
@@ -78,12 +83,13 @@ func (c *Client) call(ctx context.Context, to destination, payload []byte, optio
 	return Reply{response.Payload, fromWireHeaders(response.Headers)}, nil
 }
 
-// Serve answers the calls of a queue until ctx ends, whose error it then returns, or until serving ends otherwise. The handler runs in
-// goroutines, at most Concurrency (32) at once, with a context that ends when the caller stops waiting. An error made by Fail reaches the
-// caller with its code, another as ErrInternal with its text.
+// Serve answers calls to a queue until ctx is done or the subscription ends, and returns the
+// corresponding error. Up to [Concurrency] handlers (32 by default) run at once, each with a
+// context that expires at the caller's deadline. An error created by [Fail] reaches the caller with
+// its code. Other errors arrive as [ErrInternal] with their text.
 //
-// When ctx ends, calls that no handler has begun go to another responder. Serve returns after the last handler has; their context goes on for
-// 25 s after that of Serve (WithGrace).
+// When ctx is done, calls that have not started go to another responder, and Serve waits for the
+// running handlers. Their contexts are cancelled after the grace period; see [WithGrace].
 func (c *Client) Serve(ctx context.Context, queue string, handler func(context.Context, *Request) (Reply, error), options ...ConsumeOption) error {
 	s, err := c.subscribeCalls(ctx, queue, options)
 	if err != nil {
@@ -134,7 +140,7 @@ func (s *Subscription) serveCalls(ctx context.Context, handler func(context.Cont
 	}
 }
 
-// hasPlace waits for a place among the running handlers. A responder that leaves waits for none.
+// hasPlace acquires a concurrency slot. It stops waiting when the responder shuts down.
 func (s *Subscription) hasPlace(places chan struct{}) bool {
 	select {
 	case places <- struct{}{}:
@@ -149,8 +155,9 @@ func (s *Subscription) hasPlace(places chan struct{}) bool {
 	}
 }
 
-// Together runs functions beside each other until ctx ends or one of them returns, whose error it then gives, after the others have
-// returned, too: their context ends.
+// Together runs functions concurrently until ctx is done or one of them returns. It then cancels
+// the others' context, waits for them, and returns the error that caused the stop. If the first
+// function to finish returned nil, that error is [context.Canceled].
 func Together(ctx context.Context, functions ...func(context.Context) error) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -166,7 +173,7 @@ func Together(ctx context.Context, functions ...func(context.Context) error) err
 	return context.Cause(ctx)
 }
 
-// nextCall takes the next call whose caller still waits. Under the client's lock.
+// nextCall takes the next call whose caller still waits. The caller must hold Client.mu.
 func (s *Subscription) nextCall() (*incomingCall, bool) {
 	for len(s.calls) > 0 {
 		call := s.calls[0]
@@ -188,7 +195,8 @@ type incomingCall struct {
 	over     bool // answered, or nobody waits for the answer
 }
 
-// forget: neither a stop nor the end of the connection waits for the call any longer. Under the client's lock.
+// forget marks the call as finished, so that shutdown and draining no longer wait for it. The
+// caller must hold Client.mu.
 func (i *incomingCall) forget(c *Client) {
 	if !i.over {
 		i.over = true
@@ -202,7 +210,7 @@ func (i *incomingCall) serve(ctx context.Context, c *Client, queue string, handl
 	ctx, cancel := context.WithDeadline(ctx, i.deadline)
 	defer cancel()
 	stuck := time.AfterFunc(time.Until(i.deadline)+returnTimeout, func() {
-		c.log.say(line{event: "a handler is stuck", queue: queue, why: "it still runs 5 s after its call has ended", isError: true})
+		c.log.say(line{event: "a handler is stuck", queue: queue, why: "still running 5 s after the call's deadline", isError: true})
 	})
 	defer stuck.Stop()
 	answered := false
@@ -227,7 +235,7 @@ func (i *incomingCall) serve(ctx context.Context, c *Client, queue string, handl
 	i.reply(c, &wireCallResponse{Payload: reply.Payload, Headers: toWireHeaders(reply.Headers)})
 }
 
-// checkReply fails as a handler does: the request of the caller is not to blame.
+// checkReply returns an uncoded error for an invalid reply, because the caller is not at fault.
 func checkReply(reply Reply) error {
 	if err := reply.Headers.check(); err != nil {
 		return fmt.Errorf("the reply cannot be sent: %v", err)
@@ -241,12 +249,14 @@ func (i *incomingCall) reply(c *Client, response *wireCallResponse) {
 	i.answer(c, response)
 }
 
-// notStarted gives a call back that no handler has begun, so that another responder can have it. An old broker tells the caller the error.
+// notStarted returns a response that reroutes the call to another responder. Older brokers pass its
+// error to the caller instead.
 func notStarted() *wireCallResponse {
 	return &wireCallResponse{Error: toWireError(errResponderLeaves), NotStarted: true}
 }
 
-// answer: on another connection nobody knows the call any more; its caller has been told. Under the client's lock.
+// answer sends the response, unless the call's connection was lost and the caller has already
+// received an error. The caller must hold Client.mu.
 func (i *incomingCall) answer(c *Client, response *wireCallResponse) {
 	defer i.forget(c)
 	if c.session != i.session {

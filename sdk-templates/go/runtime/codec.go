@@ -1,5 +1,5 @@
-// Protobuf for the protocol's own messages: structs with tags in, bytes out, and back. Fields are written in the order of their numbers;
-// what a struct does not know is skipped, so that either side may be newer. Users' messages never pass through here.
+// A reflection-based protobuf codec for protocol messages, not for user payloads. It writes fields
+// in numeric order and skips unknown fields, so either side may be newer.
 
 package qwerq
 
@@ -40,7 +40,7 @@ func planOf(t reflect.Type) []wireField {
 	return plan
 }
 
-// marshal gives the bytes of a message, which is a pointer to one of the structs of wire.go.
+// marshal encodes a pointer to one of the structs in wire.go.
 func marshal(message any) []byte {
 	return appendMessage(nil, reflect.ValueOf(message).Elem())
 }
@@ -52,7 +52,7 @@ func appendMessage(buf []byte, v reflect.Value) []byte {
 	return buf
 }
 
-// appendField leaves out what is zero, except behind a pointer: there presence counts.
+// appendField omits zero values, except behind pointers, which have explicit presence.
 func appendField(buf []byte, number protowire.Number, v reflect.Value) []byte {
 	switch v.Kind() {
 	case reflect.Pointer:

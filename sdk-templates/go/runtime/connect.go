@@ -1,4 +1,4 @@
-// Getting a connection: dialling, HELLO and what it settles, and coming back after a loss.
+// Dialling, the HELLO handshake, and reconnecting.
 
 package qwerq
 
@@ -20,19 +20,19 @@ const (
 	heartbeatDefault = 10 * time.Second
 	// How long the first connection waits for a cluster that has no leader.
 	electionTimeout = 10 * time.Second
-	// How long to wait when a node that knows no leader does not say.
+	// Default retry delay when a node knows no leader.
 	electionPause = 250 * time.Millisecond
-	// The longest wait between two rounds through a cluster that is there and has no leader.
+	// Maximum retry delay while a reachable cluster has no leader.
 	electionPauseMax = 500 * time.Millisecond
-	// What this client would like of the broker: to know whether it is a node of a cluster.
+	// Granted by brokers that are cluster nodes.
 	featureCluster = "cluster"
-	// All that brokers know from this version on.
+	// Covers all protocol additions of version 0.1.1.
 	featureV011 = "0.1.1"
 	// A broker that has featureV012 grants it together with featureV011.
 	featureV012 = "0.1.2"
 )
 
-// link is a connection on which HELLO has been said and answered.
+// link is a connection that has completed the handshake.
 type link struct {
 	address string
 	conn    net.Conn
@@ -40,26 +40,27 @@ type link struct {
 	agreed  agreed
 }
 
-// agreed is what HELLO_ACK settled.
+// agreed holds the parameters negotiated in the handshake.
 type agreed struct {
 	maxFrameBytes  uint32
 	windowRequests int
 	windowBytes    int
-	heartbeat      time.Duration // after so long without a word this side sends one
-	silence        time.Duration // after so long without a word from the broker it counts as dead
+	heartbeat      time.Duration // maximum interval between heartbeats
+	silence        time.Duration // read timeout after which the broker is presumed dead
 	version        string        // the broker's
-	cluster        bool          // the broker is a node of a cluster, so that another one may take over
+	cluster        bool          // the broker is a cluster node
 	flowControl    bool          // the broker knows lanes, priorities, limits and delay keys
 	v011           bool          // the broker has the feature `0.1.1`
 	v012           bool          // the broker has the feature `0.1.2`
 }
 
-// refusedHello is the broker's answer no, which another attempt would not change.
+// refusedHello is a permanent handshake failure.
 type refusedHello struct{ error }
 
 func (r refusedHello) Unwrap() error { return r.error }
 
-// connectPatiently is the first connection. It goes on trying as long as WithWait says, and for a while when a cluster has no leader.
+// connectPatiently makes the initial connection. It retries for the WithWait duration, and for at
+// least electionTimeout during an election.
 func (c *Client) connectPatiently(ctx context.Context) (*link, error) {
 	began := time.Now()
 	waits := &backoff{policy: Reconnect{First: 100 * time.Millisecond, Max: time.Second}}
@@ -89,10 +90,11 @@ func (c *Client) connectPatiently(ctx context.Context) (*link, error) {
 }
 
 func (c *Client) cannotConnect(err error) {
-	c.log.say(line{event: "cannot connect, and tries again", why: err.Error()})
+	c.log.say(line{event: "cannot connect; the client tries again", why: err.Error()})
 }
 
-// electingFor says that a node of a cluster answered and nobody who leads was found, so that another round makes sense, not before that.
+// electingFor reports whether err indicates a cluster without a leader, and returns the minimum
+// retry delay.
 func electingFor(err error) (time.Duration, bool) {
 	var failed *ConnectError
 	if !errors.As(err, &failed) || failed.electing == 0 {
@@ -101,8 +103,8 @@ func electingFor(err error) (time.Duration, bool) {
 	return failed.electing, true
 }
 
-// connect goes round the addresses. One of several nodes that does not answer soon may be paused while another one leads, so it gets all its
-// time only after the others have been asked.
+// connect tries all addresses. The first round uses a short timeout, so that a paused node does not
+// delay finding the leader.
 func (c *Client) connect(ctx context.Context, leader string) (*link, error) {
 	longest := c.settings.connectTimeout
 	limit := longest
@@ -124,7 +126,7 @@ func (c *Client) connect(ctx context.Context, leader string) (*link, error) {
 	}
 }
 
-// connectAny tries the leader, if one is known, and then every address once, and goes where nodes say that the leader is.
+// connectAny tries the known leader and then every address once, following redirects.
 func (c *Client) connectAny(ctx context.Context, limit time.Duration, leader string) (*link, error) {
 	round := newRoute(leader, c.settings.addresses)
 	failed := &ConnectError{}
@@ -233,7 +235,7 @@ func (c *Client) hello(address string, conn net.Conn) (*link, error) {
 		if code.rejection() || code.protocol() {
 			return nil, refusedHello{said.fromWire()}
 		}
-		// A broker that is going down is as good as one that is not there.
+		// Treat a broker that is shutting down as unreachable.
 		return nil, said.fromWire()
 	default:
 		return nil, notABroker(fmt.Errorf("%s instead of HELLO_ACK", f.op))
@@ -241,7 +243,7 @@ func (c *Client) hello(address string, conn net.Conn) (*link, error) {
 }
 
 func notABroker(what error) error {
-	return refusedHello{protocolError("what answered is not a QWER-Q broker: %v", what)}
+	return refusedHello{protocolError("the server is not a QWER-Q broker: %v", what)}
 }
 
 func agree(ack *wireHelloAck, wanted time.Duration) agreed {
@@ -272,7 +274,7 @@ func agree(ack *wireHelloAck, wanted time.Duration) agreed {
 	return a
 }
 
-// reconnect comes back, or says why not: the client is closed, or its patience is over.
+// reconnect retries until it connects, the client closes, or the attempts run out.
 func (c *Client) reconnect(patience *backoff, leader string) (*link, error) {
 	var last error = &DisconnectedError{}
 	for {
@@ -281,7 +283,7 @@ func (c *Client) reconnect(patience *backoff, leader string) (*link, error) {
 			return nil, last
 		}
 		if electing, ok := electingFor(last); ok {
-			// The cluster is there, and an election takes a moment only.
+			// The cluster is reachable and elections are short, so retry soon.
 			pause = max(electing, min(pause, electionPauseMax)) + rand.N(electing+1)
 		}
 		timer := time.NewTimer(pause)
@@ -303,7 +305,7 @@ func (c *Client) reconnect(patience *backoff, leader string) (*link, error) {
 			return nil, ErrClosed
 		}
 		if !errors.Is(err, ErrConnect) {
-			// Trying again would not change the broker's mind.
+			// The refusal is permanent.
 			return nil, err
 		}
 		c.cannotConnect(err)

@@ -1,4 +1,4 @@
-// How to read a queue: by subscription, by fetching, or by serving its calls.
+// Options for subscriptions, fetches and responders.
 
 package qwerq
 
@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// ConsumeOption changes how a queue is read.
+// ConsumeOption configures a subscription, handler or fetch.
 type ConsumeOption func(*consumeOptions)
 
 type consumeOptions struct {
@@ -21,21 +21,22 @@ type consumeOptions struct {
 	tail           bool
 	contract       []byte
 	reads          *wireReads
-	// Of a handler only.
+	// Handlers only.
 	timeout        time.Duration
 	adaptive       bool
 	handlerPlace   string
 	returnsResults bool
-	// Of a handler of batches only.
+	// Batch handlers only.
 	inBatches bool
 	batchSize int
 	batchWait time.Duration
-	// Of a fetch only.
+	// Fetches only.
 	wait     time.Duration
 	detached bool
 }
 
-// newHandlerOptions are those of a handler. Its prefetch adapts to lanes, priorities and limits, unless the user has chosen one, or batches.
+// newHandlerOptions resolves a handler's options. Prefetch is adaptive unless the user set it or
+// the handler takes batches.
 func newHandlerOptions(handler any, options []ConsumeOption) *consumeOptions {
 	o := newConsumeOptions(options)
 	if !o.returnsResults {
@@ -70,64 +71,76 @@ const (
 	prefetchMax = 65_536
 )
 
-// Group consumes in that group. Without it: the group `default` on a queue; on a stream no group, but a reader of its own.
+// Group sets the consumer group. On a queue, the default is the group "default". On a stream, the
+// default is to read independently, without a group.
 func Group(name string) ConsumeOption { return func(o *consumeOptions) { o.group = name } }
 
-// Prefetch holds at most so many unsettled messages. Default: 32, or Concurrency if that is more; for batches what the next one needs as well.
+// Prefetch limits the number of unsettled messages that the consumer holds. The default is 32 or
+// [Concurrency], whichever is larger. For a batch handler, the default covers all running batches
+// plus one more.
 func Prefetch(messages uint32) ConsumeOption {
 	return func(o *consumeOptions) { o.prefetch = messages }
 }
 
-// PrefetchBytes holds at most so many unsettled payload bytes; one message is delivered even if it is larger. Default: 16 MiB.
+// PrefetchBytes limits the total payload size of the unsettled messages that the consumer holds. A
+// single larger message is still delivered. The default is 16 MiB.
 func PrefetchBytes(bytes uint64) ConsumeOption { return func(o *consumeOptions) { o.bytes = bytes } }
 
-// Concurrency says how many messages are worked on at once; only the oldest so many count an attempt when the connection is lost.
-// Default: 1; for calls 32. At most 65,536, as many as the broker gives.
+// Concurrency sets how many messages are processed at once, up to 65,536. The default is 1 for
+// messages and 32 for calls. After a disconnect, only this many of the oldest unsettled messages
+// use up an attempt.
 func Concurrency(messages uint32) ConsumeOption {
 	return func(o *consumeOptions) { o.concurrency = messages }
 }
 
-// VisibilityTimeout sets how long a lease lasts between renewals. Default: as the queue says.
+// VisibilityTimeout sets how long a lease lasts unless it is renewed. The default is the queue's
+// visibility timeout.
 func VisibilityTimeout(timeout time.Duration) ConsumeOption {
 	return func(o *consumeOptions) { o.visibility = timeout }
 }
 
-// From says where a new group, or a reader without one, begins.
+// From sets the start position of a new group, or of a reader without a group. It is ignored if the
+// group already exists.
 func From(start StartAt) ConsumeOption { return func(o *consumeOptions) { o.start = &start } }
 
-// Tail follows what is published from now on, without a group and without leases.
+// Tail observes messages published from now on, without joining a group or taking leases.
 func Tail() ConsumeOption { return func(o *consumeOptions) { o.tail = true } }
 
-// Reads says which fields the program reads, by paths such as total_cents or lines.article, each with all that is below it. Typed messages
-// have no others. The broker tells who reads what a new version of the contract changes. Default: everything.
+// Reads declares the fields that the consumer uses, as paths such as "total_cents" or
+// "lines.article". A path includes its nested fields. All other fields of typed messages are left
+// unset. The broker uses the declaration to report which consumers a contract change affects. By
+// default, all fields are read.
 func Reads(fields ...string) ConsumeOption {
 	return func(o *consumeOptions) { o.reads = &wireReads{Fields: fields} }
 }
 
-// Wait says how long a fetch waits for the first message. Default: it does not. Of no effect elsewhere.
+// Wait sets how long [Client.Fetch] waits for the first message. By default, Fetch does not wait.
+// Other methods ignore this option.
 func Wait(limit time.Duration) ConsumeOption { return func(o *consumeOptions) { o.wait = limit } }
 
-// Detached makes the leases of a fetch outlive the connection. They are not renewed: they end by timeout, or by whoever presents the lease
-// id. Of no effect elsewhere.
+// Detached makes the leases from [Client.Fetch] outlive the connection. The client does not renew
+// them. They last until they time out or are settled by ID, for example with [Client.AckLeases].
+// Other methods ignore this option.
 func Detached() ConsumeOption { return func(o *consumeOptions) { o.detached = true } }
 
 func withContract(fingerprint []byte) ConsumeOption {
 	return func(o *consumeOptions) { o.contract = fingerprint }
 }
 
-// StartAt is where a group or a reader begins.
+// StartAt is a position at which a group or reader starts. Create one with [Beginning], [End],
+// [Offset] or [Time].
 type StartAt struct{ wire wireStartAt }
 
-// Beginning is the oldest message that is there.
+// Beginning starts at the oldest stored message.
 func Beginning() StartAt { yes := true; return StartAt{wireStartAt{Beginning: &yes}} }
 
-// End is what is published from now on.
+// End starts at the next message to be published.
 func End() StartAt { yes := true; return StartAt{wireStartAt{End: &yes}} }
 
-// Offset is the message at that position, or the first after it.
+// Offset starts at the first message at or after offset.
 func Offset(offset uint64) StartAt { return StartAt{wireStartAt{Offset: &offset}} }
 
-// Time is the first message published at or after that time.
+// Time starts at the first message published at or after t.
 func Time(t time.Time) StartAt {
 	ms := epochMilliseconds(t)
 	return StartAt{wireStartAt{TimeMS: &ms}}
@@ -140,6 +153,7 @@ func (s *StartAt) toWire() *wireStartAt {
 	return &s.wire
 }
 
+// String returns a human-readable description of the position.
 func (s StartAt) String() string {
 	switch w := s.wire; {
 	case w.Beginning != nil:

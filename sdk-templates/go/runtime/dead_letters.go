@@ -1,5 +1,5 @@
-// Dead letters: messages that a group has given up on. The broker does bulk work in pieces and says where it stopped; the functions here go
-// on from there until all is done.
+// Listing and redriving dead letters. The broker paginates both, and these functions follow all
+// pages.
 
 package qwerq
 
@@ -12,61 +12,64 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// DeadLetter is a message that became a dead letter, and why.
+// DeadLetter is a message in a dead letter queue, with the details of its failure.
 type DeadLetter struct {
-	// ID is the message's id.
+	// ID is the message's ID.
 	ID MessageID
-	// Position is that in the dead letter queue.
+	// Position is the message's sequence number in the dead letter queue.
 	Position uint64
-	// Reason is "max-deliveries", "rejected", "invalid", "expired", "damaged", "unmatched" or "parts-failed".
+	// Reason is "max-deliveries", "rejected", "invalid", "expired", "damaged", "unmatched" or
+	// "parts-failed".
 	Reason string
-	// Error is what the consumer said, or the violation of the contract.
+	// Error is the consumer's error message, or a description of the contract violation.
 	Error string
-	// Group is the consumer group that it belongs to; empty: none.
+	// Group is the consumer group in which the message failed, if any.
 	Group string
-	// Attempts counts the deliveries that ended.
+	// Attempts is the number of completed delivery attempts.
 	Attempts uint32
-	// FailedAt is when it became a dead letter.
+	// FailedAt is when the message was dead-lettered.
 	FailedAt time.Time
-	// Headers are all headers, the broker's own included.
+	// Headers holds the published headers and any that the broker added.
 	Headers Headers
-	// Payload is as published, byte for byte; empty when it was damaged.
+	// Payload is the published payload, unmodified. It is empty if the stored message was damaged.
 	Payload []byte
-	// SchemaVersion is the contract version that it was accepted under; 0: none.
+	// SchemaVersion is the contract version under which the message was accepted, or 0 if there was
+	// no contract.
 	SchemaVersion uint32
-	// Lane is its lane; empty: the unnamed lane.
+	// Lane is the message's lane, or empty for the default lane.
 	Lane string
-	// Priority is from 0 to 9; 4 if the publisher gave none.
+	// Priority ranges from 0 (lowest) to 9 (highest). The default is 4.
 	Priority int
-	// DelayKey is as published.
+	// DelayKey is the delay key set by the publisher, if any.
 	DelayKey string
 }
 
-// Stack is where the handler failed in the last attempt; empty: the consumer did not say.
+// Stack returns the stack trace of the last failed attempt, or "" if the consumer sent none.
 func (l *DeadLetter) Stack() string {
 	stack, _ := l.Headers.Get("qwerq-stack")
 	return stack
 }
 
-// DeadLetterFilter chooses dead letters. What is zero does not narrow the choice.
+// DeadLetterFilter selects dead letters. Zero fields match everything.
 type DeadLetterFilter struct {
-	// Group is the consumer group that they belong to.
+	// Group selects the dead letters of one consumer group.
 	Group string
-	// Reason is one of those of DeadLetter.
+	// Reason selects dead letters by [DeadLetter.Reason].
 	Reason string
-	// ID is that of one message.
+	// ID selects a single message.
 	ID MessageID
-	// Since and Until say when they became dead letters: not before, and before.
+	// Since (inclusive) and Until (exclusive) select by the time of dead-lettering.
 	Since, Until time.Time
 }
 
-// Redriven says what became of dead letters that were sent back.
+// Redriven is the outcome of [Client.Redrive].
 type Redriven struct {
-	// Redriven is how many went back.
+	// Redriven is the number of messages returned to the queue.
 	Redriven uint64
-	// Refused is how many stay, since the contract or a limit refuses them now.
+	// Refused is the number of messages that remain dead letters because they violate the current
+	// contract or a limit.
 	Refused uint64
-	// Refusal is why the first of those stays.
+	// Refusal is the error for the first refused message, or nil.
 	Refusal error
 }
 
@@ -89,7 +92,8 @@ func (c *Client) DeadLetters(ctx context.Context, queue string, filter DeadLette
 	}
 }
 
-// Redrive sends dead letters back to the group that each comes from, with their attempts counted anew.
+// Redrive returns the matching dead letters to their consumer groups and resets their attempt
+// counts. On error, the result counts the messages that were processed so far.
 func (c *Client) Redrive(ctx context.Context, queue string, filter DeadLetterFilter) (Redriven, error) {
 	var total Redriven
 	for from, more := uint64(0), true; more; {
@@ -145,15 +149,16 @@ func newDeadLetter(d *wireDelivered) *DeadLetter {
 	return letter
 }
 
-// TypedDeadLetter is a dead letter with its message.
+// TypedDeadLetter is a [DeadLetter] with its decoded payload.
 type TypedDeadLetter[M proto.Message] struct {
 	*DeadLetter
-	// Body is the message.
+	// Body is the decoded payload.
 	Body M
 }
 
-// DeadLetters yields the dead letters of the queue, oldest first. An error beside a letter is a *DecodeError: its payload is not the type that
-// the code was generated for, its Body is empty, and the loop goes on.
+// DeadLetters yields the queue's matching dead letters, oldest first. A dead letter that cannot be
+// decoded as M is yielded with a nil Body and a [*DecodeError], and iteration continues. Any other
+// error ends the iteration.
 func (q *Queue[M]) DeadLetters(ctx context.Context, filter DeadLetterFilter) iter.Seq2[*TypedDeadLetter[M], error] {
 	return func(yield func(*TypedDeadLetter[M], error) bool) {
 		for letter, err := range q.client.DeadLetters(ctx, q.contract.Queue, filter) {
@@ -172,7 +177,8 @@ func (q *Queue[M]) DeadLetters(ctx context.Context, filter DeadLetterFilter) ite
 	}
 }
 
-// Redrive sends dead letters back to the group that each comes from, with their attempts counted anew.
+// Redrive returns the matching dead letters to their consumer groups and resets their attempt
+// counts. On error, the result counts the messages that were processed so far.
 func (q *Queue[M]) Redrive(ctx context.Context, filter DeadLetterFilter) (Redriven, error) {
 	return q.client.Redrive(ctx, q.contract.Queue, filter)
 }

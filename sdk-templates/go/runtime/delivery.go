@@ -1,4 +1,4 @@
-// A message on loan: its contents, and what its holder says about it in the end. The loan itself is kept in lease.go.
+// Delivered messages and the methods that settle them. Lease tracking is in lease.go.
 
 package qwerq
 
@@ -8,37 +8,39 @@ import (
 	"time"
 )
 
-// Delivery is a message that this consumer holds a lease on. Settle it: Ack, Nack, Snooze, Reject or Release.
+// Delivery is a message leased to this consumer. Settle it by calling Ack, Nack, Snooze, Reject or
+// Release. Until then, the client renews the lease automatically.
 //
-// Until then the client renews its lease. One that is forgotten unsettled is left to its lease when the garbage collector finds it: it
-// occupies a place of the prefetch until the visibility timeout ends it, and then an attempt is counted. When the client closes before, the
-// attempt is counted then.
+// If an unsettled Delivery is garbage collected, renewal stops. The message occupies a prefetch
+// slot until its visibility timeout expires or the client closes, and then uses up an attempt.
 type Delivery struct {
-	// ID is the message's id.
+	// ID is the message's ID.
 	ID MessageID
-	// Queue is where it came from.
+	// Queue is the name of the queue that the message came from.
 	Queue string
-	// Seq is its position in the queue, or its offset in the stream.
+	// Seq is the message's sequence number in a queue, or its offset in a stream.
 	Seq uint64
-	// Attempt is which delivery of this message to this group it is, from 1.
+	// Attempt is the number of this delivery attempt within the consumer group, starting at 1.
 	Attempt uint32
-	// PublishedAt is when the broker accepted it.
+	// PublishedAt is when the broker accepted the message.
 	PublishedAt time.Time
-	// Headers are as published, and the broker's own on dead letters.
+	// Headers holds the published headers and any that the broker added.
 	Headers Headers
-	// Payload is as published, byte for byte.
+	// Payload is the published payload, unmodified.
 	Payload []byte
-	// SchemaVersion is the contract version that it was accepted under; 0 on a queue without one.
+	// SchemaVersion is the contract version under which the message was accepted, or 0 if there was
+	// no contract.
 	SchemaVersion uint32
-	// OrderingKey is as published.
+	// OrderingKey is the ordering key set by the publisher, if any.
 	OrderingKey string
-	// Lane is its lane; empty: the unnamed lane.
+	// Lane is the message's lane, or empty for the default lane.
 	Lane string
-	// Priority is from 0 to 9; 4 if the publisher gave none.
+	// Priority ranges from 0 (lowest) to 9 (highest). The default is 4.
 	Priority int
-	// DelayKey is as published.
+	// DelayKey is the delay key set by the publisher, if any.
 	DelayKey string
-	// Skipped (streams): so many messages before this one were removed by retention before the group saw them.
+	// Skipped is the number of stream messages before this one that retention deleted before the
+	// group could read them.
 	Skipped uint64
 
 	client  *Client
@@ -79,7 +81,7 @@ func toWireHeaders(headers Headers) []*wireHeader {
 	return result
 }
 
-// LeaseID is the lease's id; nil for a reader without leases.
+// LeaseID returns the ID of the message's lease, or nil if it was read without a lease.
 func (d *Delivery) LeaseID() []byte {
 	if d.lease == nil {
 		return nil
@@ -87,8 +89,8 @@ func (d *Delivery) LeaseID() []byte {
 	return d.lease.id
 }
 
-// Stale reports whether the lease is known to have ended: settled, taken back by the broker, or ended with its connection or its
-// subscription.
+// Stale reports whether the lease is known to have ended: settled, taken back by the broker, or
+// ended with its connection or its subscription.
 func (d *Delivery) Stale() bool {
 	if d.lease == nil {
 		return false
@@ -98,38 +100,43 @@ func (d *Delivery) Stale() bool {
 	return !d.lease.held
 }
 
-// Ack: the message is done. It rides in a shared frame and does not wait for the broker. When the lease has ended, as with a lost
-// connection, the message is delivered again. That is no error here, nor for Nack, Reject and Release: the error is always nil. AckConfirmed
-// tells.
+// Ack acknowledges that the message was processed. It does not wait for the broker.
+//
+// Ack, Nack, Reject and Release always return nil. If the lease was already lost, for example after
+// a disconnect, the message is redelivered. Use [Delivery.AckConfirmed] to detect this.
 func (d *Delivery) Ack() error { return d.settle(say{op: opAck}) }
 
-// AckConfirmed: the message is done; returns when that is durable.
+// AckConfirmed acknowledges the message and waits until the acknowledgement is durable. It returns
+// [ErrStaleLease] if the lease is no longer held.
 func (d *Delivery) AckConfirmed(ctx context.Context) error {
 	return d.settleConfirmed(ctx, say{op: opAck})
 }
 
-// Nack: the attempt failed. The message comes again after the queue's backoff; the reason, which may be empty, is for its dead letter.
+// Nack marks the attempt as failed. The message is redelivered after the queue's backoff. The
+// optional reason is recorded if the message becomes a dead letter.
 func (d *Delivery) Nack(reason string) error {
 	return d.settle(say{op: opNack, reason: reasonOf(reason), stack: d.stackInHandler()})
 }
 
-// NackAfter: the attempt failed. The message comes again after delay, which may be zero. A negative delay is zero, with a warning in the log.
+// NackAfter is like [Delivery.Nack] but redelivers the message after delay. A negative delay is
+// treated as zero and logs a warning.
 func (d *Delivery) NackAfter(delay time.Duration, reason string) error {
 	d.warnIfNegative(delay)
 	return d.settle(say{op: opNack, hasDelay: true, delayMS: milliseconds(delay), reason: reasonOf(reason), stack: d.stackInHandler()})
 }
 
-// warnIfNegative: a refusal would leave the message unsettled, so the delay of a failed attempt is never refused.
+// warnIfNegative logs a negative retry delay. Returning an error would leave the message unsettled.
 func (d *Delivery) warnIfNegative(delay time.Duration) {
 	if delay < 0 && d.lease != nil {
-		d.client.log.say(line{event: "the delay of a retry is negative, so the message comes again at once", queue: d.Queue, id: d.ID})
+		d.client.log.say(line{event: "the retry delay is negative, so the message is redelivered at once", queue: d.Queue, id: d.ID})
 	}
 }
 
-// Snooze: try later. The message comes again after delay, keeps its ordering key, and loses no attempt. A broker before 0.1.1 counts one. A
-// negative delay is an error, and the message then stays unsettled.
+// Snooze redelivers the message after delay without using up an attempt, except on brokers older
+// than 0.1.1. Later messages with the same ordering key keep waiting. A negative delay returns
+// [ErrInvalidArgument] and leaves the message unsettled.
 func (d *Delivery) Snooze(delay time.Duration) error {
-	if err := checkDuration("delay of the snooze", &delay); err != nil {
+	if err := checkDuration("snooze delay", &delay); err != nil {
 		return err
 	}
 	return d.settle(snoozed(delay).say())
@@ -143,21 +150,24 @@ func (d *Delivery) stackInHandler() string {
 	return here().stack()
 }
 
-// Reject: the message is hopeless. It goes to failure handling at once, with the reason for whoever looks at the dead letter.
+// Reject fails the message without further retries. The queue's failure policy applies, which by
+// default dead-letters the message with the given reason.
 func (d *Delivery) Reject(reason string) error {
 	return d.settle(say{op: opReject, reason: reasonOf(reason), stack: d.stackInHandler()})
 }
 
-// RejectConfirmed is Reject; returns when that is durable.
+// RejectConfirmed is like [Delivery.Reject] but waits until the rejection is durable. It returns
+// [ErrStaleLease] if the lease is no longer held.
 func (d *Delivery) RejectConfirmed(ctx context.Context, reason string) error {
 	return d.settleConfirmed(ctx, say{op: opReject, reason: reasonOf(reason), stack: d.stackInHandler()})
 }
 
-// Release gives the message back as if it had not been delivered.
+// Release returns the message to the queue without using up an attempt.
 func (d *Delivery) Release() error { return d.settle(say{op: opRelease}) }
 
-// Extend makes the lease end so long from now, and from then on renews it for as long. Only a hint to the broker: the client renews by
-// itself until the message is settled.
+// Extend sets the lease to expire length from now, and uses that length for later renewals. It is
+// rarely needed, because the client renews leases automatically. It returns [ErrStaleLease] if the
+// lease is no longer held.
 func (d *Delivery) Extend(ctx context.Context, length time.Duration) error {
 	if d.lease == nil {
 		return nil

@@ -1,4 +1,4 @@
-// How to connect: identity, windows, waits. The connection itself lives in client.go and session.go.
+// Client options and their defaults.
 
 package qwerq
 
@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// Version is that of this package.
+// Version is the version of this package.
 const Version = "0.1.2"
 
-// DialOption changes how Dial connects.
+// DialOption configures the client returned by [Dial].
 type DialOption func(*settings)
 
 type settings struct {
@@ -31,7 +31,7 @@ type settings struct {
 	maxLease       time.Duration
 	reconnect      Reconnect
 	dial           func(ctx context.Context, address string) (net.Conn, error)
-	tls            *tls.Config  // nil: everybody on the way can read along
+	tls            *tls.Config  // nil for an unencrypted connection
 	log            *slog.Logger // nil: the default logger
 	hooks          []Hooks      // the outermost first
 }
@@ -60,66 +60,77 @@ func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
-// Reconnect says what to do when the connection is lost: exponential waits with full jitter, so that many clients do not come back at
-// once.
+// Reconnect is the policy for reconnecting after a lost connection. It uses exponential backoff
+// with full jitter, so that clients do not all reconnect at once.
 type Reconnect struct {
-	// First: the first wait is between 0 and this.
+	// First is the upper bound of the first delay. The bound doubles after each attempt.
 	First time.Duration
-	// Max: later waits are between 0 and at most this.
+	// Max is the upper bound of all delays.
 	Max time.Duration
-	// Attempts is how many may fail in a row before the client closes; 0: never, -1: a lost connection closes the client.
+	// Attempts is the number of consecutive failures after which the client closes. Zero means no
+	// limit, and -1 disables reconnecting.
 	Attempts int
 }
 
-// WithToken gives the broker's auth token. Default: what QWERQ_AUTH_TOKEN says.
+// WithToken sets the authentication token. The default is the QWERQ_AUTH_TOKEN environment
+// variable.
 func WithToken(token string) DialOption { return func(s *settings) { s.token = &token } }
 
-// WithName sets the name that the broker shows for this client. Default: OTEL_SERVICE_NAME, else the name of the main package, else that of
-// the program's file.
+// WithName sets the name that the broker shows for this client. The default is OTEL_SERVICE_NAME,
+// falling back to the name of the main package and then of the executable.
 func WithName(name string) DialOption { return func(s *settings) { s.name = name } }
 
-// WithVersion sets the version that the broker shows for this client. Default: that of the main module, when Go has written it into the program.
+// WithVersion sets the application version that the broker shows for this client. The default is
+// the main module's version from the build information, if available.
 func WithVersion(version string) DialOption { return func(s *settings) { s.version = version } }
 
-// WithWait goes on trying for so long when no broker answers the first attempt to connect, so that the services of one compose file may start
-// in any order. A refusal, such as a wrong token, ends it at once. Default: every address is tried once.
+// WithWait makes [Dial] retry for up to limit while no broker is reachable, so that services can
+// start in any order. A refusal, such as for an invalid token, is not retried. By default, each
+// address is tried once.
 func WithWait(limit time.Duration) DialOption { return func(s *settings) { s.wait = limit } }
 
-// WithGrace says how long handlers may go on when their context or the client has ended. Default: 25 s.
+// WithGrace sets how long running handlers may continue during a graceful shutdown before their
+// contexts are cancelled. The default is 25 seconds.
 func WithGrace(period time.Duration) DialOption { return func(s *settings) { s.grace = period } }
 
-// WithAddress adds nodes of the cluster, one or several with commas in between: any one that answers leads to the one that serves.
+// WithAddress adds one or more comma-separated cluster addresses. Any reachable node redirects the
+// client to the leader.
 func WithAddress(address string) DialOption {
 	return func(s *settings) { s.addAddresses(address) }
 }
 
-// WithPublishWindow bounds what may be published and not yet acknowledged; beyond it publishers wait. Default: 1,024 messages, 16 MiB
-// of payloads.
+// WithPublishWindow limits the number and total payload size of unconfirmed publishes. Publishing
+// blocks while the window is full. The defaults are 1,024 messages and 16 MiB.
 func WithPublishWindow(messages, bytes int) DialOption {
 	return func(s *settings) { s.windowMessages, s.windowBytes = max(messages, 1), max(bytes, 1) }
 }
 
-// WithHeartbeat says how often this side says something at least. Default, and at most: what the broker says.
+// WithHeartbeat sets the maximum interval between heartbeats. The broker's interval is both the
+// default and the upper limit.
 func WithHeartbeat(interval time.Duration) DialOption {
 	return func(s *settings) { s.heartbeat = interval }
 }
 
-// WithConnectTimeout bounds one attempt to connect, HELLO included. Default: 5 s.
+// WithConnectTimeout limits each connection attempt, including the handshake. The default is 5
+// seconds.
 func WithConnectTimeout(timeout time.Duration) DialOption {
 	return func(s *settings) { s.connectTimeout = timeout }
 }
 
-// WithMaxLease bounds how long a lease is renewed, from its delivery; when it has run out, the handler's context ends and the attempt
-// fails. Default: 12 h.
+// WithMaxLease limits how long after delivery the client keeps renewing a lease. When the lease
+// then expires, the handler's context is cancelled and the attempt fails. The default is 12 hours.
 func WithMaxLease(limit time.Duration) DialOption { return func(s *settings) { s.maxLease = limit } }
 
-// WithReconnect says what to do when the connection is lost. Default: come back for ever, first within 100 ms, later within 10 s.
+// WithReconnect sets the reconnect policy. By default, the client retries forever, with a backoff
+// that grows from 100 milliseconds to 10 seconds.
 func WithReconnect(policy Reconnect) DialOption { return func(s *settings) { s.reconnect = policy } }
 
-// WithDialer opens connections otherwise than by TCP: through a proxy, or to a broker in the same process. TLS comes on top.
+// WithDialer replaces the default TCP dialer, for example to use a proxy or an in-process broker.
+// If TLS is enabled, the client runs it over the returned connection.
 func WithDialer(dial func(ctx context.Context, address string) (net.Conn, error)) DialOption {
 	return func(s *settings) { s.dial = dial }
 }
 
-// WithLogger gets a line for each thing that goes wrong, such as a handler's error or a lost connection. Default: slog.Default().
+// WithLogger sets the logger for problems such as handler errors and lost connections. The default
+// is [slog.Default].
 func WithLogger(log *slog.Logger) DialOption { return func(s *settings) { s.log = log } }

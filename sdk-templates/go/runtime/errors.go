@@ -1,5 +1,4 @@
-// What can go wrong, sorted by who must act: the caller changes the request (a rejection), the caller tries again (unavailable,
-// disconnected), or somebody repairs something (fault, protocol, connect). Codes are the broker's; read on in code.go.
+// Error types. The broker's error codes are in code.go and codes.go.
 
 package qwerq
 
@@ -13,65 +12,72 @@ import (
 )
 
 var (
-	// ErrClosed says that the client was closed, by Close or because it gave up on reconnecting.
+	// ErrClosed is returned after the client was closed or gave up reconnecting.
 	ErrClosed = errors.New("qwerq: the client is closed; dial a new one")
-	// ErrDisconnected says that the connection was lost before the reply came. The client reconnects by itself; only this request is
-	// lost. A *DisconnectedError says whether it may have been carried out.
+	// ErrDisconnected means that the connection was lost before the reply arrived. Only this
+	// request fails; the client reconnects automatically. See [DisconnectedError] for whether the
+	// request may have taken effect.
 	ErrDisconnected = errors.New("qwerq: disconnected")
-	// ErrConnect says that no broker could be reached. A *ConnectError says what was tried.
+	// ErrConnect means that no broker could be reached. See [ConnectError] for the addresses tried.
 	ErrConnect = errors.New("qwerq: no broker reached")
-	// ErrProtocol says that client and broker do not understand each other; the connection was closed.
+	// ErrProtocol means that the connection was closed because of a protocol violation.
 	ErrProtocol = errors.New("qwerq: protocol error")
-	// ErrEnded says that a subscription was closed, by Close or together with its client.
+	// ErrEnded is returned after a subscription or its client was closed.
 	ErrEnded = errors.New("qwerq: the subscription has ended; subscribe again")
 )
 
-// Error is what the broker, or the responder of a call, said about a request that it did not carry out. errors.Is finds its code.
+// Error describes why the broker, the client or a responder failed a request. Use errors.Is to test
+// for its [Code].
 type Error struct {
-	// Code is the stable number.
+	// Code is the stable error code.
 	Code Code
-	// Name is the stable name in kebab case, also of a code that is newer than this client.
+	// Name is the code's stable name, such as "queue-full". It is set even if this client does not
+	// know the code.
 	Name string
-	// Message is one sentence for people, naming the thing and the next step.
+	// Message is a human-readable description of the problem and how to fix it.
 	Message string
-	// Details are facts for programs: path, offset, type, version, limit, queue and others.
+	// Details holds machine-readable context, under keys such as "path", "offset", "type",
+	// "version", "limit" and "queue".
 	Details map[string]string
-	// RetryAfter says when trying again makes sense, from now; zero: it does not say.
+	// RetryAfter is the suggested delay before retrying, or zero if there is no suggestion.
 	RetryAfter time.Duration
 	cause      error
 }
 
-// Fail is an error with a code, for handlers of calls: the caller gets it as it is.
+// Fail returns an [*Error] with the given code and message. Return it from a call handler to pass
+// both to the caller unchanged.
 func Fail(code Code, message string) error {
 	return &Error{Code: code, Name: code.String(), Message: message}
 }
 
 func (e *Error) Error() string { return fmt.Sprintf("%s (%d): %s", e.Name, uint32(e.Code), e.Message) }
 
-// Is makes errors.Is(err, qwerq.ErrQueueFull) work.
+// Is reports whether target is e's [Code], as in errors.Is(err, qwerq.ErrQueueFull).
 func (e *Error) Is(target error) bool {
 	code, ok := target.(Code)
 	return ok && code == e.Code
 }
 
-// Unwrap gives the error on this side that led to it, such as context.DeadlineExceeded.
+// Unwrap returns the client-side cause, if any, such as [context.DeadlineExceeded].
 func (e *Error) Unwrap() error { return e.cause }
 
-// Path is the path of the field that breaks the contract, such as lines[3].price.units.
+// Path returns the path of the field that violates the contract, such as "lines[3].price.units", or
+// "" if the error names no field.
 func (e *Error) Path() string { return e.Details["path"] }
 
 // BrokenRule is a value rule of the contract that a message breaks.
 type BrokenRule struct {
-	// Field is the path of the field, such as lines[3].quantity; empty for a rule of the whole message.
+	// Field is the path of the field, such as lines[3].quantity; empty for a rule of the whole
+	// message.
 	Field string
-	// Rule is the id of the rule, such as int64.gt.
+	// Rule is the ID of the rule, such as int64.gt.
 	Rule string
-	// Message says what the rule demands.
+	// Message describes the rule's requirement.
 	Message string
 }
 
-// BrokenRules lists the value rules that a refused message breaks, 20 at most. A broker before 0.1.1 names only the first. The list is empty for
-// other errors.
+// BrokenRules lists the value rules that a refused message breaks, 20 at most. A broker before
+// 0.1.1 names only the first. The list is empty for other errors.
 func (e *Error) BrokenRules() (rules []BrokenRule) {
 	for suffix := ""; e.Code == ErrSchemaViolation; suffix = "." + strconv.Itoa(len(rules)+1) {
 		rule := BrokenRule{e.Details["path"+suffix], e.Details["rule"+suffix], e.Details["rule_message"+suffix]}
@@ -83,50 +89,53 @@ func (e *Error) BrokenRules() (rules []BrokenRule) {
 	return rules
 }
 
-// Offset is where in the payload the contract breaks, in bytes from its start.
+// Offset returns the byte offset of a contract violation within the payload, and reports whether
+// the error has one.
 func (e *Error) Offset() (uint64, bool) {
 	offset, err := strconv.ParseUint(e.Details["offset"], 10, 64)
 	return offset, err == nil
 }
 
-// DisconnectedError says that the connection was lost before the reply came.
+// DisconnectedError is returned when the connection is lost before the reply arrives.
 type DisconnectedError struct {
-	// MaybeStored says that the request had been written, so that the broker may have carried it out.
+	// MaybeStored is true if the request was sent, so it may have taken effect.
 	MaybeStored bool
 }
 
 func (e *DisconnectedError) Error() string {
 	if e.MaybeStored {
 		return "qwerq: the connection was lost before the broker replied; the request may have been carried out " +
-			"(publish with an idempotency key and the client repeats it by itself)"
+			"(publish with an idempotency key to have the client retry automatically)"
 	}
 	return "qwerq: the connection was lost before the request was sent; send it again"
 }
 
-// Is makes errors.Is(err, qwerq.ErrDisconnected) work.
+// Is reports whether target is [ErrDisconnected].
 func (e *DisconnectedError) Is(target error) bool { return target == ErrDisconnected }
 
-// UnconfirmedError says that the caller's context ended before the broker had confirmed a publish. errors.Is finds
-// context.DeadlineExceeded or context.Canceled.
+// UnconfirmedError is returned when the context is done before the broker confirms a publish. It
+// wraps [context.DeadlineExceeded] or [context.Canceled].
 type UnconfirmedError struct {
-	// MaybeStored says that the message had left, so that the broker may have stored it. Else it was not sent, and never will be.
+	// MaybeStored is true if the message was sent, so the broker may have stored it. If it is
+	// false, the message was not sent and never will be.
 	MaybeStored bool
 	cause       error
 }
 
 func (e *UnconfirmedError) Error() string {
 	if e.MaybeStored {
-		return fmt.Sprintf("qwerq: maybe stored: the message had left, and the broker had not confirmed it in time (%v)", e.cause)
+		return fmt.Sprintf("qwerq: maybe stored: the message was sent, but the broker did not confirm it in time (%v)", e.cause)
 	}
-	return fmt.Sprintf("qwerq: not sent: the message could not leave in time (%v)", e.cause)
+	return fmt.Sprintf("qwerq: not sent: the context ended before the message could be sent (%v)", e.cause)
 }
 
-// Unwrap gives the error of the context.
+// Unwrap returns the context's error.
 func (e *UnconfirmedError) Unwrap() error { return e.cause }
 
-// BatchError says that some messages of a batch were not accepted. errors.Is and errors.As find the first refusal.
+// BatchError is returned when some messages in a batch were not accepted. It wraps the error of the
+// first failed message.
 type BatchError struct {
-	// Results has the result of each message, in their order.
+	// Results holds one result per message, in input order.
 	Results []Result
 }
 
@@ -148,20 +157,20 @@ func (e *BatchError) Error() string {
 		refused, len(e.Results), position+1, e.Results[position].Err)
 }
 
-// Unwrap gives the first refusal.
+// Unwrap returns the error of the first failed message.
 func (e *BatchError) Unwrap() error {
 	position, _ := e.first()
 	return e.Results[position].Err
 }
 
-// ConnectError says that no broker could be reached.
+// ConnectError is returned when no broker can be reached.
 type ConnectError struct {
-	// Tried has each attempt: the address and what happened there.
+	// Tried lists the address and error of each connection attempt.
 	Tried []string
 	last  error
-	// A node of a cluster answered, and nobody who leads was found: how long to wait before the next round; 0: none did.
+	// Retry delay if the cluster is reachable but has no leader, otherwise zero.
 	electing time.Duration
-	// One of them did not answer in time.
+	// At least one attempt timed out.
 	slow bool
 }
 
@@ -169,17 +178,17 @@ func (e *ConnectError) Error() string {
 	return "qwerq: cannot reach a broker (tried " + strings.Join(e.Tried, ", ") + "); is it running, and is the address right?"
 }
 
-// Is makes errors.Is(err, qwerq.ErrConnect) work.
+// Is reports whether target is [ErrConnect].
 func (e *ConnectError) Is(target error) bool { return target == ErrConnect }
 
-// Unwrap gives what the last attempt failed with.
+// Unwrap returns the error of the last attempt.
 func (e *ConnectError) Unwrap() error { return e.last }
 
-// DecodeError says that a payload is not the message that the contract says.
+// DecodeError is returned when a payload cannot be decoded as the contract's message type.
 type DecodeError struct {
-	// Queue is where it came from.
+	// Queue is the name of the queue that the message came from.
 	Queue string
-	// Seq is its position in the queue; 0 for a call.
+	// Seq is the message's sequence number, or 0 for a call or a result.
 	Seq uint64
 	// MessageType is the full protobuf name that was expected.
 	MessageType string
@@ -190,11 +199,12 @@ func (e *DecodeError) Error() string {
 	return fmt.Sprintf("qwerq: the payload (queue %s, seq %d) is not a %s: %v; reject it to dead-letter it", e.Queue, e.Seq, e.MessageType, e.cause)
 }
 
-// Unwrap gives what the protobuf library says.
+// Unwrap returns the underlying protobuf error.
 func (e *DecodeError) Unwrap() error { return e.cause }
 
-// IsRetryable reports whether the same request may succeed later. A publish without an idempotency key that was lost with its connection
-// counts as retryable: it may then be stored twice.
+// IsRetryable reports whether the failed request may succeed if repeated. This includes a publish
+// interrupted by a disconnect. Without an [IdempotencyKey], repeating such a publish may store the
+// message twice.
 func IsRetryable(err error) bool {
 	var said *Error
 	if errors.As(err, &said) {
@@ -208,11 +218,11 @@ func protocolError(format string, args ...any) error {
 }
 
 func staleLease() error {
-	return Fail(ErrStaleLease, "the lease ended with its connection, its subscription or its time, or was settled before; "+
-		"a message that was not settled is delivered again, settle that delivery")
+	return Fail(ErrStaleLease, "the lease expired, was already settled, or was lost with its connection or subscription; "+
+		"an unsettled message is delivered again, so settle the new delivery")
 }
 
-// fromWire makes an error of what a frame says.
+// fromWire converts a protocol error message to a Go error.
 func (e *wireError) fromWire() error {
 	if e == nil {
 		return nil
@@ -239,7 +249,7 @@ func toWireError(err error) *wireError {
 	return &wireError{Code: uint32(code), Name: code.String(), Message: err.Error()}
 }
 
-// notLeader is what a node said that does not lead; nil: it said something else.
+// notLeader returns the ErrNotLeader error in err's chain, or nil.
 func notLeader(err error) *Error {
 	var said *Error
 	if errors.As(err, &said) && said.Code == ErrNotLeader {
@@ -248,7 +258,7 @@ func notLeader(err error) *Error {
 	return nil
 }
 
-// callLost: the leader is gone with a call, and nobody knows what became of it.
+// callLost returns the error for a call whose outcome is unknown after a failover.
 func callLost() error {
 	return Fail(ErrResponderLost,
 		"the leader changed, or the connection to it was lost, while the call was under way; whether it ran is not known")
@@ -264,7 +274,7 @@ func retryAfter(err error) time.Duration {
 	return 0
 }
 
-// duration reads the wire's milliseconds; what no Duration holds becomes the longest one.
+// duration converts milliseconds to a Duration, saturating on overflow.
 func duration(ms uint64) time.Duration {
 	const longest = uint64(1<<63-1) / uint64(time.Millisecond)
 	return time.Duration(min(ms, longest)) * time.Millisecond

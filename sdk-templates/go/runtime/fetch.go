@@ -1,4 +1,4 @@
-// Pulling instead of subscribing: fetch under leases, and settle leases by their ids.
+// Pulling instead of subscribing: fetch under leases, and settle leases by their IDs.
 
 package qwerq
 
@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// Fetch pulls up to limit messages; with Wait it waits for the first one. None is no error. Settle each, as with a subscription.
-// When ctx ends first, the client gives back what arrives all the same.
+// Fetch leases up to limit messages, each of which the caller must settle. It returns an empty
+// slice if none are available; use [Wait] to wait for the first one. Messages that arrive after ctx
+// is done are released automatically.
 func (c *Client) Fetch(ctx context.Context, queue string, limit int, options ...ConsumeOption) ([]*Delivery, error) {
 	o := newConsumeOptions(options)
 	fetch := &wireFetch{
@@ -41,17 +42,19 @@ func (c *Client) Fetch(ctx context.Context, queue string, limit int, options ...
 	return deliveries, nil
 }
 
-// AckLeases acknowledges leases by their ids, such as detached ones, and waits until that is durable; one result each.
+// AckLeases acknowledges messages by lease ID and waits until that is durable. It returns one error
+// per ID, which is nil on success. See [Detached].
 func (c *Client) AckLeases(ctx context.Context, ids ...[]byte) []error {
 	return c.settleLeases(ctx, say{op: opAck}, ids)
 }
 
-// ReleaseLeases gives messages back by their leases' ids, without counting an attempt; one result each.
+// ReleaseLeases returns messages to the queue by lease ID, without using up an attempt. It returns
+// one error per ID, which is nil on success.
 func (c *Client) ReleaseLeases(ctx context.Context, ids ...[]byte) []error {
 	return c.settleLeases(ctx, say{op: opRelease}, ids)
 }
 
-// RejectLeases rejects messages by their leases' ids; one result each.
+// RejectLeases rejects messages by lease ID. It returns one error per ID, which is nil on success.
 func (c *Client) RejectLeases(ctx context.Context, reason string, ids ...[]byte) []error {
 	return c.settleLeases(ctx, say{op: opReject, reason: reasonOf(reason)}, ids)
 }

@@ -1,5 +1,6 @@
-// Lanes, priorities, limits and delay keys need the feature `flow-control` of HELLO, and newer options `0.1.1`: an older broker would ignore their fields.
-// Only the connection that writes a frame knows its broker, so the session checks for the feature each time that it sends.
+// Lanes, priorities, limits and delay keys need the feature `flow-control` of HELLO, and newer
+// options `0.1.1`: an older broker would ignore their fields. Only the connection that writes a
+// frame knows its broker, so the session checks for the feature each time that it sends.
 
 package qwerq
 
@@ -17,24 +18,30 @@ const (
 	delayKeyBytesMax   = 256
 )
 
-// Lane sets the lane, such as a tenant: lanes take turns. At most 128 bytes. A queue with lane_by takes the lane from the payload instead.
-// A name that is not UTF-8 is hex-encoded.
+// Lane assigns the message to a lane, such as a tenant. The broker delivers from lanes in turn, so
+// a busy lane cannot starve the others. The name is limited to 128 bytes, and is hex-encoded if it
+// is not valid UTF-8. A queue with lane_by takes the lane from the payload instead.
 func Lane(name string) PublishOption { return func(o *publishOptions) { o.lane = keyText(name) } }
 
-// Priority is from 0 to 9, and a higher one goes first. Without this option it is 4. A publish with another number fails.
+// Priority sets the message's priority, from 0 to 9. Higher priorities are delivered first. The
+// default is 4. A value out of range fails the publish with [ErrInvalidArgument].
 func Priority(priority int) PublishOption { return func(o *publishOptions) { o.priority = &priority } }
 
-// DelayKey names a delayed message. It replaces the delayed message with the same key, and Cancel removes it. At most 256 bytes.
-// A key that is not UTF-8 is hex-encoded.
+// DelayKey names a delayed message so that [Client.Cancel] can remove it. The message replaces any
+// delayed message with the same key. The key is limited to 256 bytes, and is hex-encoded if it is
+// not valid UTF-8.
 func DelayKey(key string) PublishOption { return func(o *publishOptions) { o.delayKey = keyText(key) } }
 
-// MaxDelay, with a DelayKey: the message is due after so long at the latest. Messages that replace it inherit that time.
+// MaxDelay limits how long replacements can postpone a message with a [DelayKey]. The message is
+// due after delay at the latest, and its replacements inherit that deadline. By default, there is
+// no limit.
 func MaxDelay(delay time.Duration) PublishOption {
 	return func(o *publishOptions) { o.maxDelay = &delay }
 }
 
-// UniqueKey: the publish is a Duplicate while a message with this key waits and no group has begun it. At most 1,024 bytes. It cannot go with a delay or
-// with parts.
+// UniqueKey skips the publish, and sets [Published.Duplicate], if a message with the same key is
+// waiting and no group has started it. The key is limited to 1,024 bytes. It cannot be combined
+// with a delay or with parts.
 func UniqueKey(key string) PublishOption { return func(o *publishOptions) { o.uniqueKey = key } }
 
 // needV011 reports whether the options need the feature `0.1.1`.
@@ -42,7 +49,8 @@ func (o *publishOptions) needV011() bool {
 	return o.maxDelay != nil || o.uniqueKey != "" || o.parts != nil || o.part != nil
 }
 
-// needFlowControl reports whether a broker that ignores the options would do something else. The default values mean the same to every broker.
+// needFlowControl reports whether a broker that ignores the options would do something else. The
+// default values mean the same to every broker.
 func (o *publishOptions) needFlowControl() bool {
 	return o.lane != "" || o.delayKey != "" || o.priority != nil && *o.priority != priorityDefault
 }
@@ -61,19 +69,24 @@ func (d *wireDelivered) priority() int {
 	return int(*d.Priority)
 }
 
-// FlowOptions are a queue's lanes and its limits of deliveries. What is zero is not set.
+// FlowOptions configures a queue's lanes, concurrency limits and rate limits. Zero fields are left
+// unset.
 type FlowOptions struct {
-	// LaneBy is the path of the contract's field that gives a message its lane, such as "customer.id".
+	// LaneBy is the path of the payload field that determines a message's lane, such as
+	// "customer.id".
 	LaneBy string
-	// LaneMaxMessages is how many messages one lane has at most.
+	// LaneMaxMessages is the maximum number of messages per lane.
 	LaneMaxMessages uint64
-	// MaxInFlight is how many messages the consumers of one group hold at most. LaneMaxInFlight is the same for each lane.
+	// MaxInFlight limits the number of leased messages per consumer group. LaneMaxInFlight is the
+	// corresponding limit per lane.
 	MaxInFlight, LaneMaxInFlight uint64
-	// Rate is how many deliveries one group gets at most, such as "100/s". LaneRate is the same for each lane.
+	// Rate limits the delivery rate per consumer group, such as "100/s". LaneRate is the
+	// corresponding limit per lane.
 	Rate, LaneRate string
 }
 
-// CreateQueueWithFlow is CreateQueue for a queue with lanes or limits of deliveries.
+// CreateQueueWithFlow is like [Client.CreateQueue] but also configures flow control. It returns
+// [ErrUnsupported] if the broker is too old for that.
 func (c *Client) CreateQueueWithFlow(ctx context.Context, name string, options QueueOptions, flow FlowOptions) (QueueInfo, error) {
 	all := options.toWire()
 	all.LaneBy, all.LaneMaxMessages = optional(flow.LaneBy), optional(flow.LaneMaxMessages)
@@ -81,14 +94,15 @@ func (c *Client) CreateQueueWithFlow(ctx context.Context, name string, options Q
 	all.Rate, all.LaneRate = optional(flow.Rate), optional(flow.LaneRate)
 	r := &request{op: opQueueCreate, repeats: true}
 	if flow != (FlowOptions{}) {
-		r.flowControl = "lanes and limits of deliveries"
+		r.flowControl = "lanes and delivery limits"
 	}
 	var info wireQueueInfo
 	err := c.exchange(ctx, r, &wireQueueCreate{Name: name, Options: all}, opQueueInfoResponse, &info)
 	return info.info(), err
 }
 
-// withoutFlowControl is what of a batch a broker without the feature understands; the others are told. An atomic batch stays whole.
+// withoutFlowControl fails the messages that need flow control and returns the rest. An atomic
+// batch fails as a whole.
 func (c *Client) withoutFlowControl(b *batch) *batch {
 	may := func(e *entry) bool { return !e.receipt.needsFlowControl }
 	return c.keep(b, may, func() error { return unsupported("lanes, priorities and delay keys", !b.lostAt.IsZero()) })
@@ -106,11 +120,12 @@ func (c *Client) withoutV012(b *batch) *batch {
 	return c.keep(b, may, func() error { return unsupported("a set that requires success", !b.lostAt.IsZero()) })
 }
 
-// unsupported: the broker lacks the feature, which `what` needs. With maybeStored an earlier connection has sent the request to a newer broker.
+// unsupported returns the error for a feature that the broker lacks. maybeStored means that the
+// request was already sent to a newer broker.
 func unsupported(what string, maybeStored bool) error {
 	err := &Error{Code: ErrUnsupported, Name: ErrUnsupported.String(), Message: "the broker is too old for " + what + "; update the broker"}
 	if maybeStored {
-		err.Message += " (a connection that was lost may have stored the message)"
+		err.Message += " (the message may have been stored before the connection was lost)"
 		err.Details = map[string]string{"sent": "maybe"}
 	}
 	return err

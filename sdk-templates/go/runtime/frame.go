@@ -1,4 +1,4 @@
-// Frames: how bytes on a connection fall into messages. Nothing is allocated for a length that was not compared with the limit.
+// Frame encoding and decoding. Lengths are checked against the limit before allocating.
 
 package qwerq
 
@@ -15,11 +15,12 @@ const (
 
 	protocolVersion = 1
 
-	// What a frame's length may be before HELLO_ACK, and after it when the broker names no limit.
+	// Frame size limits before the handshake, and after it if the broker specifies none.
 	maxFrameBytesBeforeHello = 4096
 	maxFrameBytesDefault     = 16 << 20
 
-	// What a frame needs beside payload and headers of a message: see max_message_bytes in docs/protocol.md.
+	// Frame space reserved beyond a message's payload and headers. See max_message_bytes in
+	// docs/protocol.md.
 	frameOverheadBytes = 64 << 10
 )
 
@@ -39,7 +40,7 @@ type frame struct {
 	payload    []byte
 }
 
-// frameError is a header that must not be believed; its code names the page under docs/errors/.
+// frameError describes an invalid frame header.
 type frameError struct {
 	code Code
 	text string
@@ -47,7 +48,7 @@ type frameError struct {
 
 func (e *frameError) Error() string { return e.code.String() + ": " + e.text }
 
-// checkHeader reads the six header bytes and refuses what no limit or feature of this connection allows.
+// checkHeader parses the six header bytes and validates the flags and length.
 func checkHeader(header []byte, limit uint32) (op opcode, correlated bool, length uint32, err error) {
 	op, flags := opcode(header[0]), header[1]
 	length = binary.BigEndian.Uint32(header[2:6])
@@ -58,12 +59,12 @@ func checkHeader(header []byte, limit uint32) (op opcode, correlated bool, lengt
 	case length > limit:
 		err = &frameError{ErrFrameTooLarge, fmt.Sprintf("%s of %d bytes, the limit is %d", op, length, limit)}
 	case correlated && length < 4:
-		err = &frameError{ErrMalformedFrame, fmt.Sprintf("%s of %d bytes has no room for a request id", op, length)}
+		err = &frameError{ErrMalformedFrame, fmt.Sprintf("%s of %d bytes is too short for a request id", op, length)}
 	}
 	return op, correlated, length, err
 }
 
-// readFrame reads one frame. Its payload is a slice of its own, so that what refers to it may live on.
+// readFrame reads one frame. The payload is newly allocated, so callers may retain it.
 func readFrame(r *bufio.Reader, limit uint32) (frame, error) {
 	header, err := r.Peek(headerBytes)
 	if err != nil {
@@ -94,7 +95,8 @@ func readFrame(r *bufio.Reader, limit uint32) (frame, error) {
 	return f, nil
 }
 
-// appendFrame appends a frame whose request id is sent if it is not zero: this client counts from 1.
+// appendFrame appends a frame whose request ID is sent if it is not zero: this client counts from
+// 1.
 func appendFrame(buf []byte, op opcode, id uint32, payload []byte) []byte {
 	buf = appendHeader(buf, op, id, len(payload))
 	return append(buf, payload...)

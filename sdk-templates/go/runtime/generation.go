@@ -1,12 +1,14 @@
-// Which generated code this package works with. Generated code compares when it compiles.
+// The compile-time version check between generated code and this package.
 
 package qwerq
 
-// Generated code has a generation. This package works with those from GeneratedMin to GeneratedMax.
+// GeneratedMin and GeneratedMax are the oldest and newest versions of generated code that this
+// package supports.
 const (
 	GeneratedMin = 1
 	GeneratedMax = 2
 )
 
-// Generated is for generated code: a difference that is negative is no Generated, so the code does not compile.
+// Generated is used by generated code for a compile-time version check. An unsupported version
+// yields a negative constant, which cannot be converted to this type.
 type Generated uint

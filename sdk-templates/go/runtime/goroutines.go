@@ -1,4 +1,4 @@
-// Goroutines that take messages and work on them: as many as there are messages, up to a limit.
+// A pool of handler goroutines that grows on demand, up to a limit.
 
 package qwerq
 
@@ -9,19 +9,21 @@ import (
 
 type goroutines struct {
 	take func() ([]*Delivery, error)
-	// Reports whether the goroutine still has its place. leave gives the place to a new goroutine; title finds its stack.
+	// Runs the handler, and reports whether the goroutine still owns its slot. leave passes the
+	// slot to a new goroutine; title identifies this one in a stack dump.
 	work func(deliveries []*Delivery, leave func(), title string) bool
 
 	all sync.WaitGroup
 	mu  sync.Mutex
-	// How many may still be begun.
+	// Number of goroutines that may still be started.
 	left uint32
-	// How many wait for messages.
+	// Number of idle goroutines.
 	waiting uint32
 	ended   error
 }
 
-// run begins at most so many, and returns when taking has failed in all of them: with an error that is not ErrEnded, if there was one.
+// run runs the pool until take has failed in every goroutine. It prefers to return an error other
+// than ErrEnded.
 func (g *goroutines) run(most uint32) error {
 	g.left, g.ended = most, ErrEnded
 	g.mu.Lock()
@@ -31,7 +33,7 @@ func (g *goroutines) run(most uint32) error {
 	return g.ended
 }
 
-// begin adds one. Under the lock.
+// begin starts a goroutine. The caller must hold the lock.
 func (g *goroutines) begin() {
 	g.left--
 	g.waiting++
@@ -63,7 +65,7 @@ func (g *goroutines) begin() {
 	}()
 }
 
-// replace begins another one for one whose work is abandoned, or has ended it by runtime.Goexit, which t.FailNow of a test calls.
+// replace replaces a goroutine that was abandoned or called runtime.Goexit, as t.FailNow does.
 func (g *goroutines) replace() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -72,7 +74,8 @@ func (g *goroutines) replace() {
 	g.all.Done()
 }
 
-// goOn is told how taking has ended. When nobody is left that waits for messages, another one begins to.
+// goOn records the result of take and reports whether to continue. It starts another goroutine if
+// none is idle.
 func (g *goroutines) goOn(err error) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -1,5 +1,5 @@
-// Functions that handle messages: a subscription gives them one message or a batch at a time, and settles what they return, so that nobody
-// forgets to. What an error means for a message is in verdict.go; several of them together are a Worker.
+// Runs handlers on a subscription and settles their messages. verdict.go maps handler errors to
+// settlements.
 
 package qwerq
 
@@ -10,10 +10,18 @@ import (
 	"slices"
 )
 
-// Handle gives each message of a queue to a function, at most Concurrency (1) at once, and settles it: nil acknowledges, an error made by
-// Reject rejects, one made by RetryAfter or Snooze has it delivered again after that time, another nacks with its type and text as the reason. It runs
-// until ctx ends, whose error it then returns, or the subscription ends. When ctx ends Handle takes no further messages, and returns after the last call of
-// the function that was not cancelled (Timeout) has. The function's own context goes on for 25 s after that (WithGrace). A Worker runs several functions, and outlives their panics.
+// Handle calls handler for each message in a queue, running up to [Concurrency] calls at once (1 by
+// default). The handler's return value settles the message:
+//   - nil acknowledges it.
+//   - An error from [Reject] fails it without further retries.
+//   - An error from [RetryAfter] or [Snooze] redelivers it after the given delay.
+//   - Any other error nacks it, with the error's type and text as the reason.
+//
+// Handle blocks until ctx is done or the subscription ends, and returns the corresponding error.
+// When ctx is done, it stops taking messages and waits for running handlers, except those already
+// cancelled by [Timeout]. Their contexts are cancelled after the grace period; see [WithGrace].
+//
+// Handle does not recover panics. Use a [Worker] for that, or to run several handlers.
 func (c *Client) Handle(ctx context.Context, queue string, handler func(context.Context, *Delivery) error, options ...ConsumeOption) error {
 	h := eachMessage(handler)
 	s, err := c.subscribe(ctx, queue, newHandlerOptions(handler, options), false)
@@ -23,11 +31,11 @@ func (c *Client) Handle(ctx context.Context, queue string, handler func(context.
 	return h.run(ctx, s)
 }
 
-// handling is a function, and what it is given of a subscription.
+// handling pairs a handler with the function that takes its next message or batch.
 type handling struct {
 	take   func(context.Context, *Subscription) ([]*Delivery, error)
 	handle func(context.Context, []*Delivery) error
-	// A panic of the function is an error. Else it ends the program.
+	// Whether to convert panics to errors.
 	recovers bool
 }
 
@@ -41,10 +49,10 @@ func eachMessage(handler func(context.Context, *Delivery) error) *handling {
 	}
 }
 
-// run calls the function until ctx or the subscription ends: with the error of either.
+// run calls the handler until ctx or the subscription ends, and returns the corresponding error.
 func (h *handling) run(ctx context.Context, s *Subscription) error {
 	defer s.finish()
-	// What waits here goes to other consumers, however long the running functions take.
+	// Release prefetched messages without waiting for running handlers.
 	defer context.AfterFunc(ctx, s.leave)()
 	graceful, cancel := s.client.handling(ctx)
 	defer cancel()
@@ -60,7 +68,7 @@ func (h *handling) run(ctx context.Context, s *Subscription) error {
 	return workers.run(s.options.concurrency)
 }
 
-// settle calls the function and says what follows. It reports false if the call was cancelled.
+// settle calls the handler and settles its messages. It returns false if the call was cancelled.
 func (h *handling) settle(ctx, graceful context.Context, r *run) (counts bool) {
 	s := r.subscription
 	s.work.begin()
@@ -91,7 +99,8 @@ func (h *handling) settle(ctx, graceful context.Context, r *run) (counts bool) {
 			d.lease.run.Store(r)
 		}
 	}
-	// The broker may have taken messages back while the batch was filled. A handler of batches may change its slice.
+	// The broker may have taken messages back while the batch was filled. A handler of batches may
+	// change its slice.
 	deliveries := r.deliveries
 	if s.options.inBatches || deliveries[0].isEnded() {
 		deliveries = slices.DeleteFunc(slices.Clone(deliveries), (*Delivery).isEnded)
@@ -111,7 +120,7 @@ func (h *handling) call(ctx context.Context, s *Subscription, deliveries []*Deli
 	return s.aroundHandler(ctx, deliveries, h.handle)
 }
 
-// recovered makes a panic an error, to be deferred.
+// recovered converts a panic to an error. It must be deferred.
 func recovered(err *error) {
 	if what := recover(); what != nil {
 		*err = &panicked{fmt.Sprint(what), string(debug.Stack())}

@@ -1,4 +1,5 @@
-// The context of one call of a handler that has no Timeout. It outlives the call, because the handler may leave work behind that uses it.
+// The context of one call of a handler that has no Timeout. It outlives the call, because the
+// handler may leave work behind that uses it.
 
 package qwerq
 
@@ -10,8 +11,8 @@ import (
 	"time"
 )
 
-// handlerContext ends when its own call is cancelled, or when the context of all calls ends. It makes its channel only when that is needed, so a
-// short handler pays nothing for it.
+// handlerContext ends when its own call is cancelled, or when the context of all calls ends. It
+// makes its channel only when that is needed, so a short handler pays nothing for it.
 type handlerContext struct {
 	all context.Context
 
@@ -25,7 +26,8 @@ func (c *handlerContext) make() {
 	c.once.Do(func() {
 		all := c.all
 		own, stop := context.WithCancelCause(context.WithoutCancel(all))
-		// A plain child would stay in the list of its parent until the worker stops. This one stays only while the program refers to it.
+		// A plain child would stay in the list of its parent until the worker stops. This one stays
+		// only while the program refers to it.
 		forget := context.AfterFunc(all, func() { stop(context.Cause(all)) })
 		runtime.AddCleanup(c, func(forget func() bool) { forget() }, forget)
 		c.own, c.stop = own, stop

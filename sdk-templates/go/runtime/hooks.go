@@ -1,4 +1,4 @@
-// Hooks: what a program has run around its publishes and around its handlers, such as traces, logs and metrics.
+// Middleware around publishes and handlers, for tracing, logging and metrics.
 
 package qwerq
 
@@ -7,47 +7,50 @@ import (
 	"slices"
 )
 
-// Hooks are functions around the work of a client. Either may be nil.
+// Hooks is middleware that runs around publishes and handlers. Either function may be nil.
 type Hooks struct {
-	// Publish is called once for each message, before it is handed in. It must not wait. The function that it returns, which may be nil, is called
-	// when the result is known, before the program gets it.
+	// Publish is called once for each message before it is queued for sending, and must not block.
+	// It may return a callback, which receives the result before the publisher does.
 	Publish func(ctx context.Context, publishing *Publishing) func(Result)
-	// Handle is called for each call of a function by a Worker or by Handle, with a context that lasts as long as the function's. It calls next, which
-	// calls the function with the context that it is given, and returns its error. What Handle returns settles the messages: it may return another error,
-	// and it may not call next at all. A payload that does not decode is an error of next. So is a snooze, which is no failure: see IsSnooze.
+	// Handle wraps each call of a message handler, and receives the handler's context. Call next to
+	// run the handler. The error that Handle returns settles the messages, so a hook can replace
+	// the handler's error or skip the handler entirely. Decoding errors and snoozes are also
+	// returned by next; use [IsSnooze] to tell a snooze from a failure.
 	Handle func(ctx context.Context, attempt *Attempt, next func(context.Context) error) error
 }
 
-// WithHooks adds hooks. The first one is the outermost: it begins first and ends last.
+// WithHooks adds middleware to the client. The first hook is the outermost: it starts first and
+// finishes last.
 func WithHooks(hooks ...Hooks) DialOption {
 	return func(s *settings) { s.hooks = append(s.hooks, hooks...) }
 }
 
 // Publishing is a message that is about to be published.
 type Publishing struct {
-	// Queue is where it goes.
+	// Queue is the name of the destination queue.
 	Queue string
 
 	headers Headers
 }
 
-// SetHeader gives the message a header. One of that name that the program has given it stays.
+// SetHeader sets a header on the message, unless the publisher has set one with the same name.
 func (p *Publishing) SetHeader(name, value string) {
 	p.headers = slices.DeleteFunc(p.headers, func(header Header) bool { return header.Name == name })
 	p.headers = append(p.headers, Header{name, value})
 }
 
-// Attempt is what a handler is about to work on.
+// Attempt describes the handler call that a hook wraps.
 type Attempt struct {
-	// Queue is where the messages came from.
+	// Queue is the name of the queue that the messages came from.
 	Queue string
 	// Group is the consumer group; empty for a reader without one.
 	Group string
-	// Messages has one message, or those of a batch.
+	// Messages holds the single message or the batch being handled.
 	Messages []*Delivery
 }
 
-// beforePublish calls the hooks for a message. It gives the message with their headers, and what to call with the result; nil: nothing.
+// beforePublish runs the publish hooks. It returns the message with their headers, and a result
+// callback that may be nil.
 func (c *Client) beforePublish(ctx context.Context, queue string, message Outgoing) (Outgoing, func(Result)) {
 	if len(c.settings.hooks) == 0 {
 		return message, nil
@@ -75,7 +78,7 @@ func (c *Client) beforePublish(ctx context.Context, queue string, message Outgoi
 	}
 }
 
-// addHeaders is the last option of a message.
+// addHeaders adds the hooks' headers. It must be applied after all other options.
 func (p *Publishing) addHeaders(o *publishOptions) {
 	for _, header := range p.headers {
 		if _, ok := o.headers.Get(header.Name); !ok {

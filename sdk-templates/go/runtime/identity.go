@@ -1,4 +1,4 @@
-// Who connects: what a program says of itself when its author says nothing.
+// The default client name, version and token.
 
 package qwerq
 
@@ -11,10 +11,10 @@ import (
 	"strings"
 )
 
-// nameBytesMax is how much of a name the broker is told: HELLO is small.
+// nameBytesMax limits names so that HELLO fits in its frame.
 const nameBytesMax = 256
 
-// identity is the name of the program, and its version if Go has written it down.
+// identity returns the program's name and, if the build recorded one, its version.
 func identity() (name, version string) {
 	build, ok := debug.ReadBuildInfo()
 	if !ok {
@@ -26,12 +26,14 @@ func identity() (name, version string) {
 	return cmp.Or(os.Getenv("OTEL_SERVICE_NAME"), packageName(build.Path), programName()), version
 }
 
-// tokenOfEnvironment is the secret of QWERQ_AUTH_TOKEN. A file that it was read from may have begun with a mark and ended in a line end.
+// tokenOfEnvironment returns QWERQ_AUTH_TOKEN without the byte order mark or newline that a token
+// file may contain.
 func tokenOfEnvironment() string {
 	return strings.Trim(os.Getenv("QWERQ_AUTH_TOKEN"), "\ufeff\r\n")
 }
 
-// packageName is the end of an import path that is not a major version. Go calls files that are built by their names "command-line-arguments".
+// packageName returns the last element of an import path, skipping a major version suffix. It
+// returns "" for programs built from a list of files.
 func packageName(importPath string) string {
 	name := path.Base(importPath)
 	if isMajor := strings.TrimLeft(strings.TrimPrefix(name, "v"), "0123456789") == "" && strings.HasPrefix(name, "v"); isMajor {
@@ -43,7 +45,7 @@ func packageName(importPath string) string {
 	return name
 }
 
-// presentable is a name that HELLO has room for, in valid UTF-8.
+// presentable truncates a name for HELLO and removes invalid UTF-8.
 func presentable(name string) string {
 	return strings.ToValidUTF8(name[:min(len(name), nameBytesMax)], "")
 }

@@ -1,5 +1,6 @@
-// The leases that one connection holds: when they must be renewed, and what is to be said about them. A lease ends with its connection.
-// Settling is a note; the session turns notes into frames, many leases each. All of it is guarded by the client's lock.
+// Lease tracking, renewal and settlement for one connection. Leases end with their connection.
+// Settlements are batched into notes, each of which becomes one frame. All state is guarded by
+// Client.mu.
 
 package qwerq
 
@@ -14,16 +15,17 @@ import (
 )
 
 const (
-	// Leases of one frame at most.
+	// Maximum leases per frame.
 	noteLeasesMax = 4096
-	// A lease is renewed when this part of its length has passed. Sweeps happen as often, so that no lease is older than twice that
-	// part, a third, when it is renewed.
+	// A lease is due for renewal after 1/renewPart of its length. Sweeps run at the same interval,
+	// so renewal happens within a third of the length.
 	renewPart = 6
-	// The broker makes no lease longer.
+	// The broker's maximum lease length.
 	leaseMax = 12 * time.Hour
-	// The client gives up a lease at most so long before it runs out, so that the broker still hears why.
+	// How early the client gives up an expiring lease, so that the broker still receives the
+	// reason.
 	giveUpEarly = 100 * time.Millisecond
-	// After a shorter time without a renewal the client does not assume that a lease is lost, however short that is.
+	// Minimum time without renewal before the client assumes that a lease is lost.
 	overdueMin = 2 * time.Second
 )
 
@@ -36,7 +38,7 @@ type lease struct {
 	detached     bool   // it outlives the connection
 	taken        bool   // the program has got the message
 	reportBegun  bool   // the broker wants to know at once when it is taken
-	awaited      *share // a stop waits until the program has settled it; nil: it does not
+	awaited      *share // set while shutdown must wait for the settlement
 	grantedAt    time.Time
 	renewedAt    time.Time
 	granted      time.Duration // how long it was at first
@@ -45,24 +47,24 @@ type lease struct {
 	held         bool
 	queue        string
 	message      MessageID
-	// The call of a handler that has begun the message.
+	// The handler call that is processing the message.
 	run atomic.Pointer[run]
-	// What that handler has returned; nil: no result.
+	// The handler's result, or nil.
 	result atomic.Pointer[ackResult]
-	// The broker has said that it has ended the lease.
+	// Set when the broker revokes the lease.
 	ended atomic.Bool
-	// What whoever takes the message waits for first; nil: nothing.
+	// If not nil, the consumer must wait on this before processing. See nextTurn.
 	turn chan struct{}
 }
 
-// waits reports whether the message is still in its subscription.
+// waits reports whether the message is still in the prefetch buffer.
 func (l *lease) waits() bool { return l.subscription != 0 && !l.taken }
 
 func oldestFirst(leases map[*lease]struct{}) []*lease {
 	return slices.SortedFunc(maps.Keys(leases), func(a, b *lease) int { return cmp.Compare(a.number, b.number) })
 }
 
-// say is what is said about leases; the same thing said about several of them is one frame.
+// say is a settlement or renewal. Leases with equal values share a frame.
 type say struct {
 	op       opcode
 	hasDelay bool
@@ -72,13 +74,13 @@ type say struct {
 	stack    string
 	snooze   bool
 	waiting  bool       // nobody has taken the messages, so the broker may recall them
-	result   *ackResult // of an ack; each is another pointer, so that it gets a frame of its own
+	result   *ackResult // compared by pointer, so each result gets its own frame
 }
 
 type note struct {
 	say
 	leases [][]byte
-	// Who waits for each answer; nil: nothing is to be answered.
+	// One channel per lease, or nil if no confirmation was requested.
 	waiters []chan error
 }
 
@@ -108,7 +110,7 @@ func (n *note) fail(err error) {
 
 func part(length time.Duration) time.Duration { return max(length/renewPart, time.Millisecond) }
 
-// hold takes down a lease that was just granted.
+// hold starts tracking a newly granted lease.
 func (s *session) hold(id []byte, subscription uint32, length time.Duration, renew bool, now time.Time) *lease {
 	s.client.lastLease++
 	l := &lease{
@@ -132,7 +134,7 @@ func (s *session) sweepBy(due time.Time) {
 	}
 }
 
-// sweep writes down the renewals that are due, and gives up those that are too old.
+// sweep queues the renewals that are due and gives up leases older than maxLease.
 func (s *session) sweep(now time.Time) {
 	if s.sweepDue.IsZero() || now.Before(s.sweepDue) {
 		return
@@ -156,7 +158,7 @@ func (s *session) sweep(now time.Time) {
 func (s *session) renew(l *lease, now time.Time) {
 	since := now.Sub(l.renewedAt)
 	if since > l.length {
-		why := "the client could not renew it for %v, and it lasts %v: the process was paused, or the connection took nothing"
+		why := "the client could not renew it for %v, longer than its %v timeout: the process was paused or the connection stalled"
 		s.logLost(l, fmt.Sprintf(why, since.Round(time.Millisecond), l.length))
 		if l.waits() && since > overdueMin {
 			// The broker delivers the message again, so this copy would be handled twice.
@@ -171,7 +173,8 @@ func (s *session) renew(l *lease, now time.Time) {
 	s.sweepBy(now.Add(part(l.length)))
 }
 
-// runOut: the lease is not renewed any more. At its end its handler is cancelled, and a message that still waits goes back uncounted.
+// runOut lets a lease expire. At expiry it cancels the handler, or releases the message if it is
+// still buffered.
 func (s *session) runOut(l *lease, now time.Time) {
 	if end := l.renewedAt.Add(l.length - min(part(l.length), giveUpEarly)); now.Before(end) {
 		s.sweepBy(end)
@@ -188,11 +191,12 @@ func (s *session) runOut(l *lease, now time.Time) {
 	}
 }
 
-// forfeit: the broker has ended the lease. A handler goes on, but no longer than the lease could have lasted.
+// forfeit drops a lease that the broker ended. Its handler may continue until the maximum lease
+// time.
 func (s *session) forfeit(l *lease, why string) {
 	if r := l.run.Load(); r != nil && !r.decided.Load() {
 		left := s.client.settings.maxLease - time.Since(l.grantedAt)
-		r.unlessReturned(max(left, left+l.length), func() { r.cancel(errLeaseRanOut) }) // The sum of a limit without an end is negative.
+		r.unlessReturned(max(left, left+l.length), func() { r.cancel(errLeaseRanOut) }) // The sum may overflow.
 	}
 	if l.taken {
 		s.logLost(l, why)
@@ -210,7 +214,7 @@ func (c *Client) prune() {
 	}
 }
 
-// write adds a lease to a note that says the same, or to a new one.
+// write queues a settlement or renewal, batching it with equal ones.
 func (s *session) write(what say, id []byte, confirm bool) chan error {
 	n := s.noteFor(what, confirm)
 	n.leases = append(n.leases, id)
@@ -223,7 +227,8 @@ func (s *session) write(what say, id []byte, confirm bool) chan error {
 	return waiter
 }
 
-// noteFor: a confirmation also says that what was said before it has been heard, so it never joins an earlier note.
+// noteFor returns the note to append to. A confirmation also confirms all earlier settlements, so
+// it may join only the last note.
 func (s *session) noteFor(what say, confirm bool) *note {
 	first := 0
 	if confirm {
@@ -242,8 +247,8 @@ func (s *session) noteFor(what say, confirm bool) *note {
 	return n
 }
 
-// partWith ends leases of a subscription that ends, and gives what is to be said about them: a message that the program took and did not settle
-// has failed, the others go back uncounted.
+// partWith drops a closing subscription's leases and returns their settlements. Buffered messages
+// are released. If taken is true, messages in progress are nacked.
 func (s *session) partWith(subscription uint32, taken bool) (said []settlement) {
 	for l := range s.leases {
 		if l.subscription != subscription || l.taken && !taken {
@@ -260,7 +265,7 @@ func (s *session) partWith(subscription uint32, taken bool) (said []settlement) 
 	return said
 }
 
-// named gives the leases with these ids, the oldest first.
+// named returns the leases with the given IDs, oldest first.
 func (s *session) named(ids [][]byte) []*lease {
 	wanted := make(map[string]bool, len(ids))
 	for _, id := range ids {
@@ -275,7 +280,7 @@ func (s *session) named(ids [][]byte) []*lease {
 	return oldestFirst(named)
 }
 
-// settled: the program has settled leases by their ids.
+// settled drops leases that the application settled by ID.
 func (s *session) settled(ids [][]byte) {
 	for _, l := range s.named(ids) {
 		s.client.stopAwaiting(l)
@@ -283,7 +288,7 @@ func (s *session) settled(ids [][]byte) {
 	}
 }
 
-// lose: the broker has taken back the leases of a subscription.
+// lose forfeits all of a subscription's leases.
 func (s *session) lose(subscription uint32) {
 	for l := range s.leases {
 		if l.subscription == subscription {
@@ -298,7 +303,7 @@ func (s *session) drop(l *lease) {
 	delete(s.reports, l)
 }
 
-// take: the program has got the message. Under the lock.
+// take records that the application has received the message. The caller must hold Client.mu.
 func (c *Client) take(l *lease, work *share) {
 	if !l.detached {
 		l.taken, l.awaited = true, work
@@ -310,7 +315,8 @@ func (c *Client) take(l *lease, work *share) {
 	}
 }
 
-// stopAwaiting: a stop waits for the message no longer. Under the lock.
+// stopAwaiting stops a graceful shutdown from waiting for the message. The caller must hold
+// Client.mu.
 func (c *Client) stopAwaiting(l *lease) {
 	if l.awaited != nil {
 		l.awaited.end()
@@ -318,7 +324,7 @@ func (c *Client) stopAwaiting(l *lease) {
 	}
 }
 
-// settle ends a lease; what is said goes out with the next frame.
+// settle drops a lease and queues its settlement for the next write.
 func (c *Client) settle(l *lease, what say, confirm bool) (chan error, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -330,20 +336,20 @@ func (c *Client) settle(l *lease, what say, confirm bool) (chan error, error) {
 		what.reason = snoozedOnOldBroker
 		if !c.warnedOfSnooze {
 			c.warnedOfSnooze = true
-			c.sayBeforeClose(line{event: "a snooze counts an attempt; update the broker", queue: l.queue, why: what.reason})
+			c.sayBeforeClose(line{event: "a snooze counts as a failed attempt; update the broker", queue: l.queue, why: what.reason})
 		}
 	}
-	// The last report leaves before the settlement, so that a test sees it.
+	// Send the last progress report before the settlement, so that tests can observe it.
 	l.session.sayReport(l)
 	l.session.drop(l)
-	// The client logs the refusal of a result, so it asks for the answer.
+	// Always confirm a result, so that a refusal can be logged.
 	waiter := l.session.write(what, l.id, confirm || what.result != nil)
 	c.ring()
 	return waiter, nil
 }
 
-// abandon: nobody will settle the lease any more, so it is no longer renewed and runs to its end. A client that stops gives it back with the
-// others.
+// abandon stops renewing the lease of a garbage-collected delivery. During shutdown, giveBack
+// handles it instead.
 func (c *Client) abandon(l *lease) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -360,7 +366,7 @@ func (c *Client) extend(ctx context.Context, l *lease, length time.Duration) err
 		c.mu.Unlock()
 		return staleLease()
 	}
-	// To the broker none means as long as at first.
+	// The broker treats zero as the original length.
 	l.length, l.renewedAt = min(length, leaseMax), time.Now()
 	if length <= 0 {
 		l.length = l.granted

@@ -1,5 +1,5 @@
-// What a client says about things that go wrong. Repeats are folded. Text from outside is always the value of an attribute, which slog quotes.
-// The hooks that write a line for every message are in log_hooks.go.
+// The client's problem log, which aggregates repeated lines. Untrusted text appears only in
+// attribute values, which slog quotes. Per-message logging is in log_hooks.go.
 
 package qwerq
 
@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	// Repeats of a line are counted for so long.
+	// Interval over which repeats are aggregated.
 	foldFor = 10 * time.Second
-	// Different lines that are counted at once. Further ones are folded by their event alone.
+	// Maximum number of distinct lines tracked. Further lines are aggregated by event only.
 	foldedMax = 256
 )
 
-// line is one thing that went wrong. Only the event must be set.
+// line is a log record. Only event is required.
 type line struct {
 	event   string // a constant
 	queue   string
@@ -29,7 +29,7 @@ type line struct {
 	why     string
 	stack   string
 	isError bool // else it is a warning
-	unique  bool // it is no repeat of a line about another message
+	unique  bool // do not aggregate across messages
 }
 
 // key is the same for lines that differ only in their messages and numbers.
@@ -53,7 +53,8 @@ type folded struct {
 	timer   *time.Timer
 }
 
-// logger is the log of one client. The program's slog handler may use the client, so whoever holds the client's lock logs in a new goroutine.
+// logger is a client's log. The application's slog handler may use the client, so code that holds
+// Client.mu must log from a new goroutine.
 type logger struct {
 	to *slog.Logger // nil: the default logger
 
@@ -63,7 +64,7 @@ type logger struct {
 
 func newLogger(to *slog.Logger) *logger { return &logger{to: to, folded: map[line]*folded{}} }
 
-// say writes the first of like lines at once, and later their count.
+// say logs a line immediately the first time, and later logs the number of repeats.
 func (g *logger) say(l line) {
 	l.why = reasonOf(l.why)
 	key, repeated := l.key(), l
@@ -100,7 +101,7 @@ func (g *logger) count(key line) {
 	g.write(f.line, repeats)
 }
 
-// flush writes the counts that are still open.
+// flush logs the pending repeat counts.
 func (g *logger) flush() {
 	g.mu.Lock()
 	open := g.folded

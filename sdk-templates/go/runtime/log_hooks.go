@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// LogHooks logs every publish and every call of a handler: what went well at the level Debug, what failed as a warning.
+// LogHooks returns hooks that log every publish and handler call: successes at Debug level and
+// failures at Warn level.
 func LogHooks(log *slog.Logger) Hooks {
 	say := func(ctx context.Context, well, badly string, err error, began time.Time, facts ...any) {
 		level, text := slog.LevelDebug, well

@@ -1,5 +1,6 @@
-// A queue's outbox in PostgreSQL: a publish inserts a row in the program's transaction, and `qwer-q outbox relay` sends it after the commit.
-// Knows no connection to a broker, and imports no driver. The row is made in outbox_row.go.
+// A queue's outbox in PostgreSQL: a publish inserts a row in the program's transaction, and `qwer-q
+// outbox relay` sends it after the commit. Knows no connection to a broker, and imports no driver.
+// The row is made in outbox_row.go.
 
 package qwerq
 
@@ -16,18 +17,21 @@ import (
 
 const outboxInsert = "insert into qwerq_outbox (queue, message_id, payload, contract, options) select m ->> 'queue', coalesce(cast(m ->> 'id' as uuid), gen_random_uuid()), decode(m ->> 'payload', 'base64'), decode(m ->> 'contract', 'hex'), m -> 'options' from json_array_elements(cast(cast($1 as text) as json)) with ordinality as messages (m, n) order by n"
 
-// Transaction is an open transaction of PostgreSQL. Tx makes one.
+// Transaction is an open PostgreSQL transaction for use with a [QueueOutbox]. Create one with [Tx].
 type Transaction struct {
 	exec func(ctx context.Context, statement, parameter string) error
-	// refusal is why it is no transaction.
+	// refusal is set if exec does not belong to a transaction.
 	refusal error
 }
 
-// commitAlone are the types whose methods commit each statement by itself, as the names of their methods begin.
+// commitAlone lists the method name prefixes of types that autocommit.
 var commitAlone = []string{"database/sql.(*DB).", "database/sql.(*Conn).", "/pgx/v5.(*Conn).", "/pgxpool.(*Pool).", "/pgxpool.(*Conn)."}
 
-// Tx takes the method that runs a statement in a transaction: Tx(tx.Exec) for pgx, and Tx(tx.ExecContext) for database/sql. A publish refuses
-// the method of a pool or a connection. It cannot recognise one behind an interface or inside a function.
+// Tx adapts a database transaction for the outbox. Use Tx(tx.Exec) for pgx and Tx(tx.ExecContext)
+// for database/sql.
+//
+// Publishing fails with [ErrInvalidArgument] if exec belongs to a pool or a connection, which would
+// autocommit. This check cannot see through interfaces or wrapper functions.
 func Tx[R any](exec func(ctx context.Context, statement string, arguments ...any) (R, error)) Transaction {
 	if exec == nil {
 		return Transaction{}
@@ -35,7 +39,7 @@ func Tx[R any](exec func(ctx context.Context, statement string, arguments ...any
 	name := runtime.FuncForPC(reflect.ValueOf(exec).Pointer()).Name()
 	for _, of := range commitAlone {
 		if strings.Contains(name, of) {
-			const text = "the outbox got %s, which would commit the message by itself; begin a transaction, and pass its method"
+			const text = "the outbox got %s, which would commit the message by itself, outside your transaction; begin a transaction, and pass its method"
 			return Transaction{refusal: Fail(ErrInvalidArgument, fmt.Sprintf(text, strings.TrimSuffix(name, "-fm")))}
 		}
 	}
@@ -45,14 +49,15 @@ func Tx[R any](exec func(ctx context.Context, statement string, arguments ...any
 	}}
 }
 
-// QueueOutbox is the outbox of a queue that carries messages of type M.
+// QueueOutbox publishes messages of type M as part of a PostgreSQL transaction. `qwer-q outbox
+// relay` forwards them to the broker after the commit.
 type QueueOutbox[M proto.Message] struct{ contract *Contract }
 
-// NewOutbox is for generated code.
+// NewOutbox returns the outbox for a contract's queue. It is called by generated code.
 func NewOutbox[M proto.Message](contract *Contract) QueueOutbox[M] { return QueueOutbox[M]{contract} }
 
-// Publish checks a message, inserts it in the transaction, and gives its id. The relay publishes it after the commit. Delay, MaxDelay and TTL
-// count from then.
+// Publish validates a message, inserts it into the outbox within tx, and returns its ID. The relay
+// publishes it after the commit. [Delay], [MaxDelay] and [TTL] are measured from that publish.
 func (o QueueOutbox[M]) Publish(ctx context.Context, tx Transaction, message M, options ...PublishOption) (MessageID, error) {
 	ids, err := o.PublishAll(ctx, tx, []M{message}, options...)
 	if err != nil {
@@ -61,7 +66,8 @@ func (o QueueOutbox[M]) Publish(ctx context.Context, tx Transaction, message M, 
 	return ids[0], nil
 }
 
-// PublishAll inserts many with one statement, or none if one is refused. The options are for all messages; Each gives every message its own.
+// PublishAll inserts messages with a single statement and returns their IDs. If any message is
+// invalid, none is inserted. The options apply to all messages; use [Each] for per-message options.
 func (o QueueOutbox[M]) PublishAll(ctx context.Context, tx Transaction, messages []M, options ...PublishOption) ([]MessageID, error) {
 	if tx.refusal != nil {
 		return nil, tx.refusal

@@ -1,4 +1,5 @@
-// A message as a row of the outbox. The broker sees it only after the commit, so what every broker would refuse is refused here.
+// Encodes outbox rows. The broker sees them only after the commit, so its fixed limits are checked
+// here.
 
 package qwerq
 
@@ -68,14 +69,14 @@ func (o *publishOptions) checkForOutbox(payloadBytes int) error {
 	isDelayed := o.delay != nil && *o.delay > 0 || !o.deliverAt.IsZero() || o.delayKey != ""
 	switch {
 	case payloadBytes > outboxMessageBytesMax:
-		const text = "the message has %d bytes, and no queue takes more than %d; publish a reference to the data"
+		const text = "the message has %d bytes, but the limit is %d; publish a reference to the data"
 		return Fail(ErrMessageTooLarge, fmt.Sprintf(text, payloadBytes, outboxMessageBytesMax))
 	case o.parts != nil || o.partsGroup != "" || o.requireSuccess || o.part != nil:
 		return Fail(ErrInvalidArgument, "an outbox takes no parts; publish this message directly")
 	case o.delay != nil && !o.deliverAt.IsZero():
-		return Fail(ErrInvalidArgument, "the message has Delay and DeliverAt; give one of them")
+		return Fail(ErrInvalidArgument, "the message has both Delay and DeliverAt; give one of them")
 	case o.maxDelay != nil && o.delayKey == "":
-		return Fail(ErrInvalidArgument, "MaxDelay limits how long replacements put a message off; give a DelayKey too")
+		return Fail(ErrInvalidArgument, "MaxDelay applies only to replaceable messages; give a DelayKey too")
 	case o.uniqueKey != "" && isDelayed:
 		return Fail(ErrInvalidArgument, "a message with a UniqueKey cannot be delayed; use a DelayKey instead")
 	}
@@ -95,10 +96,10 @@ func outboxHeaders(headers Headers) (map[string]string, error) {
 	byName, size := make(map[string]string, len(headers)), 0
 	for _, header := range headers {
 		if header.Name == "" || strings.HasPrefix(header.Name, "qwerq-") {
-			return nil, Fail(ErrInvalidHeader, "the name of a header is empty or starts with `qwerq-`, which is the broker's; choose another one")
+			return nil, Fail(ErrInvalidHeader, "the name of a header is empty or has the broker's reserved prefix `qwerq-`; choose another name")
 		}
 		if _, ok := byName[header.Name]; ok {
-			return nil, Fail(ErrInvalidHeader, fmt.Sprintf("the header %.100q is given twice; give one value for each name", header.Name))
+			return nil, Fail(ErrInvalidHeader, fmt.Sprintf("the header %.100q is given twice; header names must be unique", header.Name))
 		}
 		if err := cmp.Or(checkNoNUL("name of a header", header.Name), checkNoNUL("value of a header", header.Value)); err != nil {
 			return nil, err
@@ -112,7 +113,7 @@ func outboxHeaders(headers Headers) (map[string]string, error) {
 	return byName, nil
 }
 
-// checkNoNUL refuses what PostgreSQL would refuse, because that would end the transaction.
+// checkNoNUL rejects NUL characters, which would make PostgreSQL abort the transaction.
 func checkNoNUL(what, text string) error {
 	if strings.ContainsRune(text, 0) {
 		return Fail(ErrInvalidArgument, fmt.Sprintf("the %s has the character U+0000, which PostgreSQL cannot store; remove it", what))

@@ -1,4 +1,4 @@
-// A set of parts and the message that follows them: their options, one call that publishes both, and the counts that the message comes with.
+// Fan-in: publishing a set of parts and the follow-up message that waits for them.
 
 package qwerq
 
@@ -14,29 +14,34 @@ import (
 // partsMax is how many parts one message may wait for.
 const partsMax = 100_000
 
-// Parts: the message waits until so many parts have ended. It needs a DelayKey, and a Delay as its deadline. PublishParts publishes a whole set in one call.
+// Parts holds the message back until count other messages, its parts, have finished (fan-in). It
+// requires a [DelayKey], and a [Delay] as the deadline. [Queue.PublishParts] publishes the message
+// and its parts in one call.
 func Parts(count int) PublishOption { return func(o *publishOptions) { o.parts = &count } }
 
-// PartsGroup names the consumer group that ends the parts which the message waits for. The default is the oldest group of their queue.
+// PartsGroup sets the consumer group that must finish the parts that this message waits for. The
+// default is the oldest group of the parts' queue.
 func PartsGroup(name string) PublishOption { return func(o *publishOptions) { o.partsGroup = name } }
 
-// RequireSuccess delivers a message that waits for parts only if every part is acknowledged. Otherwise the message becomes a dead letter with the reason
-// "parts-failed". Pass it to AfterParts. With a broker older than 0.1.2 the publish fails with ErrUnsupported.
+// RequireSuccess delivers a message that waits for parts only if every part is acknowledged.
+// Otherwise the message becomes a dead letter with the reason "parts-failed". Pass it to
+// AfterParts. With a broker older than 0.1.2 the publish fails with ErrUnsupported.
 func RequireSuccess() PublishOption { return func(o *publishOptions) { o.requireSuccess = true } }
 
-// Part names one part of the message that waits in Queue under DelayKey.
+// Part identifies one part of a fan-in, and the message that waits for it.
 type Part struct {
-	// Queue is that of the waiting message; empty: the part's own.
+	// Queue is the waiting message's queue. The default is the part's own queue.
 	Queue string
-	// DelayKey is that of the waiting message.
+	// DelayKey is the waiting message's delay key.
 	DelayKey string
-	// Index counts from 0.
+	// Index is the part's zero-based index.
 	Index int
-	// ID is that of the waiting message. With it, a part that comes too late is stored as Late; with nil it is refused.
+	// ID is the waiting message's ID. If it is set, a part that arrives too late is stored and
+	// reported as [Published.Late]. If it is nil, a late part is refused.
 	ID *MessageID
 }
 
-// PartOf: the message is that part.
+// PartOf marks the message as one of the parts that another message waits for. See [Parts].
 func PartOf(part Part) PublishOption {
 	part.DelayKey = keyText(part.DelayKey)
 	return func(o *publishOptions) { o.part = &part }
@@ -45,13 +50,13 @@ func PartOf(part Part) PublishOption {
 func (o *publishOptions) checkParts() error {
 	switch {
 	case o.parts == nil && o.partsGroup != "":
-		return Fail(ErrInvalidArgument, "PartsGroup is for the message that waits for parts; give it to AfterParts, or add Parts")
+		return Fail(ErrInvalidArgument, "PartsGroup is for the message that waits for parts; pass it to AfterParts, or add Parts")
 	case o.parts == nil && o.requireSuccess:
-		return Fail(ErrInvalidArgument, "RequireSuccess is for the message that waits for parts; give it to AfterParts, or add Parts")
+		return Fail(ErrInvalidArgument, "RequireSuccess is for the message that waits for parts; pass it to AfterParts, or add Parts")
 	case o.parts != nil && (*o.parts < 0 || *o.parts > partsMax):
 		return Fail(ErrInvalidArgument, fmt.Sprintf("the set has %d parts; use from 0 to %d", *o.parts, partsMax))
 	case o.uniqueKey != "" && (o.parts != nil || o.part != nil):
-		return Fail(ErrInvalidArgument, "a unique key cannot go with parts; use an idempotency key")
+		return Fail(ErrInvalidArgument, "a unique key cannot be combined with parts; use an idempotency key")
 	case o.part == nil:
 		return checkText("group", o.partsGroup)
 	case o.part.Index < 0 || o.part.Index >= partsMax:
@@ -76,13 +81,15 @@ func appendParts(buf []byte, o *publishOptions) []byte {
 	return buf
 }
 
-// PartCounts says how the parts had ended when the message that waited for them fell due.
+// PartCounts holds the outcomes of a fan-in's parts at the time the waiting message became due.
 type PartCounts struct {
-	// Count is all parts. Failed ones became dead letters, were dropped or have expired. Missing ones had not ended at the deadline.
+	// Count is the total number of parts. Failed parts were dead-lettered, dropped or expired.
+	// Missing parts had not finished by the deadline.
 	Count, Acknowledged, Failed, Missing int
 }
 
-// Parts says how the message's parts have ended; false: it has not waited for parts.
+// Parts returns the outcomes of the parts that the message waited for. If it did not wait for
+// parts, ok is false.
 func (d *Delivery) Parts() (counts PartCounts, ok bool) {
 	for suffix, number := range map[string]*int{"": &counts.Count, "-acknowledged": &counts.Acknowledged, "-failed": &counts.Failed, "-missing": &counts.Missing} {
 		text, _ := d.Headers.Get("qwerq-parts" + suffix)
@@ -94,7 +101,8 @@ func (d *Delivery) Parts() (counts PartCounts, ok bool) {
 	return counts, true
 }
 
-// AfterParts is the message that follows a set of parts. Queue.AfterParts makes it, and PublishParts publishes it.
+// AfterParts is a follow-up message that is delivered once a set of parts has finished (fan-in).
+// Create it with [Queue.AfterParts] and pass it to [Queue.PublishParts].
 type AfterParts struct {
 	client  *Client
 	to      destination
@@ -103,21 +111,24 @@ type AfterParts struct {
 	err     error // the message could not be encoded
 }
 
-// PublishedParts has the receipts of PublishParts.
+// PublishedParts holds the receipts returned by [Queue.PublishParts].
 type PublishedParts struct {
-	// After is that of the message that follows the parts.
+	// After is the receipt for the follow-up message.
 	After Published
-	// Parts are those of the parts, in their order.
+	// Parts holds the receipts for the parts, in input order.
 	Parts []Published
 }
 
-// AfterParts is a message for that queue that follows a set of parts. See Queue.AfterParts.
+// AfterParts prepares an untyped follow-up message for [Client.PublishParts]. See
+// [Queue.AfterParts].
 func (c *Client) AfterParts(queue string, payload []byte, key string, deadline time.Duration, options ...PublishOption) AfterParts {
 	return AfterParts{client: c, to: destination{queue: queue}, key: key, message: Outgoing{payload, append(slices.Clip(options), Delay(deadline), DelayKey(key))}}
 }
 
-// AfterParts is a message for this queue that is due when all parts of PublishParts have ended, or else after the deadline. The key is its DelayKey, and
-// names the set. With the IdempotencyKey K, part 7 gets K/7 unless it has a key of its own.
+// AfterParts prepares a follow-up message for [Queue.PublishParts]. It is delivered on this queue
+// when all parts have finished or the deadline has passed. The key identifies the set and becomes
+// the message's [DelayKey]. If the message has the [IdempotencyKey] "K", part 7 defaults to the key
+// "K/7".
 func (q *Queue[M]) AfterParts(message M, key string, deadline time.Duration, options ...PublishOption) AfterParts {
 	payload, err := encode(message)
 	after := q.client.AfterParts(q.to.queue, payload, key, deadline, options...)
@@ -125,14 +136,18 @@ func (q *Queue[M]) AfterParts(message M, key string, deadline time.Duration, opt
 	return after
 }
 
-// PublishParts publishes parts to a queue, and the message that follows them. See Queue.PublishParts.
+// PublishParts publishes parts to a queue, and the message that follows them. See
+// [Queue.PublishParts].
 func (c *Client) PublishParts(ctx context.Context, queue string, parts []Outgoing, after AfterParts) (PublishedParts, error) {
 	return c.publishParts(ctx, destination{queue: queue}, parts, after)
 }
 
-// PublishParts publishes up to 100,000 parts to this queue, and the message that follows them. The options are for the parts, as in PublishAll. After a
-// failure, repeat the call with the same parts in the same order. The broker skips the parts that it already has, and refuses different ones.
-// After a *BatchError the message is stored, and comes at its deadline unless you repeat the call.
+// PublishParts publishes up to 100,000 parts to this queue, along with their follow-up message. The
+// options apply to the parts, as in [Queue.PublishAll].
+//
+// After a failure, repeat the call with the same parts in the same order. The broker skips parts
+// that it already has and refuses parts that differ. After a [*BatchError], the follow-up message
+// is already stored, and is delivered at its deadline unless you repeat the call.
 func (q *Queue[M]) PublishParts(ctx context.Context, parts []M, after AfterParts, options ...PublishOption) (PublishedParts, error) {
 	outgoing, err := encodeAll(parts, options)
 	if err != nil {
@@ -143,14 +158,14 @@ func (q *Queue[M]) PublishParts(ctx context.Context, parts []M, after AfterParts
 
 func (c *Client) publishParts(ctx context.Context, to destination, parts []Outgoing, after AfterParts) (set PublishedParts, err error) {
 	if after.client == nil {
-		return set, Fail(ErrInvalidArgument, "no message follows the parts; make one with the method AfterParts of its queue")
+		return set, Fail(ErrInvalidArgument, "the follow-up message is missing; create it with its queue's AfterParts method")
 	}
 	after.message.Options = append(slices.Clip(after.message.Options), Parts(len(parts)))
 	waiting := after.message.options()
 	if err := cmp.Or(after.err, waiting.check()); err != nil {
 		return set, err
 	}
-	// The id is known when the parts are sent.
+	// The ID is known when the parts are sent.
 	var id MessageID
 	bound := make([]Outgoing, len(parts))
 	for index, part := range parts {

@@ -1,4 +1,4 @@
-// How far handlers are. The reports of one connection leave together, four times a second at most, and the newest of each lease counts.
+// Progress reports. Each connection sends the latest report per lease, at most four times a second.
 
 package qwerq
 
@@ -7,20 +7,22 @@ import "time"
 const (
 	// The shortest time between two rounds of reports.
 	progressPause = 250 * time.Millisecond
-	// As much as the broker keeps of a report's text.
+	// The broker's limit on a report's text.
 	progressTextBytesMax = 256
 )
 
-// Progress is how far a handler is.
+// Progress is a handler's progress report.
 type Progress struct {
-	// Percent is from 0 to 100.
+	// Percent is the completed share of the work, from 0 to 100.
 	Percent int
-	// Text says what the handler does now; at most 256 bytes.
+	// Text describes the current step, in at most 256 bytes.
 	Text string
 }
 
-// Progress says how far the work is, for Status. Call it as often as you like: the newest report leaves within 250 ms. It is not stored, and it
-// changes nothing after the lease has ended. The percent is kept from 0 to 100. The only error is ErrUnsupported, if the broker is too old.
+// Progress reports the handler's progress, which others can read with [Client.Status]. It can be
+// called frequently: only the latest report is sent, within 250 milliseconds. Percent is clamped to
+// the range 0 to 100. Reports are not persisted, and are ignored after the lease ends. The only
+// possible error is [ErrUnsupported], if the broker is too old.
 func (d *Delivery) Progress(percent int, text string) error {
 	if d.lease == nil {
 		return nil
@@ -42,7 +44,7 @@ func (d *Delivery) Progress(percent int, text string) error {
 	return nil
 }
 
-// sayReports sends the reports that wait, if they are due. Under the client's lock.
+// sayReports sends the reports that wait, if they are due. The caller must hold Client.mu.
 func (s *session) sayReports(now time.Time) {
 	if len(s.reports) == 0 || now.Before(s.reportsDue) {
 		return
@@ -53,7 +55,7 @@ func (s *session) sayReports(now time.Time) {
 	}
 }
 
-// sayReport sends the report of a lease, if one waits. Under the client's lock.
+// sayReport sends the report of a lease, if one waits. The caller must hold Client.mu.
 func (s *session) sayReport(l *lease) {
 	if report, waits := s.reports[l]; waits {
 		delete(s.reports, l)

@@ -1,4 +1,4 @@
-// Publishing: one message and its receipt, many at once, or pipelined under the window. Read on in publish_batch.go.
+// Single, batch and asynchronous publishing. Frame batching is in publish_batch.go.
 
 package qwerq
 
@@ -8,48 +8,56 @@ import (
 	"errors"
 )
 
-// Outgoing is a payload to publish, and what is said beside it.
+// Outgoing is a payload and its options, for publishing in a batch.
 type Outgoing struct {
 	// Payload reaches consumers byte for byte.
 	Payload []byte
-	// Options are those of this message.
+	// Options apply to this message only.
 	Options []PublishOption
 }
 
-// Result is what became of one message of a batch.
+// Result is the outcome of publishing one message.
 type Result struct {
 	// Published is the receipt, if Err is nil.
 	Published Published
-	// Err says why the message was not accepted.
+	// Err is the reason the publish failed, or nil.
 	Err error
 }
 
-// Publish publishes one message and waits until it is durable. Concurrent publishes share frames. When ctx ends first the error is an
-// *UnconfirmedError: a message that had not left is not sent any more, one that had left may be stored.
+// Publish publishes one message and waits until it is durable. Concurrent publishes are batched
+// automatically.
+//
+// A refused message returns an [*Error], such as [ErrSchemaViolation] or [ErrQueueFull]. If ctx is
+// done first, Publish returns an [*UnconfirmedError], which reports whether the message may have
+// been stored. A message that is still unsent at that point is discarded.
 func (c *Client) Publish(ctx context.Context, queue string, payload []byte, options ...PublishOption) (Published, error) {
 	return c.publish(ctx, destination{queue: queue}, Outgoing{payload, options})
 }
 
-// Submit hands one message in and returns as soon as the window has room; the receipt may be waited for later, or not at all. Messages
-// that one goroutine submits to one queue are stored in that order, as long as the broker does not answer `overloaded`, which sends them
-// a second time. A message that fails is also logged. Call Close before the program ends: it sends what waits.
+// Submit publishes a message asynchronously, blocking only while the publish window is full.
+// Waiting on the receipt is optional, and failures are also logged. Call [Client.Close] before the
+// program exits, to flush pending messages.
+//
+// Messages that one goroutine submits to one queue are stored in order, unless they are resent
+// because the broker is overloaded.
 func (c *Client) Submit(ctx context.Context, queue string, payload []byte, options ...PublishOption) (*Receipt, error) {
 	return c.submit(ctx, destination{queue: queue}, Outgoing{payload, options}, unattended)
 }
 
-// PublishAll publishes many and waits for all. When some are not accepted the others are stored all the same, and the error is a *BatchError
-// with the result of each.
+// PublishAll publishes messages and waits for all results. If some fail, the others are still
+// stored, and it returns a [*BatchError] with each message's result.
 func (c *Client) PublishAll(ctx context.Context, queue string, messages []Outgoing) ([]Published, error) {
 	return allOf(c.PublishBatch(ctx, queue, messages))
 }
 
-// PublishBatch publishes many and waits for all: one result each, in their order. One bad message does not fail its neighbours. PublishAll
-// is the same with an error that nobody overlooks.
+// PublishBatch publishes messages and returns one result per message, in input order. Messages fail
+// independently, so check every result, or use PublishAll to get a single error.
 func (c *Client) PublishBatch(ctx context.Context, queue string, messages []Outgoing) []Result {
 	return c.publishBatch(ctx, destination{queue: queue}, len(messages), func(i int) (Outgoing, error) { return messages[i], nil })
 }
 
-// PublishAtomic publishes all or none, in one frame.
+// PublishAtomic stores either all of the messages or none. It returns [ErrMessageTooLarge] if they
+// do not fit in one protocol frame.
 func (c *Client) PublishAtomic(ctx context.Context, queue string, messages []Outgoing) ([]Published, error) {
 	return c.publishAtomic(ctx, destination{queue: queue}, messages)
 }
@@ -134,7 +142,7 @@ func (c *Client) publishBatch(ctx context.Context, to destination, count int, me
 	return results
 }
 
-// allOf is what was published, or the error that holds all results.
+// allOf returns the receipts, or a BatchError if any publish failed.
 func allOf(results []Result) ([]Published, error) {
 	published := make([]Published, len(results))
 	for i, result := range results {
@@ -190,7 +198,7 @@ func (c *Client) handInTogether(ctx context.Context, to destination, messages []
 		c.forgo(b)
 		return nil, err
 	}
-	// What the batch as a whole takes is written down with its first message.
+	// Charge the whole batch's window usage to its first message.
 	b.entries[0].messages = min(len(messages), c.window.maxMessages)
 	b.entries[0].bytes = c.window.cost(len(b.items))
 	if err := c.window.take(ctx, b.entries[0].messages, b.entries[0].bytes); err != nil {
@@ -218,7 +226,7 @@ func (c *Client) handInTogether(ctx context.Context, to destination, messages []
 	return receipts, nil
 }
 
-// forgo: the batch never leaves.
+// forgo releases the retry keys of a batch that will not be sent.
 func (c *Client) forgo(b *batch) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -229,7 +237,8 @@ func (c *Client) forgo(b *batch) {
 	}
 }
 
-// waitForAll gives the error of the message that was to blame, not those of its neighbours.
+// waitForAll waits for an atomic batch. It prefers the offending message's error to
+// ErrAtomicRefused.
 func (c *Client) waitForAll(ctx context.Context, receipts []*Receipt) ([]Published, error) {
 	published := make([]Published, len(receipts))
 	var first error
@@ -246,7 +255,7 @@ func (c *Client) waitForAll(ctx context.Context, receipts []*Receipt) ([]Publish
 	return published, nil
 }
 
-// encoded is a PublishItem, and what the client must know of it later.
+// encoded is an encoded PublishItem with the flags needed to send and retry it.
 type encoded struct {
 	item             []byte
 	keyed            bool

@@ -1,5 +1,5 @@
-// Publishes of one queue on their way out: they collect in batches, one batch becoming one PUBLISH. Nothing waits for a timer: the
-// session takes a batch whenever the connection can carry it. All of it is guarded by the client's lock.
+// Batches outgoing messages into PUBLISH frames, per queue. There is no linger timer: the session
+// sends a batch as soon as it can. All state is guarded by Client.mu.
 
 package qwerq
 
@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// Messages of one PUBLISH at most.
+	// Maximum messages per PUBLISH.
 	batchMessagesMax = 256
-	// Encoded bytes of one PUBLISH at most, unless a single message is larger.
+	// Maximum encoded size of a PUBLISH, unless a single message is larger.
 	batchBytesMax = 256 << 10
 )
 
@@ -27,7 +27,7 @@ type publishQueue struct {
 	destination
 	batches []*batch
 	listed  bool
-	// What a cancel waits for: the generation that new messages join, and those before it.
+	// The current and earlier generations of pending publishes, which Cancel waits for.
 	generation *generation
 	earlier    []*generation
 }
@@ -37,10 +37,10 @@ type batch struct {
 	entries []entry
 	atomic  bool
 	refused int       // how often the broker has answered `overloaded`
-	lostAt  time.Time // when a connection was first lost on which it may have been stored; zero: never
+	lostAt  time.Time // time of the first disconnect after sending, or zero
 	open    bool
 	sent    bool // it is with the connection, written or not
-	gone    int  // entries that were taken back and are still in here
+	gone    int  // abandoned entries not yet swept
 }
 
 type entry struct {
@@ -50,10 +50,10 @@ type entry struct {
 	messages int // taken from the window
 	bytes    int
 	keyed    bool
-	retry    uint64 // the number of a key of the client's own; 0: it has none
+	retry    uint64 // retry key number, or 0
 }
 
-// Receipt is the result of one submitted message, once it is there.
+// Receipt is the pending result of [Client.Submit].
 type Receipt struct {
 	done      chan struct{}
 	published Published
@@ -62,7 +62,7 @@ type Receipt struct {
 	// Guarded by the client's lock.
 	batch            *batch
 	unread           bool         // nobody waits for the result any more
-	end              func(Result) // what the hooks want to know the result by; nil: nothing
+	end              func(Result) // the hooks' result callback, or nil
 	generation       *generation
 	needsFlowControl bool
 	needsV011        bool
@@ -70,7 +70,8 @@ type Receipt struct {
 	submittedTo      string // the queue, if the program may never ask for the result
 }
 
-// Wait waits for the result. When ctx ends first, the message goes out all the same.
+// Wait blocks until the publish has succeeded or failed. If ctx is done first, it returns ctx.Err()
+// without cancelling the publish.
 func (r *Receipt) Wait(ctx context.Context) (Published, error) {
 	select {
 	case <-r.done:
@@ -85,7 +86,7 @@ func (r *Receipt) Wait(ctx context.Context) (Published, error) {
 	}
 }
 
-// Done is closed when the result is there.
+// Done returns a channel that is closed when the result is available.
 func (r *Receipt) Done() <-chan struct{} { return r.done }
 
 func newReceipt() *Receipt { return &Receipt{done: make(chan struct{})} }
@@ -113,7 +114,7 @@ func (b *batch) append(item []byte, keyed bool, retry uint64, messages, bytes in
 	return receipt
 }
 
-// part is what of the batch satisfies keep; nil when nothing does.
+// part returns a batch of the entries that satisfy keep, or nil if there are none.
 func (b *batch) part(keep func(position int, e *entry) bool) *batch {
 	part := &batch{atomic: b.atomic, refused: b.refused, lostAt: b.lostAt}
 	start := 0
@@ -133,7 +134,7 @@ func (b *batch) part(keep func(position int, e *entry) bool) *batch {
 	return part
 }
 
-// payload is the PUBLISH.
+// payload encodes the batch as the body of a PUBLISH frame.
 func (l *publishQueue) payload(b *batch) []byte {
 	buf := make([]byte, 0, len(b.items)+len(l.queue)+len(l.contract)+16)
 	buf = appendString(buf, 1, l.queue)
@@ -167,7 +168,7 @@ func (c *Client) putBack(l *publishQueue, b *batch) {
 	c.list(l)
 }
 
-// resolve tells whoever waits for the batch's messages, and gives back what they took from the window.
+// resolve completes the batch's receipts and releases its window capacity.
 func (c *Client) resolve(b *batch, result func(position int) (Published, error)) {
 	messages, bytes := 0, 0
 	for position, e := range b.entries {
@@ -176,7 +177,8 @@ func (c *Client) resolve(b *batch, result func(position int) (Published, error))
 		}
 		e.receipt.published, e.receipt.err = result(position)
 		if e.retry != 0 {
-			// To its caller a message that the client sent twice was published once. One that it sent once is a duplicate by its unique key or its parts.
+			// Hide duplicates caused by the client's own retries. A message sent only once can
+			// still be a duplicate because of its unique key or parts.
 			e.receipt.published.Duplicate = e.receipt.published.Duplicate && e.receipt.needsV011 && b.lostAt.IsZero()
 			c.retryKeys.settle(e.retry)
 		}
@@ -190,7 +192,8 @@ func (c *Client) resolve(b *batch, result func(position int) (Published, error))
 	c.window.give(messages, bytes)
 }
 
-// tell: the result is there. Hooks are called without the client's lock, and before whoever waits goes on. Under the lock.
+// tell completes a receipt. Hooks run outside the lock, before waiters are woken. The caller must
+// hold Client.mu.
 func (c *Client) tell(r *Receipt) {
 	r.batch = nil
 	if r.generation != nil {
@@ -212,7 +215,7 @@ func (c *Client) resolveAll(b *batch, err error) {
 	c.resolve(b, func(int) (Published, error) { return Published{}, err })
 }
 
-// withKey gives an item without an idempotency key one of the client's own, where it may have to be retried.
+// withKey adds a retry key to an item that has no idempotency key, if the broker is a cluster node.
 func (c *Client) withKey(item []byte, keyed bool) (_ []byte, isKeyed bool, retry uint64) {
 	if keyed || !c.cluster {
 		return item, keyed, 0
@@ -221,7 +224,7 @@ func (c *Client) withKey(item []byte, keyed bool) (_ []byte, isKeyed bool, retry
 	return appendString(item, itemIdempotencyKey, key), true, retry
 }
 
-// survivors is what of a batch may go out again after its connection was lost; the others are told.
+// survivors returns the messages that are safe to resend after a disconnect, and fails the rest.
 func (c *Client) survivors(b *batch, maybeStored bool) *batch {
 	if b = c.wanted(b); b == nil || !maybeStored {
 		return b
@@ -232,7 +235,7 @@ func (c *Client) survivors(b *batch, maybeStored bool) *batch {
 	return c.keep(b, func(e *entry) bool { return e.keyed && (e.retry == 0 || c.retryKeys.isKept(e.retry)) }, lostInFlight)
 }
 
-// inTime is what of a batch that is about to go out again the broker will still know; the others are told.
+// inTime fails the messages whose retry keys may have expired, and returns the rest.
 func (c *Client) inTime(b *batch) *batch {
 	if b.lostAt.IsZero() || time.Since(b.lostAt) <= retryBudget {
 		return b
@@ -242,7 +245,8 @@ func (c *Client) inTime(b *batch) *batch {
 
 func lostInFlight() error { return &DisconnectedError{MaybeStored: true} }
 
-// keep is those that may go out; the others are told why not. A part of an atomic batch would break it, so it is kept as a whole or not at all.
+// keep returns the entries for which may is true, and fails the rest. An atomic batch is kept or
+// failed as a whole.
 func (c *Client) keep(b *batch, may func(*entry) bool, why func() error) *batch {
 	all := true
 	for i := range b.entries {

@@ -1,4 +1,4 @@
-// What a publisher can say about a message beside its payload, and what it gets back.
+// Publish options, message IDs and receipts.
 
 package qwerq
 
@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// PublishOption says something about a message beside its payload.
+// PublishOption sets a message's metadata or delivery options.
 type PublishOption func(*publishOptions)
 
 type publishOptions struct {
@@ -39,7 +39,7 @@ type publishOptions struct {
 	each           func(place int) []PublishOption
 }
 
-// check refuses what no broker takes, and what would not arrive as it is.
+// check rejects options that are invalid on every broker or cannot be encoded losslessly.
 func (o *publishOptions) check() error {
 	if o.priority != nil && (*o.priority < 0 || *o.priority > priorityMax) {
 		advice := fmt.Sprintf("use a whole number from 0 to %d, where %[1]d goes first", priorityMax)
@@ -47,30 +47,30 @@ func (o *publishOptions) check() error {
 	}
 	return cmp.Or(
 		o.headers.check(), checkLength("lane", o.lane, laneBytesMax), checkLength("delay key", o.delayKey, delayKeyBytesMax),
-		checkDuration("longest delay", o.maxDelay), checkLength("unique key", o.uniqueKey, keyBytesMax), o.checkParts(),
+		checkDuration("maximum delay", o.maxDelay), checkLength("unique key", o.uniqueKey, keyBytesMax), o.checkParts(),
 	)
 }
 
 // checkDuration refuses a negative duration; nil is one that is not set.
 func checkDuration(what string, d *time.Duration) error {
 	if d != nil && *d < 0 {
-		return Fail(ErrInvalidArgument, fmt.Sprintf("the %s is %v; give one that is not negative", what, *d))
+		return Fail(ErrInvalidArgument, fmt.Sprintf("the %s is %v; use a duration that is not negative", what, *d))
 	}
 	return nil
 }
 
 // Header is one of a message's headers.
 type Header struct {
-	// Name is unique within the message; names that start with qwerq- are the broker's.
+	// Name must be unique within the message. The prefix "qwerq-" is reserved for the broker.
 	Name string
-	// Value is any text in UTF-8. A publish with other bytes fails.
+	// Value must be valid UTF-8, or the publish fails.
 	Value string
 }
 
-// Headers are a message's headers, in order: at most 64, 32 KiB together.
+// Headers is an ordered list of message headers, limited to 64 entries and 32 KiB in total.
 type Headers []Header
 
-// Get gives the value of the header of that name.
+// Get returns the value of the named header and reports whether it is present.
 func (h Headers) Get(name string) (string, bool) {
 	for _, header := range h {
 		if header.Name == name {
@@ -80,32 +80,37 @@ func (h Headers) Get(name string) (string, bool) {
 	return "", false
 }
 
-// AddHeader adds a header.
+// AddHeader adds a header to the message. See [Header] and [Headers] for the limits.
 func AddHeader(name, value string) PublishOption {
 	return func(o *publishOptions) {
 		o.headers = append(o.headers[:len(o.headers):len(o.headers)], Header{name, value})
 	}
 }
 
-// OrderingKey: messages of one key are delivered one at a time and in order, within a group. A key that is not UTF-8 is hex-encoded.
+// OrderingKey sets the message's ordering key. Within a consumer group, messages with the same key
+// are delivered one at a time, in order. A key that is not valid UTF-8 is hex-encoded.
 func OrderingKey(key string) PublishOption {
 	return func(o *publishOptions) { o.orderingKey = keyText(key) }
 }
 
-// IdempotencyKey: a second publish with the same key within the queue's dedup window stores nothing. It also makes the publish safe
-// to repeat, so that the client does so by itself after a lost connection. For a batch the first message gets the key, the others key#1,
-// key#2 and so on. A key that is no UTF-8, such as a hash, is the same key as its hexadecimal digits.
+// IdempotencyKey deduplicates publishes: a second publish with the same key within the queue's
+// deduplication window stores nothing. It also lets the client retry the publish automatically
+// after a disconnect.
+//
+// In a batch, the first message uses key, and the others use key#1, key#2 and so on. A key that is
+// not valid UTF-8, such as a hash, is hex-encoded.
 func IdempotencyKey(key string) PublishOption {
 	return func(o *publishOptions) { o.idempotencyKey = key }
 }
 
-// Each gives every message of a batch options of its own, by its place from 0. They come after the options for the whole batch.
+// Each sets per-message options in a batch. The function receives each message's zero-based index.
+// Its options are applied after those for the whole batch.
 func Each(options func(place int) []PublishOption) PublishOption {
 	return func(o *publishOptions) { o.each = options }
 }
 
-// optionsOf is what the options for a whole batch are for the message at that place. Its messages would share an idempotency key, and all but
-// the first would count as duplicates: so the others add their place to it.
+// optionsOf returns the options for one message of a batch. It appends the index to the idempotency
+// key, so that the messages are not duplicates of the first.
 func optionsOf(batch []PublishOption, place int) []PublishOption {
 	if len(batch) == 0 {
 		return nil
@@ -122,7 +127,8 @@ func optionsOf(batch []PublishOption, place int) []PublishOption {
 	})
 }
 
-// checkBatchKey refuses a key that would be too long for the last message of a batch, before anything is sent.
+// checkBatchKey refuses a key that would be too long for the last message of a batch, before
+// anything is sent.
 func checkBatchKey(batch []PublishOption, count int) error {
 	var o publishOptions
 	for _, option := range batch {
@@ -133,21 +139,23 @@ func checkBatchKey(batch []PublishOption, count int) error {
 		return nil
 	}
 	return Fail(ErrInvalidArgument, fmt.Sprintf(
-		"the idempotency key of a batch gets the place of each message behind it: that makes %d bytes, at most %d are allowed", longest, keyBytesMax))
+		"with the message index appended, the idempotency key has %d bytes; at most %d are allowed", longest, keyBytesMax))
 }
 
 // keyBytesMax is how long an idempotency key or a unique key may be.
 const keyBytesMax = 1024
 
-// Delay: deliver no sooner than so long from now. With a negative delay, such as time.Until of a past time, the message is due at once.
+// Delay postpones delivery by at least the given duration. With a negative delay, such as
+// time.Until of a past time, the message is due immediately.
 func Delay(delay time.Duration) PublishOption {
 	return func(o *publishOptions) { o.delay = &delay }
 }
 
-// DeliverAt: deliver no sooner than then.
+// DeliverAt postpones delivery until at least the given time.
 func DeliverAt(at time.Time) PublishOption { return func(o *publishOptions) { o.deliverAt = at } }
 
-// TTL: expire so long after falling due; 0: never. With a negative TTL, such as time.Until of a past time, the message expires at once.
+// TTL sets the message's time to live, measured from when it becomes due. Zero means that it never
+// expires. With a negative TTL, such as time.Until of a past time, it expires immediately.
 func TTL(ttl time.Duration) PublishOption {
 	if ttl < 0 {
 		ttl = time.Millisecond // The shortest TTL, because the broker treats 0 as no limit.
@@ -155,13 +163,13 @@ func TTL(ttl time.Duration) PublishOption {
 	return func(o *publishOptions) { o.ttl = &ttl }
 }
 
-// ID sets the publisher's own id; without one the broker makes a ULID.
+// ID sets the message's ID. By default, the broker generates a ULID.
 func ID(id MessageID) PublishOption { return func(o *publishOptions) { o.id = &id } }
 
-// MessageID is a message's id: 16 bytes, a ULID when the broker made it.
+// MessageID identifies a message. IDs generated by the broker are ULIDs.
 type MessageID [16]byte
 
-// NewMessageID makes a random id.
+// NewMessageID returns a random ID.
 func NewMessageID() (id MessageID) {
 	rand.Read(id[:])
 	return id
@@ -169,7 +177,7 @@ func NewMessageID() (id MessageID) {
 
 var crockford = base32.NewEncoding("0123456789ABCDEFGHJKMNPQRSTVWXYZ").WithPadding(base32.NoPadding)
 
-// String is the id as a ULID: 26 letters and digits.
+// String returns the ID as a 26-character ULID.
 func (id MessageID) String() string {
 	// 128 bits in 26 digits of 5 bits leave 2 bits at the front.
 	var padded [20]byte
@@ -177,12 +185,13 @@ func (id MessageID) String() string {
 	return crockford.EncodeToString(padded[:])[6:]
 }
 
-// ParseMessageID reads what String or Hex has written, such as an id that another process has passed on.
+// ParseMessageID parses the output of [MessageID.String] or [MessageID.Hex]. It returns
+// [ErrInvalidArgument] for any other text.
 func ParseMessageID(text string) (id MessageID, err error) {
 	if raw, err := hex.DecodeString(text); err == nil && len(raw) == len(id) {
 		return MessageID(raw), nil
 	}
-	// The decoder skips line ends, so the id must give the text again.
+	// The decoder skips newlines, so check that the ID round-trips.
 	if padded, err := crockford.DecodeString("000000" + strings.ToUpper(text)); err == nil && len(padded) == 20 {
 		if id := MessageID(padded[4:]); strings.EqualFold(id.String(), text) {
 			return id, nil
@@ -191,44 +200,52 @@ func ParseMessageID(text string) (id MessageID, err error) {
 	return id, Fail(ErrInvalidArgument, "a message id is a ULID of 26 letters and digits, or 32 hexadecimal digits")
 }
 
-// Hex is the id in hexadecimal.
+// Hex returns the ID as 32 hexadecimal digits.
 func (id MessageID) Hex() string { return hex.EncodeToString(id[:]) }
 
-// Durability says what "accepted" means.
+// Durability describes how safely a message was stored when the broker confirmed it.
 type Durability int32
 
 const (
-	// DurabilityFsync: written and synced; survives a power loss.
+	// DurabilityFsync means that the message is synced to disk and survives a power loss.
 	DurabilityFsync Durability = 1
-	// DurabilityInterval: written, synced within the broker's interval; survives a killed process.
+	// DurabilityInterval means that the message survives a broker crash, and will be synced to disk
+	// within the broker's sync interval.
 	DurabilityInterval Durability = 2
-	// DurabilityNone: written, synced when the kernel likes; survives a killed process.
+	// DurabilityNone means that the message survives a broker crash, but syncing it to disk is left
+	// to the operating system.
 	DurabilityNone Durability = 3
-	// DurabilityQuorum: synced on a majority of the cluster's nodes.
+	// DurabilityQuorum means that the message is synced to disk on a majority of the cluster's
+	// nodes.
 	DurabilityQuorum Durability = 4
 )
 
 // Published is the broker's receipt for one message.
 type Published struct {
-	// ID is the message's id; for a duplicate, the first one's.
+	// ID is the message's ID. For a duplicate, it is the ID of the original.
 	ID MessageID
-	// Seq is its position in the queue; meaningless while Delayed.
+	// Seq is the message's sequence number. It is not valid if Delayed is true.
 	Seq uint64
-	// Delayed: it gets its position when it falls due.
+	// Delayed is true if the message is not due yet, and so has no sequence number.
 	Delayed bool
-	// SchemaVersion is the contract version that accepted it; 0 on a queue without one.
+	// SchemaVersion is the contract version under which the message was accepted, or 0 if there was
+	// no contract.
 	SchemaVersion uint32
-	// Duplicate: the idempotency key, the unique key, the set or the part was known, and nothing was stored.
+	// Duplicate is true if nothing was stored, because the broker already had the idempotency key,
+	// unique key, fan-in set or part.
 	Duplicate bool
-	// ContractUnknown: the broker does not know the contract that this publisher was generated from; the active version judged instead.
+	// ContractUnknown is true if the broker does not know the contract that this code was generated
+	// from, and validated against the active version instead.
 	ContractUnknown bool
-	// Durability is what the acknowledgement promises.
+	// Durability describes how safely the message is stored.
 	Durability Durability
-	// DeadLettered is set when the message breaks the contract and the queue sends such ones to its dead letter queue: the violation.
+	// DeadLettered holds the contract violation if the message was invalid and the queue
+	// dead-lettered it instead of refusing it. Otherwise it is nil.
 	DeadLettered error
-	// Replaced: the message has replaced a delayed one with the same DelayKey.
+	// Replaced is true if the message replaced a delayed message with the same [DelayKey].
 	Replaced bool
-	// Late: the message is stored, but it is a part that nothing waits for any more.
+	// Late is true if the message is a part that was stored after its follow-up message stopped
+	// waiting.
 	Late bool
 }
 
@@ -286,7 +303,8 @@ func appendItem(buf, payload []byte, o *publishOptions) []byte {
 	return appendParts(appendString(buf, itemUniqueKey, o.uniqueKey), o)
 }
 
-// keyText returns key unchanged if it is UTF-8, and hex-encoded otherwise, so that distinct binary keys stay distinct.
+// keyText returns key unchanged if it is UTF-8, and hex-encoded otherwise, so that distinct binary
+// keys stay distinct.
 func keyText(key string) string {
 	if utf8.ValidString(key) {
 		return key

@@ -1,4 +1,4 @@
-// Publishes that wait long. The log says so. When the caller stops waiting, one that has not left never will, and its memory is free at once.
+// Logs slow publishes, and discards unsent messages when their caller stops waiting.
 
 package qwerq
 
@@ -7,17 +7,17 @@ import (
 	"time"
 )
 
-// The client logs a publish that has waited so long for a broker.
+// A publish that waits this long is logged.
 const slowPublish = 5 * time.Second
 
-// watchPublishes starts the one timer for all publishes. Under the lock.
+// watchPublishes starts the one timer for all publishes. The caller must hold Client.mu.
 func (c *Client) watchPublishes() {
 	if c.publishWatch == nil {
 		c.publishWatch = time.AfterFunc(slowPublish, c.lookAtPublishes)
 	}
 }
 
-// lookAtPublishes says so while publishes wait and no broker answers.
+// lookAtPublishes logs a warning while publishes are pending and the broker is unresponsive.
 func (c *Client) lookAtPublishes() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -38,7 +38,8 @@ func (c *Client) lookAtPublishes() {
 	c.publishWatch.Reset(left)
 }
 
-// confirm waits for the result of a message. When ctx ends first the message is taken back, if it has not left.
+// confirm waits for a publish. If ctx is done first, it discards the message unless it was already
+// sent.
 func (c *Client) confirm(ctx context.Context, r *Receipt) (Published, error) {
 	published, err := r.Wait(ctx)
 	if ctx.Err() == nil {
@@ -50,11 +51,11 @@ func (c *Client) confirm(ctx context.Context, r *Receipt) (Published, error) {
 		return Published{}, c.giveUp(r, ctx.Err())
 	}
 	c.mu.Unlock()
-	<-r.done // it was faster
+	<-r.done // the result won the race
 	return r.published, r.err
 }
 
-// notSent says so of a message that found no room before ctx ended.
+// notSent wraps a context error to indicate that the message was never sent.
 func notSent(ctx context.Context, err error) error {
 	if err != nil && err == ctx.Err() {
 		return &UnconfirmedError{cause: err}
@@ -62,7 +63,7 @@ func notSent(ctx context.Context, err error) error {
 	return err
 }
 
-// giveUp: nobody waits for the message any more. An atomic batch goes as a whole. Under the lock.
+// giveUp abandons a publish, or its whole batch if that is atomic. The caller must hold Client.mu.
 func (c *Client) giveUp(r *Receipt, cause error) error {
 	b := r.batch
 	gone := &UnconfirmedError{MaybeStored: b.sent || !b.lostAt.IsZero(), cause: cause}
@@ -93,7 +94,7 @@ func (c *Client) giveUp(r *Receipt, cause error) error {
 	return gone
 }
 
-// sweep forgets what was taken back. Doing it for half of the batch at once keeps it cheap.
+// sweep removes abandoned entries. giveUp amortises the cost by waiting until half are abandoned.
 func (b *batch) sweep() {
 	if b.gone == 0 {
 		return
@@ -110,7 +111,7 @@ func (b *batch) sweep() {
 	}
 }
 
-// wanted is what of a batch that would go out again somebody still waits for; nil: nothing.
+// wanted returns the messages of a batch that still have a waiter, or nil.
 func (c *Client) wanted(b *batch) *batch {
 	unread := func(_ int, e *entry) bool { return e.receipt.unread }
 	for at := range b.entries {

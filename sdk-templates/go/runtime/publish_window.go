@@ -1,4 +1,4 @@
-// Back-pressure on publishers: so many messages and payload bytes may be unacknowledged; whoever wants more waits in line.
+// Publisher backpressure: a FIFO semaphore over unconfirmed messages and bytes.
 
 package qwerq
 
@@ -27,10 +27,10 @@ type taker struct {
 
 func newWindow(messages, bytes int) *window { return &window{maxMessages: messages, maxBytes: bytes} }
 
-// cost is what a payload takes: one larger than the whole window takes all of it.
+// cost returns a payload's window usage, capped at the window size.
 func (w *window) cost(payloadBytes int) int { return min(payloadBytes, w.maxBytes) }
 
-// take takes room, waiting for it in line. Nothing is taken when it returns an error.
+// take acquires capacity in FIFO order. On error, nothing is acquired.
 func (w *window) take(ctx context.Context, messages, bytes int) error {
 	w.mu.Lock()
 	if w.closed {
@@ -57,7 +57,7 @@ func (w *window) take(ctx context.Context, messages, bytes int) error {
 	}
 }
 
-// leave takes t out of the line; if its turn had come meanwhile, what it got goes back.
+// leave removes a waiter, and releases any capacity that it was granted concurrently.
 func (w *window) leave(t *taker, err error) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -76,14 +76,14 @@ func (w *window) leave(t *taker, err error) error {
 	return err
 }
 
-// busySince says since when there have been publishes without an answer all the time, if there are any.
+// busySince returns when the window was last empty, and whether it is in use now.
 func (w *window) busySince() (time.Time, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.takenAt, w.messages > 0
 }
 
-// give gives room back.
+// give releases capacity.
 func (w *window) give(messages, bytes int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -92,7 +92,7 @@ func (w *window) give(messages, bytes int) {
 	w.admit()
 }
 
-// close: from now on every taker gets ErrClosed.
+// close fails current and future waiters with ErrClosed.
 func (w *window) close() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -1,4 +1,5 @@
-// The types that generated code puts on queues. Everything is the untyped client's; here payloads become messages.
+// Typed queues and services for generated code. They encode and decode payloads, and delegate to
+// Client.
 
 package qwerq
 
@@ -11,51 +12,53 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Contract is what a queue's contract was when the code was generated.
+// Contract describes a queue's contract at the time of code generation.
 type Contract struct {
 	// Queue is the queue's name.
 	Queue string
-	// MessageType is the full protobuf name of its messages.
+	// MessageType is the full protobuf name of the message type.
 	MessageType string
-	// ReplyType is that of its replies; empty where it answers no calls.
+	// ReplyType is the full protobuf name of the reply type, or empty if the queue serves no calls.
 	ReplyType string
-	// Version is the contract's version; 0: no broker had numbered it.
+	// Version is the contract's version, or 0 if no broker had assigned one.
 	Version uint32
-	// Fingerprint is the contract's content address in hexadecimal; empty: the broker's active version judges.
+	// Fingerprint is the contract's content hash in hexadecimal. If it is empty, the broker
+	// validates against the active version.
 	Fingerprint string
-	// Reads lists the fields that consumers read; nil: all. See the option Reads.
+	// Reads lists the fields that consumers use. Nil means all fields. See the [Reads] option.
 	Reads []string
-	// ResultType is the full protobuf name of its results; empty where handlers return none.
+	// ResultType is the full protobuf name of the result type, or empty if handlers return no
+	// results.
 	ResultType string
 }
 
 func (k *Contract) fingerprint() []byte {
 	fingerprint, err := hex.DecodeString(k.Fingerprint)
 	if err != nil {
-		panic("qwerq: the fingerprint of queue " + k.Queue + " is not hexadecimal; generate again")
+		panic("qwerq: the fingerprint of queue " + k.Queue + " is not hexadecimal; run `qwer-q gen` again")
 	}
 	return fingerprint
 }
 
-// Queue is a queue that carries messages of type M.
+// Queue publishes and consumes messages of type M. It is safe for concurrent use.
 type Queue[M proto.Message] struct {
 	client   *Client
 	contract *Contract
 	to       destination
 }
 
-// NewQueue is for generated code.
+// NewQueue returns a typed handle for a contract's queue. It is called by generated code.
 func NewQueue[M proto.Message](client *Client, contract *Contract) *Queue[M] {
 	return &Queue[M]{client, contract, destination{contract.Queue, string(contract.fingerprint())}}
 }
 
-// Contract is the contract that the code was generated for.
+// Contract returns the contract that the code was generated from.
 func (q *Queue[M]) Contract() Contract { return *q.contract }
 
-// Name is the queue's name.
+// Name returns the queue's name.
 func (q *Queue[M]) Name() string { return q.contract.Queue }
 
-// Publish publishes one message and waits until it is durable. See Client.Publish.
+// Publish publishes one message and waits until it is durable. See [Client.Publish].
 func (q *Queue[M]) Publish(ctx context.Context, message M, options ...PublishOption) (Published, error) {
 	payload, err := encode(message)
 	if err != nil {
@@ -64,7 +67,7 @@ func (q *Queue[M]) Publish(ctx context.Context, message M, options ...PublishOpt
 	return q.client.publish(ctx, q.to, Outgoing{payload, options})
 }
 
-// Submit hands one message in; the receipt may be waited for later. See Client.Submit.
+// Submit publishes a message asynchronously and returns a receipt to wait on. See [Client.Submit].
 func (q *Queue[M]) Submit(ctx context.Context, message M, options ...PublishOption) (*Receipt, error) {
 	payload, err := encode(message)
 	if err != nil {
@@ -73,13 +76,15 @@ func (q *Queue[M]) Submit(ctx context.Context, message M, options ...PublishOpti
 	return q.client.submit(ctx, q.to, Outgoing{payload, options}, unattended)
 }
 
-// PublishAll publishes many and waits for all. When some are not accepted the others are stored all the same, and the error is a *BatchError
-// with the result of each. The options are for all messages; Each gives every message its own.
+// PublishAll publishes messages and waits for all results. If some fail, the others are still
+// stored, and it returns a [*BatchError] with each message's result. The options apply to all
+// messages; use [Each] for per-message options.
 func (q *Queue[M]) PublishAll(ctx context.Context, messages []M, options ...PublishOption) ([]Published, error) {
 	return allOf(q.PublishBatch(ctx, messages, options...))
 }
 
-// PublishBatch publishes many: one result each, in their order. PublishAll is the same with an error that nobody overlooks.
+// PublishBatch publishes messages and returns one result per message, in input order. Messages fail
+// independently, so check every result, or use PublishAll to get a single error.
 func (q *Queue[M]) PublishBatch(ctx context.Context, messages []M, options ...PublishOption) []Result {
 	keys := checkBatchKey(options, len(messages))
 	return q.client.publishBatch(ctx, q.to, len(messages), func(i int) (Outgoing, error) {
@@ -91,7 +96,8 @@ func (q *Queue[M]) PublishBatch(ctx context.Context, messages []M, options ...Pu
 	})
 }
 
-// PublishAtomic publishes all or none, in one frame.
+// PublishAtomic stores either all of the messages or none. It returns [ErrMessageTooLarge] if they
+// do not fit in one protocol frame.
 func (q *Queue[M]) PublishAtomic(ctx context.Context, messages []M, options ...PublishOption) ([]Published, error) {
 	outgoing, err := encodeAll(messages, options)
 	if err != nil {
@@ -100,7 +106,7 @@ func (q *Queue[M]) PublishAtomic(ctx context.Context, messages []M, options ...P
 	return q.client.publishAtomic(ctx, q.to, outgoing)
 }
 
-// encodeAll encodes a batch of which nothing is sent if one message is wrong.
+// encodeAll encodes a batch, failing at the first invalid message.
 func encodeAll[M proto.Message](messages []M, options []PublishOption) ([]Outgoing, error) {
 	if err := checkBatchKey(options, len(messages)); err != nil {
 		return nil, err
@@ -116,9 +122,12 @@ func encodeAll[M proto.Message](messages []M, options []PublishOption) ([]Outgoi
 	return outgoing, nil
 }
 
-// Consume yields the messages of the queue until ctx ends, the loop is left or the subscription ends: with the error that ended it, once.
-// Settle each. An error beside a message that is not nil is a *DecodeError: the message is leased, its Body is empty; reject it, and the
-// loop goes on. Leaving the loop ends the subscription; what was handed out may still be settled, the rest goes back uncounted.
+// Consume returns an iterator over the queue's decoded messages, each of which the caller must
+// settle. See [Client.Consume] for how iteration ends.
+//
+// A message that cannot be decoded is yielded with a nil Body and a [*DecodeError]. It is still
+// leased, so reject it and continue. Any other error comes with a nil message and ends the
+// iteration.
 func (q *Queue[M]) Consume(ctx context.Context, options ...ConsumeOption) iter.Seq2[*Message[M], error] {
 	return func(yield func(*Message[M], error) bool) {
 		s, err := q.Subscribe(ctx, options...)
@@ -136,7 +145,8 @@ func (q *Queue[M]) Consume(ctx context.Context, options ...ConsumeOption) iter.S
 	}
 }
 
-// Subscribe opens a subscription, for goroutines that share one. Close it.
+// Subscribe opens a subscription to the queue, which several goroutines can share. The caller must
+// close it.
 func (q *Queue[M]) Subscribe(ctx context.Context, options ...ConsumeOption) (*TypedSubscription[M], error) {
 	options, read := q.declare(options)
 	s, err := q.client.Subscribe(ctx, q.contract.Queue, options...)
@@ -146,15 +156,15 @@ func (q *Queue[M]) Subscribe(ctx context.Context, options ...ConsumeOption) (*Ty
 	return &TypedSubscription[M]{s, q.contract.MessageType, read}, nil
 }
 
-// Handle gives each message to a function, at most Concurrency (1) at once, and settles it: nil acknowledges, an error made by Reject
-// rejects, another nacks. What does not decode is rejected. See Client.Handle.
+// Handle calls handler for each message and settles the message according to the returned error.
+// Messages that cannot be decoded are rejected. See [Client.Handle].
 func (q *Queue[M]) Handle(ctx context.Context, handler func(context.Context, *Message[M]) error, options ...ConsumeOption) error {
 	untyped, options := q.untyped(handler, options)
 	return q.client.Handle(ctx, q.contract.Queue, untyped, options...)
 }
 
-// Fetch pulls up to limit messages; with Wait it waits for the first one. See Client.Fetch. The error may be a *DecodeError for those
-// messages whose Body is nil; they are among the result.
+// Fetch leases and decodes up to limit messages. Messages that cannot be decoded are returned too,
+// with a nil Body, and the error then wraps a [*DecodeError] for each. See [Client.Fetch].
 func (q *Queue[M]) Fetch(ctx context.Context, limit int, options ...ConsumeOption) ([]*Message[M], error) {
 	options, read := q.declare(options)
 	deliveries, err := q.client.Fetch(ctx, q.contract.Queue, limit, options...)
@@ -172,7 +182,7 @@ func (q *Queue[M]) Fetch(ctx context.Context, limit int, options ...ConsumeOptio
 	return messages, errors.Join(broken...)
 }
 
-// declare adds what the contract says to the options, and gives what is read of each message.
+// declare adds the contract to the options and returns the fields to decode.
 func (q *Queue[M]) declare(options []ConsumeOption) ([]ConsumeOption, parts) {
 	all := make([]ConsumeOption, 0, len(options)+2)
 	if q.contract.Reads != nil {
@@ -187,10 +197,10 @@ func (q *Queue[M]) declare(options []ConsumeOption) ([]ConsumeOption, parts) {
 	return all, partsOf(none.ProtoReflect().Descriptor(), reads.Fields)
 }
 
-// Message is a message on loan: its body, and the delivery that it came in. Settle it.
+// Message is a [Delivery] with its decoded payload. Outside a handler, the caller must settle it.
 type Message[M proto.Message] struct {
 	*Delivery
-	// Body is the message.
+	// Body is the decoded payload.
 	Body M
 }
 
@@ -216,7 +226,8 @@ type TypedSubscription[M proto.Message] struct {
 	read        parts
 }
 
-// Next waits for the next message. See Subscription.Next and, for an error beside a message, Queue.Consume.
+// Next waits for the next message. If it cannot be decoded, Next returns it with a nil Body and a
+// [*DecodeError]. See [Subscription.Next] for other errors.
 func (s *TypedSubscription[M]) Next(ctx context.Context) (*Message[M], error) {
 	d, err := s.Subscription.Next(ctx)
 	if err != nil {
@@ -225,25 +236,26 @@ func (s *TypedSubscription[M]) Next(ctx context.Context) (*Message[M], error) {
 	return typed[M](d, s.messageType, s.read)
 }
 
-// Service is a queue that is called with Req and replies with Rep.
+// Service is a request/reply queue with requests of type Req and replies of type Rep.
 type Service[Req, Rep proto.Message] struct {
 	client   *Client
 	contract *Contract
 	to       destination
 }
 
-// NewService is for generated code.
+// NewService returns a typed handle for a request/reply queue. It is called by generated code.
 func NewService[Req, Rep proto.Message](client *Client, contract *Contract) *Service[Req, Rep] {
 	return &Service[Req, Rep]{client, contract, destination{contract.Queue, string(contract.fingerprint())}}
 }
 
-// Contract is the contract that the code was generated for.
+// Contract returns the contract that the code was generated from.
 func (s *Service[Req, Rep]) Contract() Contract { return *s.contract }
 
-// Name is the queue's name.
+// Name returns the queue's name.
 func (s *Service[Req, Rep]) Name() string { return s.contract.Queue }
 
-// Call asks and waits for the reply until ctx ends, 30 s if it has no deadline. See Client.Call.
+// Call sends a request and waits for the reply. If ctx has no deadline, it times out after 30
+// seconds. See [Client.Call] for the errors.
 func (s *Service[Req, Rep]) Call(ctx context.Context, request Req, options ...PublishOption) (Rep, error) {
 	var none Rep
 	payload, err := encode(request)
@@ -261,7 +273,8 @@ func (s *Service[Req, Rep]) Call(ctx context.Context, request Req, options ...Pu
 	return body, nil
 }
 
-// Serve answers calls until ctx ends. See Client.Serve; a request that does not decode never reaches the handler.
+// Serve answers calls until ctx is done. Requests that cannot be decoded fail with
+// [ErrSchemaViolation] without reaching the handler. See [Client.Serve].
 func (s *Service[Req, Rep]) Serve(ctx context.Context, handler func(context.Context, Req) (Rep, error), options ...ConsumeOption) error {
 	untyped, options := s.untyped(handler, options)
 	return s.client.Serve(ctx, s.contract.Queue, untyped, options...)

@@ -1,5 +1,5 @@
-// What a consumer reads of a message. The other fields are cut out before a payload is decoded: a later version of the contract may have given
-// them another type, and then the message as a whole would not decode.
+// Strips the fields that a consumer does not read before decoding. A later contract version may
+// have changed their types, which would make the whole message fail to decode.
 
 package qwerq
 
@@ -12,10 +12,10 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// parts has by field number what is read below it; nil: everything.
+// parts is a field mask, as a tree of field numbers. Nil selects everything.
 type parts map[protowire.Number]parts
 
-// partsOf gives what the paths lead to: everything, if one of them leads to no field.
+// partsOf builds a field mask from paths. If any path is invalid, it selects everything.
 func partsOf(message protoreflect.MessageDescriptor, paths []string) parts {
 	read := parts{}
 	for _, path := range paths {
@@ -75,7 +75,7 @@ func (p parts) addField(field protoreflect.FieldDescriptor, below []string) bool
 	return inside.add(target, below)
 }
 
-// cut gives the payload without what is not read.
+// cut returns the payload with only the selected fields.
 func (p parts) cut(payload []byte) ([]byte, error) {
 	var kept []byte
 	for len(payload) > 0 {
@@ -104,7 +104,7 @@ func (p parts) cut(payload []byte) ([]byte, error) {
 	return kept, nil
 }
 
-// decodeParts decodes what is read of a message.
+// decodeParts decodes the selected fields of a message.
 func decodeParts[M proto.Message](payload []byte, read parts) (M, error) {
 	if read == nil {
 		return decode[M](payload)
@@ -115,7 +115,7 @@ func decodeParts[M proto.Message](payload []byte, read parts) (M, error) {
 		return none, err
 	}
 	message := none.ProtoReflect().New().Interface().(M)
-	// A field that is required may be one that is not read.
+	// Required fields may have been stripped.
 	if err := (proto.UnmarshalOptions{AllowPartial: true}).Unmarshal(payload, message); err != nil {
 		return none, err
 	}

@@ -1,4 +1,5 @@
-// RECALL: the broker asks for messages that wait in the client, or says that it has ended their leases. All of it happens under the client's lock.
+// Handles RECALL, with which the broker reclaims prefetched messages or revokes leases. Everything
+// here runs under Client.mu.
 
 package qwerq
 
@@ -26,10 +27,12 @@ func (s *session) onRecall(f frame) error {
 	return nil
 }
 
-// endLeases forgets leases that the broker has ended. With cancel it also cancels each of their handlers that has no other lease.
+// endLeases forgets leases that the broker has ended. With cancel it also cancels each of their
+// handlers that has no other lease.
 func (s *session) endLeases(leases []*lease, why string, cancel bool) {
 	for _, l := range leases {
-		// A handler stores its run and then reads this. So either it leaves the message out, or its run is found below.
+		// A handler stores its run and then reads this. So either it leaves the message out, or its
+		// run is found below.
 		l.ended.Store(true)
 		s.client.stopAwaiting(l)
 		s.drop(l)

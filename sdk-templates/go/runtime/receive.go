@@ -1,5 +1,5 @@
-// What a session does with the frames that arrive, and with what is unanswered when none will arrive any more. All of it happens under
-// the client's lock.
+// Handles incoming frames, and pending requests after a disconnect. Everything here runs under
+// Client.mu.
 
 package qwerq
 
@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// receive takes a frame in. An error says that the connection cannot be trusted any further.
+// receive handles one frame. After an error, the connection must be closed.
 func (s *session) receive(f frame, now time.Time) error {
 	s.heardAt, s.unanswered = now, false
 	if _, known := opcodeNames[f.op]; !known {
@@ -52,8 +52,8 @@ func (s *session) receive(f frame, now time.Time) error {
 	return s.onReply(f, now)
 }
 
-// depose: the broker does not lead any more. Whatever it had been asked may be done or not, as on a lost connection, and another one is to
-// be asked.
+// depose records the new leader after a not-leader error. Pending requests have unknown outcomes,
+// as after a disconnect.
 func (s *session) depose(said error) error {
 	s.leader = notLeader(said).Details["leader"]
 	return said
@@ -98,7 +98,7 @@ func (s *session) onReply(f frame, now time.Time) error {
 	return nil
 }
 
-// onOrphan: a reply to a cancelled request has crossed its cancellation; a late FETCHED gives its leases back.
+// onOrphan handles a reply to a cancelled request, releasing any fetched messages.
 func (s *session) onOrphan(f frame, now time.Time) error {
 	if f.op != opFetched {
 		return nil
@@ -179,7 +179,7 @@ func (s *session) laterPublishes(l *publishQueue, b *batch, due time.Time) {
 	s.client.ring()
 }
 
-// unsubscribed: an UNSUBSCRIBE has been heard, or its connection is gone.
+// unsubscribed completes an UNSUBSCRIBE after its reply or a disconnect.
 func (c *Client) unsubscribed(r *request, err error) {
 	delete(c.subscriptions, r.subscription.number)
 	r.subscription.end(nil)
@@ -226,7 +226,7 @@ func (s *session) onSettled(n *note, f frame) error {
 	return nil
 }
 
-// logRefusedResult: nobody waits for the answer to a handler's ack, so the log says what became of its result.
+// logRefusedResult logs a refused result, because no caller waits for a handler's ack.
 func (s *session) logRefusedResult(n *note, err error) {
 	if n.result != nil && err != nil {
 		s.client.sayBeforeClose(line{event: "the broker refused a result", queue: n.result.queue, why: err.Error(), isError: true})
@@ -270,8 +270,7 @@ func (s *session) onError(id uint32, said error, now time.Time) error {
 	return nil
 }
 
-// onConsumeRefused: whoever opens a subscription is told; one that was open before tries again what the broker cannot do just now, and
-// else ends.
+// onConsumeRefused fails the subscription, unless it is being restored and the error is retryable.
 func (s *session) onConsumeRefused(sub *Subscription, said error, now time.Time) {
 	if sub.agreed && IsRetryable(said) && !sub.ending {
 		pause := cmp.Or(retryAfter(said), resubscribePause)
@@ -288,8 +287,8 @@ func (s *session) onConsumeRefused(sub *Subscription, said error, now time.Time)
 	sub.end(said)
 }
 
-// onStatement: an ERROR that answers no request is about a subscription, about the connection, which the broker then closes, or about a
-// frame that wants no answer.
+// onStatement handles an ERROR without a request ID. It concerns a subscription, a one-way frame,
+// or the connection, which the broker then closes.
 func (s *session) onStatement(said *wireError) error {
 	err := said.fromWire()
 	switch {
@@ -298,7 +297,7 @@ func (s *session) onStatement(said *wireError) error {
 	case Code(said.Code).protocol():
 		return err
 	default:
-		go s.client.log.say(line{event: "the broker refused a frame that wants no answer", why: err.Error()})
+		go s.client.log.say(line{event: "the broker refused a one-way frame", why: err.Error()})
 	}
 	return nil
 }
@@ -317,7 +316,7 @@ func (s *session) endSubscription(number uint32, reason error) {
 	if sub := s.client.subscriptions[number]; sub != nil {
 		delete(s.client.subscriptions, number)
 		sub.end(reason)
-		why := cmp.Or(reason, errors.New("it gave no reason")).Error()
+		why := cmp.Or(reason, errors.New("no reason given")).Error()
 		go s.client.log.say(line{event: "the broker has ended a subscription", queue: sub.queue, why: why})
 	}
 }
@@ -387,7 +386,7 @@ func (s *session) onGoAway(f frame, now time.Time) error {
 	return nil
 }
 
-// lost: the connection is gone. Those who cannot be helped are told, the others wait for the next one.
+// lost handles a disconnect. It requeues the requests that are safe to resend and fails the rest.
 func (s *session) lost() {
 	c := s.client
 	s.end()
@@ -429,7 +428,7 @@ func (s *session) lost() {
 		c.putBack(r.publishQueue, r.batch)
 	}
 	for _, r := range c.out {
-		// The others speak of things that ended with the connection.
+		// Other kinds refer to state that was lost with the connection.
 		switch r.kind {
 		case kindRequest:
 			again = append(again, r)
@@ -446,10 +445,10 @@ func (s *session) lost() {
 	}
 }
 
-// closed ends a session whose client has closed, everything being confirmed.
+// closed ends the session after a graceful close.
 func (s *session) closed() { s.end() }
 
-// end: all leases have ended with the connection.
+// end forfeits the connection's leases and fails its unsent settlements.
 func (s *session) end() {
 	s.over = true
 	for l := range s.leases {

@@ -1,4 +1,4 @@
-// One request, one reply: what waits for the connection, and what becomes of it when the connection is lost.
+// Outgoing requests and their replies.
 
 package qwerq
 
@@ -7,7 +7,7 @@ import "fmt"
 type requestKind int
 
 const (
-	// kindRequest is answered by a message; whoever asked waits for it.
+	// kindRequest has a caller waiting for its reply.
 	kindRequest requestKind = iota
 	kindPublish
 	kindConsume
@@ -23,21 +23,23 @@ type request struct {
 	kind    requestKind
 	payload []byte
 	repeats bool
-	// What of it needs a broker with the feature `flow-control`; empty: nothing.
+	// If the request needs the `flow-control` feature, its description for the error message.
 	flowControl string
 	// The same for the feature `0.1.1`.
 	v011    string
 	refused int // how often the broker has answered `overloaded`
-	// Called once, under the client's lock; nil: nobody waits.
+	// Called once, under Client.mu. Nil if the caller stopped waiting.
 	done func(answer)
-	// Where it ends in the stream of bytes: unless that much has been written, the broker cannot have acted on it.
+	// The request's end offset in the byte stream. The broker cannot have acted on it until that
+	// many bytes are written.
 	end uint64
 
 	publishQueue *publishQueue
 	batch        *batch
 	subscription *Subscription
 	note         *note
-	// UNSUBSCRIBE: what is said about leases right after it. Before it, what goes back could come again to the same subscription.
+	// Settlements to send after an UNSUBSCRIBE. If sent before it, released messages could be
+	// redelivered to the same subscription.
 	after []settlement
 }
 
@@ -52,7 +54,7 @@ type answer struct {
 	err     error
 }
 
-// mayWait says that the reply depends on somebody other than the broker.
+// mayWait reports whether the reply depends on another client, and so may take long.
 func (r *request) mayWait() bool { return r.op == opCall || r.op == opFetch }
 
 func (r *request) answer(a answer) {
@@ -74,5 +76,5 @@ func (f frame) decode(expected opcode, into any) error {
 }
 
 func tooLarge(bytes, room int) error {
-	return Fail(ErrMessageTooLarge, fmt.Sprintf("%d bytes are more than the %d bytes that one frame carries; send less at once", bytes, room))
+	return Fail(ErrMessageTooLarge, fmt.Sprintf("%d bytes exceed the frame limit of %d bytes; send less at once", bytes, room))
 }

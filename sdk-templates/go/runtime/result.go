@@ -1,4 +1,4 @@
-// Results: what a handler returns with its ack, and the queue whose contract has a result type. Read on in status.go.
+// Handler results and typed result queues. Waiting for a result is in status.go.
 
 package qwerq
 
@@ -19,22 +19,27 @@ type ackResult struct {
 	queue    string
 	payload  []byte
 	contract string // the fingerprint of the handler's contract
-	// Why the result is left out. The broker then makes a dead letter, whereas a REJECT would follow the queue's on_failure.
+	// Why the result is left out. The broker then makes a dead letter, whereas a REJECT would
+	// follow the queue's on_failure.
 	wrong error
 }
 
-// newAckResult leaves out a result that is too large. Its message becomes a dead letter at once, because a retry would do the work again.
+// newAckResult leaves out a result that is too large. Its message becomes a dead letter at once,
+// because a retry would do the work again.
 func newAckResult(to destination, payload []byte) *ackResult {
 	if len(payload) > resultBytesMax {
-		text := fmt.Sprintf("the result has %d bytes, and the limit is %d; store it elsewhere, and return where it is", len(payload), resultBytesMax)
+		text := fmt.Sprintf("the result has %d bytes, and the limit is %d; store it elsewhere, and return a reference to it", len(payload), resultBytesMax)
 		return &ackResult{queue: to.queue, wrong: Fail(ErrMessageTooLarge, text)}
 	}
 	return &ackResult{queue: to.queue, payload: slices.Clone(payload), contract: to.contract}
 }
 
-// AckWith: the message is done, and its record keeps the result for Wait. It does not wait for the broker. A result that breaks the contract makes
-// the message a dead letter, and the client logs that. Above 64 KiB the error is ErrMessageTooLarge, with the same end. If the broker is too old
-// the error is ErrUnsupported, and the message stays unsettled.
+// AckWith acknowledges the message and stores a result for [Client.Wait]. It does not wait for the
+// broker.
+//
+// A result that violates the contract dead-letters the message, which the client logs. A result
+// over 64 KiB also dead-letters it, and AckWith returns [ErrMessageTooLarge]. If the broker is too
+// old, AckWith returns [ErrUnsupported] and leaves the message unsettled.
 func (d *Delivery) AckWith(result []byte) error {
 	return d.ackWith(newAckResult(destination{queue: d.Queue}, result))
 }
@@ -51,7 +56,8 @@ func (d *Delivery) ackWith(result *ackResult) error {
 	return result.wrong
 }
 
-// returned notes what a handler has returned, for the ack that follows when the hooks have agreed. They see a wrong result as a failure.
+// returned saves a handler's result until the hooks have run. They see an invalid result as a
+// failure.
 func (d *Delivery) returned(result *ackResult) error {
 	if d.lease != nil {
 		d.lease.result.Store(result)
@@ -62,7 +68,8 @@ func (d *Delivery) returned(result *ackResult) error {
 	return nil
 }
 
-// withResult is what is said about a handler's message. A wrong result makes a dead letter, whatever the hooks say.
+// withResult attaches the handler's result to a settlement. An invalid result dead-letters the
+// message regardless of the hooks.
 func (d *Delivery) withResult(what say) say {
 	if d.lease != nil {
 		if result := d.lease.result.Load(); result != nil && (what.op == opAck || result.wrong != nil) {
@@ -72,17 +79,19 @@ func (d *Delivery) withResult(what say) say {
 	return what
 }
 
-// returnsResults is the option of every handler that returns results. An older broker would drop them, so the handler does not subscribe there.
+// returnsResults marks a handler as returning results, so that it refuses to subscribe on an older
+// broker that would drop them.
 func returnsResults(handler any, options []ConsumeOption) []ConsumeOption {
 	return append(slices.Clip(options), definedAs(handler), func(o *consumeOptions) { o.returnsResults = true })
 }
 
-// Process is Handle for a function that returns a result, which Wait gives. A nil slice is no result.
+// Process is like [Client.Handle], but the handler also returns a result that [Client.Wait] can
+// retrieve. A nil slice means no result.
 func (c *Client) Process(ctx context.Context, queue string, handler func(context.Context, *Delivery) ([]byte, error), options ...ConsumeOption) error {
 	return c.Handle(ctx, queue, processing(handler), returnsResults(handler, options)...)
 }
 
-// ProcessHandler makes a handler for a Worker: see Process.
+// ProcessHandler is like Process but returns a [Handler] for a [Worker] to run.
 func (c *Client) ProcessHandler(queue string, handler func(context.Context, *Delivery) ([]byte, error), options ...ConsumeOption) Handler {
 	return c.Handler(queue, processing(handler), returnsResults(handler, options)...)
 }
@@ -102,19 +111,20 @@ type ResultQueue[M, R proto.Message] struct {
 	*Queue[M]
 }
 
-// NewResultQueue is for generated code.
+// NewResultQueue returns a typed handle for a queue with results. It is called by generated code.
 func NewResultQueue[M, R proto.Message](client *Client, contract *Contract) *ResultQueue[M, R] {
 	return &ResultQueue[M, R]{NewQueue[M](client, contract)}
 }
 
-// Process is Handle for a function that returns a result, which Wait gives. nil is no result. A result above 64 KiB, or one that breaks the contract,
-// makes the message a dead letter at once.
+// Process is like [Queue.Handle], but the handler also returns a result, or nil, that
+// [ResultQueue.Wait] can retrieve. A result that exceeds 64 KiB or violates the contract
+// dead-letters the message without retries.
 func (q *ResultQueue[M, R]) Process(ctx context.Context, handler func(context.Context, *Message[M]) (R, error), options ...ConsumeOption) error {
 	untyped, options := q.untyped(q.processing(handler), options)
 	return q.client.Handle(ctx, q.contract.Queue, untyped, returnsResults(handler, options)...)
 }
 
-// ProcessHandler makes a handler for a Worker: see Process.
+// ProcessHandler is like Process but returns a [Handler] for a [Worker] to run.
 func (q *ResultQueue[M, R]) ProcessHandler(handler func(context.Context, *Message[M]) (R, error), options ...ConsumeOption) Handler {
 	untyped, options := q.untyped(q.processing(handler), options)
 	return q.client.Handler(q.contract.Queue, untyped, returnsResults(handler, options)...)
@@ -130,7 +140,7 @@ func (q *ResultQueue[M, R]) processing(handler func(context.Context, *Message[M]
 	}
 }
 
-// Ack acknowledges a message of a loop with its result. See Delivery.AckWith.
+// Ack acknowledges a message with a result, for example in a Consume loop. See [Delivery.AckWith].
 func (q *ResultQueue[M, R]) Ack(m *Message[M], result R) error {
 	return m.ackWith(q.encodeResult(result))
 }
@@ -149,11 +159,11 @@ func (q *ResultQueue[M, R]) encodeResult(result R) *ackResult {
 // ResultStatus is a Status with its decoded result.
 type ResultStatus[R proto.Message] struct {
 	Status
-	// Result is that of the ack; nil: there is none.
+	// Result is the handler's result, or nil if there is none.
 	Result R
 }
 
-// Status says where the message with that id stands. See Client.Status.
+// Status returns the status of the message with the given ID. See [Client.Status].
 func (q *ResultQueue[M, R]) Status(ctx context.Context, id MessageID, options ...ConsumeOption) (ResultStatus[R], error) {
 	status, err := q.Queue.Status(ctx, id, options...)
 	if err != nil {
@@ -163,7 +173,8 @@ func (q *ResultQueue[M, R]) Status(ctx context.Context, id MessageID, options ..
 	return ResultStatus[R]{status, result}, err
 }
 
-// Wait waits until the message with that id is acknowledged, and gives its result; nil if the ack had none. See Client.Wait.
+// Wait blocks until the message is acknowledged and returns its decoded result, or nil if it has
+// none. See [Client.Wait] for the errors.
 func (q *ResultQueue[M, R]) Wait(ctx context.Context, id MessageID, timeout time.Duration, options ...ConsumeOption) (result R, err error) {
 	payload, err := q.Queue.Wait(ctx, id, timeout, options...)
 	if err != nil {

@@ -1,7 +1,7 @@
-// Keys of a client's own, for publishes that may have to go out twice: in a cluster the leader may be gone with the answer on its way.
+// Client-generated idempotency keys, which make publishes safe to retry after a cluster failover.
 //
-// The broker tells such keys from the users' and keeps them in another memory: a few for each client instead of one for each message.
-// docs/protocol.md has their form. The caller's own idempotency keys are not this file's. All of it is guarded by the client's lock.
+// The broker tracks them separately from user keys, keeping a few per client rather than one per
+// message. docs/protocol.md specifies the format. All state is guarded by Client.mu.
 
 package qwerq
 
@@ -12,13 +12,15 @@ import (
 )
 
 const (
-	// What such a key begins with.
+	// Prefix of every retry key.
 	retryMark = "\x01"
-	// Characters that name a client; as many are random.
+	// Length of the random client ID.
 	retryClientChars = 8
-	// The broker keeps so many of a client's latest numbers at most; what is older may be stored twice.
+	// How many of a client's latest numbers the broker remembers. Older publishes could be stored
+	// twice.
 	retryNumbersKept = 65_536
-	// How long a publish whose connection was lost is retried. The broker remembers its key for longer.
+	// How long a publish whose connection was lost is retried. The broker remembers its key for
+	// longer.
 	retryBudget = 2 * time.Minute
 )
 
@@ -26,7 +28,7 @@ const (
 type retryKeys struct {
 	client  string
 	first   uint64 // the first number that is not settled
-	settled []bool // of each number from there on, whether it is
+	settled []bool // indexed by number minus first
 }
 
 func newRetryKeys() *retryKeys {
@@ -38,8 +40,8 @@ func newRetryKeys() *retryKeys {
 	return &retryKeys{client: string(client), first: 1}
 }
 
-// take is the next key and its number. The key says how far back the oldest publish is whose outcome is open, so that the broker can
-// forget those before it.
+// take returns the next number and key. The key includes the distance to the oldest pending
+// publish, so that the broker can forget earlier ones.
 func (k *retryKeys) take() (number uint64, key string) {
 	back := uint64(len(k.settled))
 	number = k.first + back
@@ -47,7 +49,7 @@ func (k *retryKeys) take() (number uint64, key string) {
 	return number, retryMark + k.client + strconv.FormatUint(number, 10) + "." + strconv.FormatUint(back, 10)
 }
 
-// settle: its outcome is known, it will never be sent again.
+// settle records that a publish will never be resent.
 func (k *retryKeys) settle(number uint64) {
 	k.settled[number-k.first] = true
 	for len(k.settled) > 0 && k.settled[0] {
@@ -56,7 +58,7 @@ func (k *retryKeys) settle(number uint64) {
 	}
 }
 
-// isKept: whether the broker still knows that number, if it ever saw it.
+// isKept reports whether number is still within the broker's deduplication range.
 func (k *retryKeys) isKept(number uint64) bool {
 	return k.first+uint64(len(k.settled))-number <= retryNumbersKept
 }

@@ -1,5 +1,6 @@
-// One call of a handler: its context, its time limit, and what happens when it is cancelled. Go cannot end a goroutine, so a cancelled call is
-// abandoned: its messages are nacked, and another goroutine takes its place.
+// One call of a handler: its context, its time limit, and what happens when it is cancelled. Go
+// cannot end a goroutine, so a cancelled call is abandoned: its messages are nacked, and another
+// goroutine takes its place.
 
 package qwerq
 
@@ -12,7 +13,8 @@ import (
 	"time"
 )
 
-// So many cancelled handlers, and as many as may run at once, can still run before the subscription pauses.
+// The subscription pauses when this many cancelled handlers, plus its concurrency, are still
+// running.
 const abandonedMax = 100
 
 var (
@@ -20,8 +22,10 @@ var (
 	errLeaseRanOut = errors.New("the lease ran out after max_lease")
 )
 
-// Timeout limits one call of a handler of messages or batches. At the limit its context ends, the attempt fails, and the next message is taken.
-// The context also ends when the handler returns. Default, and with 0: no limit. Of no effect elsewhere.
+// Timeout limits the duration of each call of a message or batch handler. When it expires, the
+// handler's context is cancelled, the attempt fails, and the next message starts. With a timeout,
+// the context is also cancelled when the handler returns. The default, zero, means no limit. Other
+// consumers ignore this option.
 func Timeout(limit time.Duration) ConsumeOption {
 	return func(o *consumeOptions) { o.timeout = max(limit, 0) }
 }
@@ -29,7 +33,7 @@ func Timeout(limit time.Duration) ConsumeOption {
 type run struct {
 	subscription *Subscription
 	deliveries   []*Delivery
-	// Gives the place of the handler's goroutine to a new one.
+	// Passes the goroutine's concurrency slot to a new goroutine.
 	leave func()
 	// The title of that goroutine in a dump.
 	goroutine string
@@ -43,7 +47,8 @@ type run struct {
 
 var returned = new(time.Timer)
 
-// limit gives the handler's context, and what to call when the handler has returned.
+// limit returns a context with the handler's timeout, and a function to call when the handler
+// returns.
 func (r *run) limit(ctx context.Context, timeout time.Duration) (context.Context, func()) {
 	reason := fmt.Errorf("%w of %v", errTimeLimit, timeout)
 	deadline := time.Now().Add(timeout)
@@ -65,7 +70,8 @@ func (r *run) limit(ctx context.Context, timeout time.Duration) (context.Context
 	}
 }
 
-// cancel fails the attempt and abandons the handler, unless that has returned. Not under the client's lock.
+// cancel fails the attempt and abandons the handler, unless it has returned. The caller must not
+// hold Client.mu.
 func (r *run) cancel(reason error) {
 	if r.decided.Swap(true) {
 		return
@@ -75,12 +81,12 @@ func (r *run) cancel(reason error) {
 	r.stop(reason)
 	s.client.log.say(r.line("a handler is cancelled", reason.Error()))
 	r.unlessReturned(returnTimeout, func() {
-		stuck := r.line("a handler is stuck", "it still runs 5 s after its context has ended")
+		stuck := r.line("a handler is stuck", "still running 5 s after its context was cancelled")
 		stuck.unique, stuck.isError = true, true
 		s.client.log.say(stuck)
 	})
 	if abandoned := s.abandoned.Add(1); s.isPaused() {
-		why := fmt.Sprintf("%d cancelled handlers still run", abandoned)
+		why := fmt.Sprintf("%d cancelled handlers are still running", abandoned)
 		s.client.log.say(line{event: "no message is taken until a stuck handler returns", queue: s.queue, why: why, isError: true})
 	}
 	r.leave()
@@ -112,7 +118,8 @@ func (r *run) fail(what say, err error) {
 	}
 }
 
-// unlessReturned acts if the handler still runs after so long. It replaces what was planned before.
+// unlessReturned schedules act to run unless the handler returns first, replacing any earlier
+// timer.
 func (r *run) unlessReturned(after time.Duration, act func()) {
 	if before := r.watch.Load(); before != returned {
 		timer := time.AfterFunc(after, act)
@@ -124,7 +131,7 @@ func (r *run) unlessReturned(after time.Duration, act func()) {
 	}
 }
 
-// finish is told that the handler has returned, and reports whether its result counts.
+// finish records that the handler returned. It returns false if the handler was already cancelled.
 func (r *run) finish() bool {
 	if timer := r.watch.Swap(returned); timer != nil {
 		timer.Stop()
@@ -137,7 +144,7 @@ func (r *run) finish() bool {
 	return false
 }
 
-// settle: what the handler has settled itself stays so.
+// settle settles the messages that the handler has not settled itself.
 func (r *run) settle(what say) {
 	for _, d := range r.deliveries {
 		_ = d.settle(d.withResult(what))

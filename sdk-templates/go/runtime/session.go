@@ -1,5 +1,6 @@
-// One connection, from HELLO_ACK to its end: turns work into bytes and frames into results. Its goroutine writes and keeps the time,
-// another one reads; both decide under the client's lock and wait without it. What outlives the connection stays with the client.
+// A session drives one connection after the handshake. One goroutine writes and runs timers, and
+// another reads. Both update state under Client.mu and block without it. State that outlives the
+// connection belongs to Client.
 
 package qwerq
 
@@ -12,17 +13,17 @@ import (
 )
 
 const (
-	// Bytes that may wait for the socket before publishes wait for their turn.
+	// Publishes wait while the write buffer holds this many bytes.
 	outBytesMax = 1 << 20
-	// How often a publish or request is sent again after `overloaded` before the caller gets to know.
+	// Maximum retries after `overloaded` before the error is returned.
 	overloadedRetriesMax = 10
-	// How long to wait after `overloaded` when the broker does not say.
+	// Default retry delay after `overloaded`.
 	overloadedPause = 50 * time.Millisecond
-	// How long a subscription waits before it tries again what the broker could not do just then.
+	// Default delay before resubscribing after a retryable error.
 	resubscribePause = time.Second
-	// How long after GOAWAY what is in flight may take.
+	// Time allowed for in-flight work after GOAWAY.
 	drainLimit = 4 * time.Second
-	// Messages may be taken for so long after a write without waiting for the next one.
+	// How long after a write messages may be taken without waiting for the next write.
 	turnEvery = time.Millisecond
 )
 
@@ -37,36 +38,36 @@ type session struct {
 	// Why the reader has ended.
 	broken chan error
 
-	// From here on guarded by the client's lock.
+	// The remaining fields are guarded by Client.mu.
 	buf             []byte
 	queued, written uint64 // bytes ever put into buf, and ever written
 	sent            map[uint32]*request
 	publishing      int // PUBLISH frames in sent, and their bytes
 	publishingBytes int
 	leases          map[*lease]struct{}
-	calls           int // that wait for this side's answer
+	calls           int // incoming calls awaiting a reply
 	notes           []*note
-	reports         map[*lease]Progress // that have not left yet
-	reportsDue      time.Time           // no round of reports leaves before it
-	noted, notedOut uint64              // things ever said about leases, and how many of them are written
-	caughtUp        time.Duration       // since began: the last write, or when a message was last taken with nothing left to write
-	turn            chan struct{}       // closed after the next write; nil: nobody waits for that
+	reports         map[*lease]Progress // unsent progress reports
+	reportsDue      time.Time           // earliest time to send them
+	noted, notedOut uint64              // lease updates queued and written
+	caughtUp        time.Duration       // when writes last caught up, relative to began
+	turn            chan struct{}       // if set, closed after the next write
 	sweepDue        time.Time           // zero: nothing is to be renewed
-	unconfirmed     bool                // leases were settled without asking for a confirmation since the last one
+	unconfirmed     bool                // some settlements are not confirmed yet
 	later           []later
 	heardAt, saidAt time.Time
-	question        uint32   // who is in the cluster
-	unanswered      bool     // nothing was heard since it was asked
-	others          []string // where the other nodes of the cluster serve clients, if they lead
-	successor       *link    // to the node that leads instead
-	draining        bool     // the broker said GOAWAY: nothing new, and away when all is answered or at that time
+	question        uint32   // request ID of the CLUSTER_STATUS probe
+	unanswered      bool     // no frame received since the probe
+	others          []string // client addresses of the other nodes
+	successor       *link    // connection to the new leader
+	draining        bool     // GOAWAY received; send no new requests
 	drainUntil      time.Time
 	leader          string
-	finished        bool // closing: all has been said, and answered
+	finished        bool // closing, with everything confirmed
 	over            bool
 }
 
-// later is work that waits for a time.
+// later is a scheduled callback.
 type later struct {
 	due  time.Time
 	work func()
@@ -95,7 +96,8 @@ func (c *Client) newSession(l *link) *session {
 	return s
 }
 
-// run runs the connection to its end. closed: by this side, everything confirmed; else leader is whom the broker recommends, if anybody.
+// run drives the connection until it ends. It returns the broker's leader hint, if any, and whether
+// the client closed it gracefully.
 func (s *session) run() (leader string, closed bool) {
 	reading := make(chan struct{})
 	go func() {
@@ -120,7 +122,7 @@ func (s *session) run() (leader string, closed bool) {
 	case closed:
 		s.successor.conn.Close()
 	default:
-		err = errors.New("it does not answer, and another node leads now")
+		err = errors.New("the broker is unresponsive, and another node is now the leader")
 	}
 	if err != nil && err != ErrClosed {
 		s.client.log.say(line{event: "the connection to the broker is lost", why: err.Error()})
@@ -203,12 +205,13 @@ func (s *session) writeAll(buf []byte, noted uint64, now time.Time) error {
 	return err
 }
 
-// nextTurn is what a message waits for before the program gets it: the write of the settlements before it. Else a message that ends the process
-// would take them along. nil: it need not wait. Under the client's lock.
+// nextTurn returns a channel that is closed once earlier settlements are written, or nil if there
+// is no need to wait. Otherwise a message that crashes the process would lose those settlements.
+// The caller must hold Client.mu.
 func (s *session) nextTurn(suspect bool) chan struct{} {
 	now := time.Since(s.began)
 	if s.noted == s.notedOut {
-		// The time before, in which the client may have waited for messages, does not count.
+		// Do not count idle time.
 		s.caughtUp = now
 		return nil
 	}
@@ -218,7 +221,8 @@ func (s *session) nextTurn(suspect bool) chan struct{} {
 	return s.nextWrite()
 }
 
-// nextWrite is closed after the next write, or at the end of the connection. Under the client's lock.
+// nextWrite is closed after the next write, or at the end of the connection. The caller must hold
+// Client.mu.
 func (s *session) nextWrite() chan struct{} {
 	if s.turn == nil {
 		s.turn = make(chan struct{})
@@ -227,7 +231,7 @@ func (s *session) nextWrite() chan struct{} {
 	return s.turn
 }
 
-// done reports whether the session has come to a good end.
+// done reports whether the session has finished closing or draining.
 func (s *session) done(now time.Time) bool {
 	switch {
 	case s.finished:
@@ -265,7 +269,7 @@ func earlier(a, b time.Time) time.Time {
 	return a
 }
 
-// tick does what the time demands.
+// tick handles timeouts, lease renewals, scheduled callbacks and heartbeats.
 func (s *session) tick(now time.Time) error {
 	if !now.Before(s.heardAt.Add(s.agreed.silence)) {
 		return protocolError("the broker was silent for %v", s.agreed.silence)
@@ -273,7 +277,7 @@ func (s *session) tick(now time.Time) error {
 	s.sweep(now)
 	s.sayReports(now)
 	if s.draining && !now.Before(s.drainUntil) {
-		// That the broker leaves is no failed attempt.
+		// A broker shutdown must not use up attempts.
 		s.giveBack(false)
 	}
 	waiting := s.later
@@ -292,7 +296,7 @@ func (s *session) tick(now time.Time) error {
 	return nil
 }
 
-// pump turns what waits into bytes, as far as the connection takes it.
+// pump encodes pending work into the write buffer, subject to flow control.
 func (s *session) pump() {
 	c := s.client
 	s.sayNotes()
@@ -375,7 +379,8 @@ func (s *session) put(op opcode, id uint32, payload []byte) {
 	s.queued += uint64(len(s.buf) - before)
 }
 
-// sendPublishes turns waiting batches into PUBLISH frames, one queue after the other, as far as window and buffer allow.
+// sendPublishes turns waiting batches into PUBLISH frames, one queue after the other, as far as
+// window and buffer allow.
 func (s *session) sendPublishes() {
 	c := s.client
 	for !s.draining && len(c.listed) > 0 && s.mayPublish() {
@@ -414,8 +419,8 @@ func (s *session) mayPublish() bool {
 	return len(s.buf) < outBytesMax && (s.publishing == 0 || room)
 }
 
-// finishClosing: a closing client leaves when all that it had to say is answered. What waits while the broker leaves is for the next
-// connection, but what was said on this one is confirmed on it.
+// finishClosing marks the session finished once everything is sent and confirmed. After GOAWAY,
+// unsent work waits for the next connection, but settlements are confirmed on this one.
 func (s *session) finishClosing() {
 	c := s.client
 	waiting := len(s.later) > 0 || len(c.listed) > 0 || len(c.out) > 0
@@ -423,7 +428,7 @@ func (s *session) finishClosing() {
 		return
 	}
 	if s.unconfirmed {
-		// A confirmation of nothing confirms what was said before it.
+		// An empty confirmed ACK confirms all earlier settlements.
 		s.sayNote(&note{say: say{op: opAck}, waiters: []chan error{}})
 		return
 	}

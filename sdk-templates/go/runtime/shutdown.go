@@ -1,4 +1,5 @@
-// Stopping: nothing further is taken, running work gets time, what it has said is confirmed, and only then the connection closes.
+// Graceful shutdown: stop taking messages, wait for running work, confirm its settlements, and
+// close the connection.
 
 package qwerq
 
@@ -12,23 +13,23 @@ import (
 )
 
 const (
-	// How long running work may take after a stop, unless WithGrace says otherwise.
+	// Default for WithGrace.
 	graceDefault = 25 * time.Second
-	// How long a closing client waits for a broker that answers nothing.
+	// How long Close waits for an unresponsive broker.
 	closeTimeout = 5 * time.Second
-	// How often a stop looks for messages that the program has forgotten: the collector finds them, and nobody would settle them.
+	// How often shutdown runs the garbage collector to find deliveries that were dropped unsettled.
 	collectEvery = time.Second
-	// Why a message is given back that nobody has settled.
+	// Nack reason for messages that are still unsettled at shutdown.
 	closedUnsettled = "the consumer closed before it had settled the message"
 )
 
-// work counts what a stop waits for: messages that the program has taken and not settled, and functions that handle messages or calls.
+// work counts the unsettled messages and running handlers that shutdown waits for.
 type work struct {
 	running  atomic.Int64
 	stopping atomic.Bool
-	// Rings when nothing is running any more after a stop.
+	// Signalled when the count reaches zero during shutdown.
 	idle chan struct{}
-	// Ends when running work has no more time.
+	// Cancelled at the end of the grace period.
 	context context.Context
 	cut     context.CancelFunc
 }
@@ -50,7 +51,7 @@ func (w *work) end() {
 // share is the part of the work that belongs to one subscription or one fetch.
 type share struct {
 	all     *work
-	running atomic.Int64 // negative: a stop waits for it no longer
+	running atomic.Int64 // negative once abandoned
 }
 
 func (w *work) share() *share { return &share{all: w} }
@@ -67,7 +68,7 @@ func (s *share) end() {
 	}
 }
 
-// giveUp ends a subscription whose handlers have had their time. Their attempts fail, and a stop waits only for the work of others.
+// giveUp nacks the messages of handlers that exceeded the grace period, and stops waiting for them.
 func (s *Subscription) giveUp() {
 	c := s.client
 	c.mu.Lock()
@@ -83,7 +84,7 @@ func (s *Subscription) giveUp() {
 	c.awaitWrite()
 }
 
-// awaitWrite waits until the connection has taken what was said so far.
+// awaitWrite waits until the queued frames are written, for up to closeTimeout.
 func (c *Client) awaitWrite() {
 	c.mu.Lock()
 	if c.session == nil {
@@ -126,7 +127,8 @@ func (w *work) finish(ctx context.Context, grace time.Duration, ended <-chan str
 	}
 }
 
-// handling is the context of functions that handle messages or calls: it outlives ctx by the grace period.
+// handling is the context of functions that handle messages or calls: it outlives ctx by the grace
+// period.
 func (c *Client) handling(ctx context.Context) (context.Context, context.CancelFunc) {
 	handling, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stopHere := context.AfterFunc(ctx, func() {
@@ -146,13 +148,15 @@ func (c *Client) handling(ctx context.Context) (context.Context, context.CancelF
 	}
 }
 
-// Close stops the client. It takes no further messages and calls, and gives those back that nobody had taken. It waits until the program has
-// settled what it had taken, 25 s at most (WithGrace). A message that is still unsettled then costs an attempt and is delivered again.
-// Then Close sends what waits, over a new connection if this one is lost, has it confirmed, 5 s at most if the broker answers nothing, and
-// closes the connection.
+// Close shuts the client down gracefully. It stops accepting messages and calls, and releases
+// prefetched ones. It then waits for messages in progress to be settled, for up to the grace period
+// (see [WithGrace]). Messages that are still unsettled use up an attempt and are redelivered.
+// Finally, Close flushes pending requests, reconnecting if necessary, and waits for their
+// confirmation. It gives up if the broker does not respond for 5 seconds.
 //
-// Running handlers can publish and call meanwhile; after that everything gets ErrClosed. When ctx ends first the connection is cut. The
-// error says that something may not have been confirmed.
+// Running handlers can still publish and make calls during the grace period. After that, requests
+// fail with [ErrClosed]. If ctx is done first, the connection is closed immediately. An error means
+// that some publishes or acknowledgements may be unconfirmed.
 func (c *Client) Close(ctx context.Context) error {
 	defer c.telling.Wait()
 	c.mu.Lock()
@@ -170,7 +174,7 @@ func (c *Client) Close(ctx context.Context) error {
 	return c.leave(ctx)
 }
 
-// stopTaking: no subscription gets anything further. Under the lock.
+// stopTaking drains all subscriptions and cancels pending fetches. The caller must hold Client.mu.
 func (c *Client) stopTaking() {
 	if c.work.stopping.Swap(true) {
 		return
@@ -182,7 +186,7 @@ func (c *Client) stopTaking() {
 	c.ring()
 }
 
-// hasWork reports whether anything waits for a connection. Under the lock.
+// hasWork reports whether anything waits for a connection. The caller must hold Client.mu.
 func (c *Client) hasWork() bool {
 	for _, l := range c.listed {
 		for _, b := range l.batches {
@@ -194,7 +198,7 @@ func (c *Client) hasWork() bool {
 	return slices.ContainsFunc(c.out, func(r *request) bool { return r.kind == kindRequest && r.done != nil })
 }
 
-// leave confirms and closes.
+// leave flushes and confirms pending work, then closes the connection.
 func (c *Client) leave(ctx context.Context) error {
 	c.mu.Lock()
 	if c.session != nil {
@@ -233,7 +237,7 @@ func (c *Client) leave(ctx context.Context) error {
 	}
 }
 
-// cut ends everything at once, also a write to a socket that takes nothing.
+// cut aborts the client immediately, interrupting any blocked write.
 func (c *Client) cut() {
 	c.abort()
 	c.mu.Lock()
@@ -243,7 +247,7 @@ func (c *Client) cut() {
 	}
 }
 
-// beginClosing: nothing new is accepted from here on. Under the lock.
+// beginClosing makes the client refuse new requests. The caller must hold Client.mu.
 func (c *Client) beginClosing() {
 	if c.closing {
 		return
@@ -257,14 +261,16 @@ func (c *Client) beginClosing() {
 	c.ring()
 }
 
-// stopReconnecting: a closing client without a connection looks for one only while something waits for it. Under the lock.
+// stopReconnecting stops a closing client from reconnecting if it has nothing left to send. The
+// caller must hold Client.mu.
 func (c *Client) stopReconnecting() {
 	if c.closing && c.session == nil && !c.hasWork() {
 		c.startClosing()
 	}
 }
 
-// cancelWaiting: what may wait for others is not waited for when the client closes. Under the lock.
+// cancelWaiting fails the pending requests that have the given opcodes with ErrClosed. The caller
+// must hold Client.mu.
 func (c *Client) cancelWaiting(waits ...opcode) {
 	kept := c.out[:0]
 	for _, r := range c.out {
@@ -287,8 +293,9 @@ func (c *Client) cancelWaiting(waits ...opcode) {
 	}
 }
 
-// giveBack ends all leases but detached ones. Those that the program took have failed, if that counts. Of a fetch only the oldest one has:
-// whoever takes many at once works on them one after the other.
+// giveBack returns all leases except detached ones. If counts is true, messages in progress use up
+// an attempt. Of a fetch, only the oldest does, because fetched messages are assumed to be
+// processed in order.
 func (s *session) giveBack(counts bool) {
 	failed := map[uint64]bool{}
 	for _, l := range oldestFirst(s.leases) {

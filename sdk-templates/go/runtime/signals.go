@@ -1,4 +1,4 @@
-// Stopping a program by a signal.
+// Graceful shutdown on signals.
 
 package qwerq
 
@@ -11,11 +11,13 @@ import (
 	"time"
 )
 
-// A SIGTERM so soon after the first signal is the same one: timeout(1) and some shells send it twice, process managers after Ctrl-C.
+// A SIGTERM within this time of the first signal is ignored. timeout(1) and some shells send it
+// twice, and process managers send it after Ctrl-C.
 const sameSignal = time.Second
 
-// StopOnSignal gives a context that ends at SIGTERM or Ctrl-C. Loops, Handle and Serve then take nothing further and finish what they have
-// begun. Another signal ends the program at once. The function that is returned gives the signals back to Go.
+// StopOnSignal returns a context that is cancelled on SIGTERM or Ctrl-C. Pass it to [Worker.Run],
+// Handle, Consume or Serve for a graceful shutdown. A second signal exits the program immediately.
+// The returned function cancels the context and restores the default signal handling.
 func StopOnSignal(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(parent)
 	signals := make(chan os.Signal, 2)

@@ -1,5 +1,5 @@
-// Where a handler has failed, for its dead letter. Most errors of Go have no stack, so this is the best place that is known.
-// A stack has two lines for each frame, the function and its file, with the innermost frame first.
+// Stack traces for dead letters. Most Go errors carry no stack, so the best known location is used.
+// Each frame has two lines, function and file, and the innermost comes first.
 
 package qwerq
 
@@ -16,22 +16,23 @@ import (
 )
 
 const (
-	// The broker keeps so much of a stack.
+	// The broker's limit on a stack trace.
 	stackBytesMax = 4096
-	// No more frames fit.
+	// More frames would not fit in stackBytesMax.
 	framesMax = 64
-	// A dump of all goroutines pauses the program, so a program with more of them gets none.
+	// A goroutine dump pauses the program, so it is skipped above this many goroutines.
 	dumpGoroutinesMax = 1000
 	dumpBytesMax      = 2 << 20
 )
 
-// ownFolder holds the files of this package, as stacks name it.
+// ownFolder is this package's directory, as it appears in stack traces.
 var ownFolder = func() string {
 	_, file, _, _ := runtime.Caller(0)
 	return path.Dir(file)
 }()
 
-// stackOfFailure is the place of a panic, the error's own stack, or the place of the verdict. Without any of them it is the handler's place.
+// stackOfFailure returns the stack of the panic, the error, or the Reject or RetryAfter call. It
+// falls back to the handler's definition.
 func stackOfFailure(err error, handler string) string {
 	var crash *panicked
 	if errors.As(err, &crash) {
@@ -52,7 +53,8 @@ func stackOfFailure(err error, handler string) string {
 	}
 }
 
-// detailsOf is what an error prints for %+v, if it has a way of its own. Packages such as pkg/errors print their stack there.
+// detailsOf formats err with %+v if it implements fmt.Formatter. Packages such as pkg/errors print
+// a stack that way.
 func detailsOf(err error) string {
 	var detailed fmt.Formatter
 	if !errors.As(err, &detailed) {
@@ -61,7 +63,7 @@ func detailsOf(err error) string {
 	return fmt.Sprintf("%+v", detailed)
 }
 
-// callers is a stack that is not yet text.
+// callers is an unformatted stack trace.
 type callers []uintptr
 
 func here() callers {
@@ -79,7 +81,8 @@ func (c callers) stack() string {
 	return userFrames(text.String())
 }
 
-// userFrames gives the frames of a printed stack that are the program's, as many as fit, without their arguments.
+// userFrames returns the application's frames from a stack trace, without arguments, up to
+// stackBytesMax.
 func userFrames(printed string) string {
 	var stack strings.Builder
 	function := ""
@@ -106,7 +109,8 @@ func userFrames(printed string) string {
 	return strings.TrimSuffix(stack.String(), "\n")
 }
 
-// definedAs notes the name and the place of a handler. The first such option holds: later ones are about functions that wrap it.
+// definedAs records a handler's name and source location. The first use wins, because later ones
+// describe wrappers.
 func definedAs(handler any) ConsumeOption {
 	place := ""
 	if function := runtime.FuncForPC(reflect.ValueOf(handler).Pointer()); function != nil {
@@ -119,21 +123,22 @@ func definedAs(handler any) ConsumeOption {
 	return func(o *consumeOptions) { o.handlerPlace = cmp.Or(o.handlerPlace, cutText(place, stackBytesMax)) }
 }
 
-// goroutineTitle is how a dump begins the stack of the calling goroutine: `goroutine 12 `.
+// goroutineTitle returns the calling goroutine's prefix in a stack dump, such as "goroutine 12 ".
 func goroutineTitle() string {
 	var start [64]byte
 	words := strings.SplitAfterN(string(start[:runtime.Stack(start[:], false)]), " ", 3)
 	return strings.Join(words[:min(len(words), 2)], "")
 }
 
-// dump has the stacks of all goroutines, because Go does not give that of one other goroutine. Handlers that hang at the same time share it.
+// dump caches the stacks of all goroutines, because Go cannot return the stack of just one other
+// goroutine.
 type dump struct {
 	mu      sync.Mutex
 	text    string
 	takenAt time.Time
 }
 
-// stackOf is where a goroutine stands, or stood at most so long ago; empty: it is not known.
+// stackOf returns a goroutine's stack from a dump no older than age, or "" if it is unavailable.
 func (d *dump) stackOf(title string, age time.Duration) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()

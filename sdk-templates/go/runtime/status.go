@@ -1,5 +1,5 @@
-// What has become of a message: its status, and waiting for its end. The client polls, so the broker keeps no waiters, and any process that knows
-// the id can ask.
+// Querying a message's status and waiting for its result. The client polls, so the broker keeps no
+// waiters, and any process that knows the ID can query it.
 
 package qwerq
 
@@ -10,78 +10,85 @@ import (
 	"time"
 )
 
-// The first and the longest pause between two questions of Wait.
+// Initial and maximum polling intervals of Wait.
 const (
 	waitPauseFirst = 10 * time.Millisecond
 	waitPauseMax   = time.Second
 )
 
-// Stage is where a message stands in one group. A newer broker may have further ones.
+// Stage is a message's state within a consumer group. Newer brokers may report additional values.
 type Stage string
 
 const (
-	// StageDelayed: it is not due yet.
+	// StageDelayed means that the message is not due yet.
 	StageDelayed Stage = "delayed"
-	// StageWaiting: it waits for a consumer.
+	// StageWaiting means that the message is waiting for a consumer.
 	StageWaiting Stage = "waiting"
-	// StageInFlight: a consumer holds it.
+	// StageInFlight means that the message is leased to a consumer.
 	StageInFlight Stage = "in-flight"
-	// StageRetrying: it waits for its next attempt.
+	// StageRetrying means that the message is waiting for its next attempt.
 	StageRetrying Stage = "retrying"
-	// StageSnoozed: its handler has snoozed it.
+	// StageSnoozed means that a handler snoozed the message.
 	StageSnoozed Stage = "snoozed"
-	// StageDeadLetter: it is in the dead letter queue.
+	// StageDeadLetter means that the message is in the dead letter queue.
 	StageDeadLetter Stage = "dead-letter"
-	// StageFinished: the group has ended it; the Outcome says how.
+	// StageFinished means that the group is done with the message. See [Status.Outcome].
 	StageFinished Stage = "finished"
-	// StageStored: it is in a stream without groups.
+	// StageStored means that the message is in a stream that has no groups.
 	StageStored Stage = "stored"
-	// StageUnknown: the queue has no such message, no dead letter and no record of it.
+	// StageUnknown means that the queue has no message, dead letter or record with this ID.
 	StageUnknown Stage = "unknown"
 )
 
-// Outcome is how a message has ended.
+// Outcome is the final state of a message.
 type Outcome string
 
 const (
-	// OutcomeAcknowledged: a consumer has acknowledged it.
+	// OutcomeAcknowledged means that a consumer acknowledged the message.
 	OutcomeAcknowledged Outcome = "acknowledged"
-	// OutcomeDeadLettered: it became a dead letter.
+	// OutcomeDeadLettered means that the message was moved to the dead letter queue.
 	OutcomeDeadLettered Outcome = "dead-lettered"
-	// OutcomeDropped: the queue's on_failure or an operator has dropped it.
+	// OutcomeDropped means that the queue's failure policy or an operator dropped the message.
 	OutcomeDropped Outcome = "dropped"
-	// OutcomeExpired: its time to live has passed.
+	// OutcomeExpired means that the message's time to live ran out.
 	OutcomeExpired Outcome = "expired"
 )
 
-// Status is that of a message in one group.
+// Status describes a message's state within one consumer group.
 type Status struct {
-	// State is where it stands.
+	// State is the message's current stage.
 	State Stage
-	// Outcome is how it has ended; empty: it has not, or no record says how.
+	// Outcome is the message's final state, or empty if it is unfinished or has no record.
 	Outcome Outcome
-	// Group is empty if the queue has none.
+	// Group is the consumer group that this status refers to, or empty if the queue has none.
 	Group string
-	// Attempt is the one that runs, or else the next one. After the end: how many it has had.
+	// Attempt is the number of the current or next attempt. For a finished message, it is the total
+	// number of attempts.
 	Attempt uint32
-	// Progress is the last report of the attempt that runs; nil: there is none.
+	// Progress is the latest report from the current attempt, or nil.
 	Progress *Progress
-	// Result is that of the ack; nil: there is none.
+	// Result is the handler's result, or nil if there is none.
 	Result []byte
-	// Error is the one that ended it, or else that of its last failed attempt.
+	// Error is the message's final error, or else the error of its last failed attempt.
 	Error string
-	// Reason is that of its dead letter, such as "rejected".
+	// Reason is why the message was dead-lettered, such as "rejected".
 	Reason string
-	// Withheld: the token has neither `call` nor `look`, so Result, Error and Reason are left out.
+	// Withheld is true if Result, Error and Reason were omitted because the token has neither the
+	// "call" nor the "look" permission.
 	Withheld bool
-	// PublishedAt is when the broker accepted it, DueAt when it or its next attempt falls due, and EndedAt when it ended. Each may be zero.
+	// PublishedAt is when the broker accepted the message, DueAt when its next delivery is due, and
+	// EndedAt when it finished. Each may be zero.
 	PublishedAt, DueAt, EndedAt time.Time
-	// Note is a sentence for people. For an unknown message it says how far back the records reach, or how to switch them on.
+	// Note is a human-readable explanation. For an unknown message, it states how far back records
+	// go, or how to enable them.
 	Note string
 }
 
-// Status says where the newest message with that id stands. An unknown id is no error. Of the options only Group counts; without it the status is about
-// "default", or else about the queue's oldest group. It first waits for the results of what this client has submitted to the queue.
+// Status returns the status of the newest message with the given ID, after waiting for this
+// client's pending publishes to the queue. An unknown ID yields [StageUnknown], not an error.
+//
+// Only the [Group] option applies. It defaults to "default", or to the queue's oldest group if that
+// does not exist.
 func (c *Client) Status(ctx context.Context, queue string, id MessageID, options ...ConsumeOption) (Status, error) {
 	if err := c.afterEarlierPublishes(ctx, queue); err != nil {
 		return Status{}, err
@@ -89,17 +96,19 @@ func (c *Client) Status(ctx context.Context, queue string, id MessageID, options
 	return c.askStatus(ctx, &wireMessageStatus{Queue: queue, ID: id[:], Group: newConsumeOptions(options).group})
 }
 
-// Wait waits until the message with that id is acknowledged, and gives its result; nil if the ack had none. The queue must keep records, or the error is
-// ErrRecordsOff. It goes on after a lost connection. The options are those of Status.
-//
-// ErrMessageFailed: the message became a dead letter, was dropped or has expired; the detail "error" is the handler's. ErrMessageNotFound: the id is
-// unknown, or the message is removed meanwhile. ErrTimeout leaves the message as it is.
+// Wait blocks until the message is acknowledged and returns its result, or nil if it has none. It
+// keeps waiting across reconnects, and takes the same options as [Client.Status]. Errors include:
+//   - [ErrRecordsOff] if the queue does not keep records.
+//   - [ErrMessageFailed] if the message was dead-lettered, dropped or expired. Details["error"]
+//     holds the handler's error.
+//   - [ErrMessageNotFound] if the ID is unknown or the message was removed.
+//   - [ErrTimeout] if timeout elapses. The message is not affected.
 func (c *Client) Wait(ctx context.Context, queue string, id MessageID, timeout time.Duration, options ...ConsumeOption) ([]byte, error) {
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	result, err := c.poll(limited, &wireMessageStatus{Queue: queue, ID: id[:], Group: newConsumeOptions(options).group, Waits: true})
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-		text := fmt.Sprintf("message %s of queue %s was not seen to end within %v; wait again, or ask for its status", id, queue, timeout)
+		text := fmt.Sprintf("message %s of queue %s was not reported finished within %v; wait again, or check its status", id, queue, timeout)
 		return nil, &Error{Code: ErrTimeout, Name: ErrTimeout.String(), Message: text, cause: err}
 	}
 	return result, err
@@ -116,7 +125,7 @@ func (c *Client) poll(ctx context.Context, question *wireMessageStatus) ([]byte,
 		if status.State == StageFinished || err != nil && !IsRetryable(err) {
 			return status.Result, err
 		}
-		// The pauses shrink before the timeout, so that a late end is still seen.
+		// Poll faster near the deadline, to catch a late completion.
 		select {
 		case <-time.After(max(min(pause, time.Until(deadline)/2), waitPauseFirst)):
 		case <-ctx.Done():
@@ -140,7 +149,7 @@ func (c *Client) askStatus(ctx context.Context, question *wireMessageStatus) (St
 		status.Progress = &Progress{int(*said.Percent), said.ProgressText}
 	}
 	if said.Result != nil {
-		// A result without bytes is not nil.
+		// Keep an empty result distinct from nil.
 		status.Result = append([]byte{}, *said.Result...)
 	}
 	return status, nil
@@ -153,12 +162,13 @@ func timeOrZero(ms *uint64) time.Time {
 	return time.UnixMilli(int64(*ms))
 }
 
-// Status says where the message with that id stands. See Client.Status.
+// Status returns the status of the message with the given ID. See [Client.Status].
 func (q *Queue[M]) Status(ctx context.Context, id MessageID, options ...ConsumeOption) (Status, error) {
 	return q.client.Status(ctx, q.contract.Queue, id, options...)
 }
 
-// Wait waits until the message with that id is acknowledged. See Client.Wait; that of a ResultQueue also decodes the result.
+// Wait blocks until the message is acknowledged and returns its encoded result. See [Client.Wait],
+// and [ResultQueue.Wait] for a decoded result.
 func (q *Queue[M]) Wait(ctx context.Context, id MessageID, timeout time.Duration, options ...ConsumeOption) ([]byte, error) {
 	return q.client.Wait(ctx, q.contract.Queue, id, timeout, options...)
 }

@@ -1,5 +1,5 @@
-// A subscription yields deliveries, or calls, as they come. It is opened again after every reconnect; its leases are not: what nobody has
-// taken yet vanishes with the connection, and comes again.
+// Subscriptions to messages and calls. A subscription is restored after a reconnect, but its leases
+// are not: prefetched messages are discarded and redelivered.
 
 package qwerq
 
@@ -11,28 +11,29 @@ import (
 	"sync/atomic"
 )
 
-// So many messages wait for the settlements before them to be written, at the start of a subscription and from a redelivered message on. One of them
-// may be what ended the program the last time.
+// After subscribing and after a redelivery, this many messages wait for earlier settlements to be
+// written. One of them may have crashed the previous process.
 const suspects = 32
 
-// Subscription is an open subscription of one queue. It may be used by several goroutines.
+// Subscription receives messages from one queue, and is restored after a reconnect. It is safe for
+// concurrent use.
 type Subscription struct {
 	client  *Client
 	number  uint32
 	queue   string
 	options *consumeOptions
 	serve   bool
-	// Rings when something arrived or it ended; whoever takes from it and leaves something rings on.
+	// Signalled on arrival and on close. A receiver that leaves items behind signals it again.
 	arrived chan struct{}
 	opened  chan error
-	// Closed when it is to end.
+	// Closed when unsubscribing starts.
 	leaving chan struct{}
 	// Closed when nothing will arrive any more.
 	done chan struct{}
-	// Cancelled handlers that still run, and what rings when one has returned.
+	// The number of cancelled handlers still running, and a signal for when one returns.
 	abandoned atomic.Int64
 	returned  chan struct{}
-	// What a stop waits for of its messages, calls and handlers.
+	// The subscription's share of the work that shutdown waits for.
 	work *share
 
 	// Guarded by the client's lock.
@@ -45,13 +46,14 @@ type Subscription struct {
 	ending     bool
 	over       bool
 	err        error
-	position   *uint64 // the one after the last that arrived, for readers that keep their own
+	position   *uint64 // next offset, for readers without a group
 	takenCount uint32  // by a reader without leases, since its last CREDIT
 	takenBytes uint64
-	credit     *wireCredit // what SetPrefetch said last
+	credit     *wireCredit // latest SetPrefetch limits
 }
 
-// Subscribe opens a subscription of a queue. Close it.
+// Subscribe opens a subscription to the queue, which several goroutines can share. The caller must
+// close it.
 func (c *Client) Subscribe(ctx context.Context, queue string, options ...ConsumeOption) (*Subscription, error) {
 	return c.subscribe(ctx, queue, newConsumeOptions(options), false)
 }
@@ -91,8 +93,12 @@ func (c *Client) subscribe(ctx context.Context, queue string, options *consumeOp
 	}
 }
 
-// Consume yields the deliveries of a queue until ctx ends, the loop is left or the subscription ends: with the error that ended it, once.
-// Settle each. Leaving the loop ends the subscription; what was handed out may still be settled, the rest goes back uncounted.
+// Consume returns an iterator over a queue's messages, each of which the caller must settle. If ctx
+// is done or the subscription fails, the iterator yields the error once and stops. If the client
+// closes, it stops without an error.
+//
+// Leaving the loop closes the subscription. Messages already yielded can still be settled, and
+// prefetched ones are released without using up an attempt.
 func (c *Client) Consume(ctx context.Context, queue string, options ...ConsumeOption) iter.Seq2[*Delivery, error] {
 	return func(yield func(*Delivery, error) bool) {
 		s, err := c.Subscribe(ctx, queue, options...)
@@ -110,7 +116,8 @@ func (c *Client) Consume(ctx context.Context, queue string, options ...ConsumeOp
 	}
 }
 
-// loop runs the body of a loop over deliveries. A stop does not wait for a message that the loop was left with.
+// loop runs one iteration of a Consume loop. If the body breaks out, shutdown does not wait for its
+// message.
 func (s *Subscription) loop(d *Delivery, body func() bool) (goesOn bool) {
 	defer func() {
 		if !goesOn && d != nil && d.lease != nil {
@@ -122,25 +129,25 @@ func (s *Subscription) loop(d *Delivery, body func() bool) (goesOn bool) {
 	return body()
 }
 
-// Queue is the queue's name.
+// Queue returns the queue's name.
 func (s *Subscription) Queue() string { return s.queue }
 
-// Group is the group that it consumes in, as the broker says; empty for a reader without one.
+// Group returns the consumer group that the subscription joined, or "" if it has none.
 func (s *Subscription) Group() string {
 	s.client.mu.Lock()
 	defer s.client.mu.Unlock()
 	return s.group
 }
 
-// GroupExisted reports that the group was there before, so that From was ignored.
+// GroupExisted reports whether the group already existed, in which case [From] was ignored.
 func (s *Subscription) GroupExisted() bool {
 	s.client.mu.Lock()
 	defer s.client.mu.Unlock()
 	return s.existed
 }
 
-// Next waits for the next delivery. ErrEnded says that the subscription was closed; another error ended it, or is that of ctx. A lost
-// connection is not an end.
+// Next waits for the next delivery, even across reconnects. It returns [ErrEnded] if the
+// subscription was closed, ctx.Err() if ctx is done, or the error that terminated the subscription.
 func (s *Subscription) Next(ctx context.Context) (*Delivery, error) {
 	for {
 		d, err := next(ctx, s, s.takeNext)
@@ -153,7 +160,8 @@ func (s *Subscription) Next(ctx context.Context) (*Delivery, error) {
 	}
 }
 
-// add lets a leased message pass those of a lower priority, but none with its ordering key. Under the client's lock.
+// add buffers a delivery in priority order, without overtaking one that has the same ordering key.
+// The caller must hold Client.mu.
 func (s *Subscription) add(d *Delivery) {
 	at := len(s.items)
 	for ; d.lease != nil && at > 0; at-- {
@@ -164,7 +172,8 @@ func (s *Subscription) add(d *Delivery) {
 	s.items = slices.Insert(s.items, at, d)
 }
 
-// takeNext takes the next delivery that is here and whose lease has not ended. Under the client's lock.
+// takeNext takes the next delivery that is here and whose lease has not ended. The caller must hold
+// Client.mu.
 func (s *Subscription) takeNext() (*Delivery, bool) {
 	for len(s.items) > 0 {
 		d := s.items[0]
@@ -187,7 +196,7 @@ func (s *Subscription) takeNext() (*Delivery, bool) {
 	return nil, false
 }
 
-// next waits until take gives something; take is called under the client's lock.
+// next blocks until take returns an item. It calls take under Client.mu.
 func next[T any](ctx context.Context, s *Subscription, take func() (*T, bool)) (*T, error) {
 	for {
 		if err := ctx.Err(); err != nil {
@@ -197,7 +206,7 @@ func next[T any](ctx context.Context, s *Subscription, take func() (*T, bool)) (
 		item, ok := take()
 		more, over, err := len(s.items)+len(s.calls) > 0, s.over, s.err
 		if !ok && over {
-			s.err = nil // an error is told once
+			s.err = nil // report the error only once
 		}
 		s.client.mu.Unlock()
 		if more || over {
@@ -219,7 +228,7 @@ func next[T any](ctx context.Context, s *Subscription, take func() (*T, bool)) (
 	}
 }
 
-// taken grants a reader without leases as much as it has taken, in halves of the prefetch.
+// taken replenishes the credit of a reader without leases once it has consumed half its prefetch.
 func (s *Subscription) taken(d *Delivery) {
 	s.takenCount++
 	s.takenBytes += uint64(len(d.Payload))
@@ -237,7 +246,8 @@ func (s *Subscription) taken(d *Delivery) {
 	s.takenCount, s.takenBytes = 0, 0
 }
 
-// SetPrefetch changes how much the subscription may hold; 0 messages pause it.
+// SetPrefetch changes the [Prefetch] and [PrefetchBytes] limits. A limit of zero messages pauses
+// delivery. It returns [ErrEnded] if the subscription is closed.
 func (s *Subscription) SetPrefetch(messages uint32, bytes uint64) error {
 	s.client.mu.Lock()
 	defer s.client.mu.Unlock()
@@ -249,13 +259,14 @@ func (s *Subscription) SetPrefetch(messages uint32, bytes uint64) error {
 	return nil
 }
 
-// Close ends the subscription, and with it all leases that came by it. A message that Next has given and that is not settled costs an
-// attempt: settle it first, or use Drain.
+// Close closes the subscription and gives up its leases. Unsettled messages that Next has returned
+// use up an attempt, so settle them first or use [Subscription.Drain].
 func (s *Subscription) Close(ctx context.Context) error {
 	return await(ctx, s.client.unsubscribe(s, false))
 }
 
-// Drain ends the subscription, but what was handed out keeps its leases until it is settled.
+// Drain closes the subscription, but messages that Next has returned stay leased until they are
+// settled.
 func (s *Subscription) Drain(ctx context.Context) error {
 	return await(ctx, s.client.unsubscribe(s, true))
 }
@@ -263,7 +274,8 @@ func (s *Subscription) Drain(ctx context.Context) error {
 // leave is Drain without waiting.
 func (s *Subscription) leave() { s.client.unsubscribe(s, true) }
 
-// finish is leave at the end of a loop or a worker. The program may end next, so it waits until the last settlements are written.
+// finish is leave at the end of a loop or a worker. The program may end next, so it waits until the
+// last settlements are written.
 func (s *Subscription) finish() {
 	s.leave()
 	s.client.awaitWrite()
@@ -271,12 +283,12 @@ func (s *Subscription) finish() {
 
 func (s *Subscription) ring() { ring(s.arrived) }
 
-// prune frees the messages that have gone back before anybody took them. Under the client's lock.
+// prune removes buffered messages whose leases have ended. The caller must hold Client.mu.
 func (s *Subscription) prune() {
 	s.items = slices.DeleteFunc(s.items, func(d *Delivery) bool { return d.lease != nil && !d.lease.held })
 }
 
-// end: nothing will arrive any more. Under the client's lock.
+// end marks the subscription as finished and wakes its waiters. The caller must hold Client.mu.
 func (s *Subscription) end(err error) {
 	if !s.over {
 		s.over, s.err = true, err
@@ -292,7 +304,8 @@ func (s *Subscription) end(err error) {
 	s.ring()
 }
 
-// abandon: nobody takes anything from it any more. Calls that no handler has begun go to another responder. Under the client's lock.
+// abandon ends the subscription and reroutes its buffered calls to other responders. The caller
+// must hold Client.mu.
 func (s *Subscription) abandon() {
 	s.end(nil)
 	for _, call := range s.calls {
@@ -301,7 +314,7 @@ func (s *Subscription) abandon() {
 	s.calls = nil
 }
 
-// disconnected: the leases are gone, and with them what nobody has taken.
+// disconnected discards buffered calls and leased messages.
 func (s *Subscription) disconnected() {
 	for _, call := range s.calls {
 		call.forget(s.client)
@@ -333,7 +346,7 @@ func (s *Subscription) toWire() *wireConsume {
 		consume.FollowsControls = true
 		consume.ReturnsResults = o.returnsResults
 	}
-	// A reader that keeps its own position goes on there after a reconnect.
+	// A reader without a group resumes from its own position after a reconnect.
 	if s.position != nil && (o.tail || o.group == "") {
 		consume.StartAt = &wireStartAt{Offset: s.position}
 	}
@@ -345,7 +358,7 @@ const (
 	roleTail  = 2
 )
 
-// sendConsume asks for the subscription on the connection that is there. Under the client's lock.
+// sendConsume queues the subscription's CONSUME request. The caller must hold Client.mu.
 func (c *Client) sendConsume(s *Subscription) {
 	c.out = append(c.out, &request{id: c.nextRequest(), op: opConsume, kind: kindConsume, payload: marshal(s.toWire()), subscription: s})
 	if s.credit != nil {
@@ -354,7 +367,8 @@ func (c *Client) sendConsume(s *Subscription) {
 	c.ring()
 }
 
-// unsubscribe says goodbye; the channel tells when the broker has heard it. With keepTaken the program may still settle what it has taken.
+// unsubscribe queues an UNSUBSCRIBE and returns a channel for its result. With keepTaken, messages
+// in progress stay leased.
 func (c *Client) unsubscribe(s *Subscription, keepTaken bool) chan error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -377,7 +391,7 @@ func (c *Client) unsubscribeLocked(s *Subscription, keepTaken bool) chan error {
 		return ended
 	}
 	if !s.serve {
-		// A responder goes on until the broker has heard that it leaves.
+		// Only responders keep running until the broker confirms the UNSUBSCRIBE.
 		s.end(nil)
 	}
 	message := wireUnsubscribe{Subscription: s.number, KeepLeases: true}
@@ -389,7 +403,7 @@ func (c *Client) unsubscribeLocked(s *Subscription, keepTaken bool) chan error {
 	return ended
 }
 
-// release gives a lease back that nobody has looked at. Under the client's lock.
+// release releases a message that the application has not received. The caller must hold Client.mu.
 func (c *Client) release(l *lease) {
 	if l != nil && l.held {
 		l.session.drop(l)

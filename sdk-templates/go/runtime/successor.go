@@ -1,5 +1,5 @@
-// While the node of a cluster that leads does not answer, another one may have been elected: one that is paused or cut off closes no
-// connection.
+// Failover detection. A paused or partitioned leader does not close its connections, so the client
+// looks for a new leader while the current one is silent.
 
 package qwerq
 
@@ -10,15 +10,16 @@ import (
 )
 
 const (
-	// How long a node of a cluster may be silent, while something is expected of it, before it is asked whether it is there.
+	// How long the leader may be silent, while traffic is expected, before the client probes it.
 	askAfter = time.Second
-	// How often another leader is looked for while it does not answer.
+	// Interval between searches for a new leader.
 	lookAgain = 250 * time.Millisecond
 	// How long a node may take to answer before others are asked.
 	soon = time.Second
 )
 
-// askWhoIsThere: any frame is an answer, and this one also says where the others are. Under the lock.
+// askWhoIsThere probes the leader with CLUSTER_STATUS. Any frame proves it alive, and the reply
+// lists the other nodes. The caller must hold Client.mu.
 func (s *session) askWhoIsThere() {
 	s.question, s.unanswered = s.client.nextRequest(), true
 	s.put(opClusterStatus, s.question, nil)
@@ -38,7 +39,8 @@ func (s *session) onWhoIsThere(f frame) error {
 	return nil
 }
 
-// watch looks for a new leader whenever this one does not answer. It ends with the context, or when it has found one.
+// watch looks for a new leader whenever this one does not answer. It ends with the context, or when
+// it has found one.
 func (s *session) watch(ctx context.Context) {
 	ticker := time.NewTicker(lookAgain)
 	defer ticker.Stop()
@@ -66,7 +68,7 @@ func (s *session) watch(ctx context.Context) {
 	}
 }
 
-// successors is where another leader may be, while this one does not answer.
+// successors probes a silent leader, and returns the addresses to try if the probe is unanswered.
 func (s *session) successors(now time.Time) []string {
 	c := s.client
 	c.mu.Lock()
@@ -83,8 +85,9 @@ func (s *session) successors(now time.Time) []string {
 	return elsewhere(c.settings.addresses, s.address, s.others)
 }
 
-// elsewhere is where the other nodes may be reached. Clients outside a cluster's network may not reach the addresses that nodes tell, so
-// whoever came by one of its own seeds tries the rest of them too. Whoever came by a told address may know the same node by both.
+// elsewhere returns the other nodes' addresses. Advertised addresses may be unreachable from
+// outside the cluster's network, so a client connected through a seed also tries its other seeds.
+// Otherwise seeds are skipped, because one may be an alias of the current node.
 func elsewhere(seeds []string, here string, told []string) []string {
 	if !slices.Contains(seeds, here) {
 		return told
@@ -98,14 +101,15 @@ func elsewhere(seeds []string, here string, told []string) []string {
 	return others
 }
 
-// firstOf connects to the first of these nodes that takes a client, which only a leader does; nil: none does.
+// firstOf dials all addresses concurrently and returns the first link, or nil. Only a leader
+// accepts clients.
 func (c *Client) firstOf(ctx context.Context, addresses []string) *link {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	links := make(chan *link, len(addresses))
 	for _, address := range addresses {
 		go func() {
-			// Without a connection there is no link either.
+			// On failure, l is nil.
 			l, _ := c.connectTo(ctx, soon, address)
 			links <- l
 		}()

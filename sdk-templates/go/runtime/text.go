@@ -1,5 +1,5 @@
-// Text on the wire is UTF-8, and a string of Go may hold any bytes. The client refuses what the program gives as data, such as a header. In what
-// only people read, such as a reason, it writes U+FFFD for such bytes.
+// Protocol strings must be UTF-8, but Go strings may hold any bytes. Invalid data, such as a
+// header, is refused. In human-readable text, such as a reason, invalid bytes become U+FFFD.
 
 package qwerq
 
@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-// checkText refuses a string that is no UTF-8. The error does not quote it, because it may be a secret.
+// checkText rejects invalid UTF-8. The error omits the text, which may be secret.
 func checkText(what, text string) error {
 	if utf8.ValidString(text) {
 		return nil
@@ -30,7 +30,7 @@ func (h Headers) check() error {
 	return nil
 }
 
-// checkTexts refuses a message of wire.go that has a string which is no UTF-8.
+// checkTexts rejects a protocol message that contains invalid UTF-8.
 func checkTexts(message any) error { return checkField("request", reflect.ValueOf(message)) }
 
 func checkField(name string, v reflect.Value) (err error) {
@@ -53,10 +53,10 @@ func checkField(name string, v reflect.Value) (err error) {
 	return err
 }
 
-// textOf is a string as protobuf has it. The broker closes the connection over another one, such as an error with a file name in Latin-1.
+// textOf replaces invalid UTF-8, which would make the broker close the connection.
 func textOf(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
-// cutText is the start of textOf that has at most so many bytes.
+// cutText is like textOf but truncates the result to bytesMax bytes.
 func cutText(s string, bytesMax int) string {
 	s = textOf(s[:min(len(s), bytesMax+utf8.UTFMax)])
 	return strings.ToValidUTF8(s[:min(len(s), bytesMax)], "")

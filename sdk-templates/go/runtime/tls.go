@@ -1,4 +1,4 @@
-// TLS on the connections that a dialer has opened: whom to trust, and what is wrong with a certificate in words.
+// TLS setup, trusted CAs, and explanations of certificate errors.
 
 package qwerq
 
@@ -15,14 +15,15 @@ import (
 )
 
 const (
-	// What the address of a broker begins with that speaks TLS.
+	// Address prefix that enables TLS.
 	tlsScheme = "qwerqs://"
-	// Names the PEM file with the authorities that are trusted, unless the program says whom to trust.
+	// Environment variable that names the default PEM file of trusted CAs.
 	tlsCASetting = "QWERQ_TLS_CA"
 )
 
-// WithTLS speaks TLS with every node, as it is done when an address begins with qwerqs://. Trusted are the authorities of the configuration;
-// if that is nil or names none, those of the file that QWERQ_TLS_CA names, or else the system's.
+// WithTLS enables TLS for all connections, as a qwerqs:// address does. If config is nil or has no
+// RootCAs, the client trusts the CAs in the file named by QWERQ_TLS_CA, or the system's CAs if that
+// variable is not set.
 func WithTLS(config *tls.Config) DialOption {
 	return func(s *settings) {
 		if config == nil {
@@ -32,7 +33,8 @@ func WithTLS(config *tls.Config) DialOption {
 	}
 }
 
-// addAddresses adds those of a list. One for TLS has all connections speak it, also those to nodes that another one names.
+// addAddresses adds a comma-separated list. One TLS address enables TLS for all connections,
+// including redirects.
 func (s *settings) addAddresses(list string) {
 	for _, address := range addressesOf(list) {
 		if bare, ok := strings.CutPrefix(address, tlsScheme); ok {
@@ -45,7 +47,8 @@ func (s *settings) addAddresses(list string) {
 	}
 }
 
-// overTLS shakes hands with whoever answers at the address. The file of authorities is read each time, so a renewed one needs no restart.
+// overTLS performs the TLS handshake. It rereads the CA file each time, so rotation needs no
+// restart.
 func overTLS(ctx context.Context, conn net.Conn, address string, config *tls.Config) (net.Conn, error) {
 	config = config.Clone()
 	if config.ServerName == "" {
@@ -60,7 +63,7 @@ func overTLS(ctx context.Context, conn net.Conn, address string, config *tls.Con
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", tlsCASetting, err)
 		}
-		// The blocks are ASCII whatever the file was saved as, and only they count.
+		// PEM is ASCII. Dropping other bytes handles byte order marks and UTF-16 files.
 		pem = slices.DeleteFunc(pem, func(b byte) bool { return b == 0 || b >= 0x80 })
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(pem) {
@@ -74,7 +77,7 @@ func overTLS(ctx context.Context, conn net.Conn, address string, config *tls.Con
 	return secure, nil
 }
 
-// explained says whose certificate is not trusted, why, and what to do.
+// explained adds the server name and a remedy to a TLS error.
 func explained(err error, name string) error {
 	var (
 		plain   tls.RecordHeaderError
@@ -85,15 +88,15 @@ func explained(err error, name string) error {
 	remedy := ""
 	switch {
 	case errors.As(err, &plain):
-		return fmt.Errorf("it does not speak TLS (%w); start the broker with --tls-cert, or connect without qwerqs://", err)
+		return fmt.Errorf("the server does not speak TLS (%w); start the broker with --tls-cert, or connect without qwerqs://", err)
 	case errors.As(err, &unknown):
-		remedy = "name the file with the certificate of the authority that signed it in " + tlsCASetting
+		remedy = "put the path of the certificate authority's PEM file in " + tlsCASetting
 	case errors.As(err, &foreign):
-		remedy = "connect to a name that it has, or give the one that you expect by WithTLS"
+		remedy = "connect to a name that it has, or set ServerName with WithTLS"
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		remedy = "renew it where the broker runs, or correct the clock of this machine"
 	default:
 		return err
 	}
-	return fmt.Errorf("the certificate that %s shows is refused: %w; %s", name, err, remedy)
+	return fmt.Errorf("the certificate presented by %s is refused: %w; %s", name, err, remedy)
 }

@@ -1,4 +1,4 @@
-// Handlers of typed queues: payloads become messages before a function gets them.
+// Typed handlers, which decode payloads before calling the user's function.
 
 package qwerq
 
@@ -7,16 +7,15 @@ import (
 	"errors"
 )
 
-// Handler makes a handler for a Worker. The message is settled by what the function returns: nil acknowledges, an error made by Reject rejects, one
-// made by RetryAfter has it delivered again after that time, another one after the queue's backoff. Snooze costs no attempt. What
-// does not decode is rejected.
+// Handler returns a message handler for a [Worker] to run. The function's error settles the
+// message, as described at [Client.Handle]. Messages that cannot be decoded are rejected.
 func (q *Queue[M]) Handler(handler func(context.Context, *Message[M]) error, options ...ConsumeOption) Handler {
 	untyped, options := q.untyped(handler, options)
 	return q.client.Handler(q.contract.Queue, untyped, options...)
 }
 
-// BatchHandler makes a handler for a Worker that gets up to 100 messages at once, or what came within 1 s after the first one (Batch). Its result
-// is for all messages that it has not settled itself. What does not decode is rejected, and the function gets the others.
+// BatchHandler is like [Client.BatchHandler] but decodes the messages. Those that cannot be decoded
+// are rejected and left out of the batch.
 func (q *Queue[M]) BatchHandler(handler func(context.Context, []*Message[M]) error, options ...ConsumeOption) Handler {
 	options, read := q.declare(options)
 	untyped := func(ctx context.Context, deliveries []*Delivery) error {
@@ -35,7 +34,7 @@ func (q *Queue[M]) BatchHandler(handler func(context.Context, []*Message[M]) err
 			return errors.Join(broken...)
 		}
 		if err := errors.Join(broken...); err != nil {
-			q.client.log.say(line{event: "messages of a batch are rejected", queue: q.contract.Queue, why: err.Error()})
+			q.client.log.say(line{event: "undecodable messages in a batch are rejected", queue: q.contract.Queue, why: err.Error()})
 		}
 		return handler(ctx, messages)
 	}
@@ -55,7 +54,7 @@ func (q *Queue[M]) untyped(
 	}, append(options, definedAs(handler))
 }
 
-// Handler makes a handler for a Worker that answers calls: see Serve.
+// Handler is like [Service.Serve] but returns a [Handler] for a [Worker] to run.
 func (s *Service[Req, Rep]) Handler(handler func(context.Context, Req) (Rep, error), options ...ConsumeOption) Handler {
 	untyped, options := s.untyped(handler, options)
 	return s.client.CallHandler(s.contract.Queue, untyped, options...)

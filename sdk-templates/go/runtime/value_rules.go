@@ -1,5 +1,6 @@
-// Value rules, checked by protovalidate before a message leaves the program. Generated code brings the library, so only programs with
-// `with = ["validate"]` link it. encode checks each message, and qwerqtest each payload.
+// Value rules, checked by protovalidate before a message leaves the program. Generated code brings
+// the library, so only programs with `with = ["validate"]` link it. encode checks each message, and
+// qwerqtest each payload.
 
 package qwerq
 
@@ -12,7 +13,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// rulesListedMax is as many as the broker lists.
+// rulesListedMax matches the broker's limit on reported violations.
 const rulesListedMax = 20
 
 // Only init functions write these, so they need no lock.
@@ -22,7 +23,8 @@ var (
 	ruledTypes = map[string][]protoreflect.MessageType{}
 )
 
-// CheckValueRules is for the init function of generated code: messages of the queue's type are refused if they break a value rule.
+// CheckValueRules registers a validator for messages of type M, so that the client refuses to send
+// those that violate a value rule. Generated code calls it from an init function.
 func CheckValueRules[M proto.Message](contract *Contract, brokenRules func(proto.Message) ([]BrokenRule, error)) {
 	var message M
 	of := message.ProtoReflect().Type()
@@ -30,7 +32,8 @@ func CheckValueRules[M proto.Message](contract *Contract, brokenRules func(proto
 	ruledTypes[contract.Queue] = append(ruledTypes[contract.Queue], of)
 }
 
-// CheckPayload is for qwerqtest: it refuses a payload if the queue's value rules are checked and the payload fits none of its types.
+// CheckPayload returns [ErrSchemaViolation] if the queue has types registered by [CheckValueRules]
+// and the payload is valid for none of them. It is used by package qwerqtest.
 func CheckPayload(queue string, payload []byte) (refusal error) {
 	for _, of := range ruledTypes[queue] {
 		message := of.New().Interface()
@@ -43,7 +46,7 @@ func CheckPayload(queue string, payload []byte) (refusal error) {
 	return refusal
 }
 
-// checkRules gives an error with the details of the broker's.
+// checkRules validates a message. Its error has the same details as the broker's would.
 func checkRules(message proto.Message) error {
 	if len(ruleChecks) == 0 {
 		return nil

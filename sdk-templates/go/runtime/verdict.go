@@ -1,4 +1,4 @@
-// What a handler's result means for its message.
+// Maps handler errors to settlements.
 
 package qwerq
 
@@ -12,21 +12,25 @@ import (
 	"time"
 )
 
-// Reject makes an error that a message is rejected for: it goes to failure handling at once, which is the dead letter queue unless the queue
-// says otherwise. Without an error it is rejected all the same, with no reason.
+// Reject wraps err. Return it from a handler to fail the message without further retries. The
+// queue's failure policy applies, which by default dead-letters the message. If err is nil, the
+// message is rejected without a reason.
 func Reject(err error) error { return &rejection{reasonFor(err), here()} }
 
-// RetryAfter makes an error after which a message is delivered again when so much time has passed, instead of the queue's backoff. The error is the
-// reason, and may be nil. A negative delay is zero, with a warning in the log.
+// RetryAfter wraps err, which may be nil. Return it from a handler to fail the attempt and retry
+// after delay instead of the queue's backoff. A negative delay is treated as zero and logs a
+// warning.
 func RetryAfter(delay time.Duration, err error) error { return &delayed{reasonFor(err), delay, here()} }
 
-// Snooze makes the result of a handler that means "try later". The message comes again after delay, keeps its ordering key, and loses no attempt.
-// A broker before 0.1.1 counts one. A negative delay gives an error that fails the attempt.
+// Snooze returns an error that a handler can return to have the message redelivered after delay.
+// This does not use up an attempt, except on brokers older than 0.1.1. Later messages with the same
+// ordering key keep waiting. A negative delay fails the attempt with [ErrInvalidArgument].
 func Snooze(delay time.Duration) error {
-	return cmp.Or[error](checkDuration("delay of the snooze", &delay), snoozed(delay))
+	return cmp.Or[error](checkDuration("snooze delay", &delay), snoozed(delay))
 }
 
-// IsSnooze reports whether the result of a handler snoozes its messages, which is no failure. A Reject or a RetryAfter in the same error goes first.
+// IsSnooze reports whether a handler's error is a [Snooze] rather than a failure. A [Reject] or
+// [RetryAfter] in the same error chain takes precedence.
 func IsSnooze(err error) bool {
 	return err != nil && errors.As(err, new(snoozed)) && !errors.As(err, new(*rejection)) && !errors.As(err, new(*delayed))
 }
@@ -65,13 +69,13 @@ type delayed struct {
 
 func (d *delayed) Unwrap() error { return d.error }
 
-var errGoexit = errors.New("the handler ended its goroutine")
+var errGoexit = errors.New("the handler ended its goroutine without returning")
 
 type panicked struct{ with, stack string }
 
 func (p *panicked) Error() string { return "the handler panicked: " + p.with }
 
-// failure completes the line about a handler's error.
+// failure fills in the log line for a handler's error.
 func failure(l line, err error) line {
 	var crash *panicked
 	switch {
@@ -87,7 +91,8 @@ func failure(l line, err error) line {
 	return l
 }
 
-// withType is the text of an error after the first type in its chain that says something: `net.OpError: dial tcp: connection refused`.
+// withType prefixes an error's text with the first specific type in its chain, as in "net.OpError:
+// dial tcp: connection refused".
 func withType(err error) string {
 	for cause, depth := err, 0; cause != nil && depth < 16; cause, depth = errors.Unwrap(cause), depth+1 {
 		name := strings.TrimLeft(fmt.Sprintf("%T", cause), "*")
@@ -98,7 +103,8 @@ func withType(err error) string {
 	return err.Error()
 }
 
-// verdict is what is said about a message whose handler has returned err. ctx has ended when the program stops; graceful is the handler's own.
+// verdict returns the settlement for a handler's error. ctx is done when shutdown starts, and
+// graceful when the grace period ends.
 func verdict(ctx, graceful context.Context, err error) say {
 	if err == nil {
 		return say{op: opAck}
@@ -114,21 +120,21 @@ func verdict(ctx, graceful context.Context, err error) say {
 	case errors.As(err, &snooze):
 		return snooze.say()
 	case graceful.Err() == nil && ctx.Err() != nil && errors.Is(err, ctx.Err()):
-		// It did not want to begin after the stop.
+		// The handler declined the message because of the shutdown.
 		return say{op: opRelease}
 	default:
 		return say{op: opNack, reason: reasonOf(withType(err))}
 	}
 }
 
-// readable gives the error that a function has returned, or one instead of it whose methods do not panic. Those of a nil pointer do, and Go does not take
-// a nil pointer for nil when it is returned as an error.
+// readable returns err, or a substitute if its methods would panic, as those of a typed nil pointer
+// do.
 func readable(err error) (same error) {
 	if err == nil {
 		return nil
 	}
 	if pointer := reflect.ValueOf(err); pointer.Kind() == reflect.Pointer && pointer.IsNil() {
-		return fmt.Errorf("the handler returned a nil %T as its error, which Go does not take for nil; return nil itself", err)
+		return fmt.Errorf("the handler returned a nil %T as its error, which is a non-nil interface value; return a literal nil", err)
 	}
 	defer func() {
 		if what := recover(); what != nil {
@@ -136,16 +142,16 @@ func readable(err error) (same error) {
 		}
 	}()
 	_ = err.Error()
-	// This calls the other methods, of all errors that are in it.
+	// Exercise Is and Unwrap along the whole chain.
 	_ = errors.Is(err, errUnknown)
 	return err
 }
 
-// errUnknown is in no other error.
+// errUnknown matches no other error.
 var errUnknown = errors.New("unknown")
 
-// reasonBytesMax is as much as the broker keeps of a reason.
+// reasonBytesMax is the broker's limit on a failure reason.
 const reasonBytesMax = 4096
 
-// reasonOf is a text as the protocol can carry it.
+// reasonOf returns text as valid UTF-8, truncated to reasonBytesMax.
 func reasonOf(text string) string { return cutText(text, reasonBytesMax) }

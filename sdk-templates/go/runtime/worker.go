@@ -1,4 +1,4 @@
-// A program that works on messages: several handlers, which begin together and stop together.
+// Workers, which start and stop several handlers together.
 
 package qwerq
 
@@ -15,31 +15,39 @@ const returnTimeout = 5 * time.Second
 
 var errLate = errors.New("has not returned, though its context has ended")
 
-// Worker runs handlers until it is told to stop. A lost connection ends nothing: the client comes back, and so do its subscriptions.
+// Worker runs a set of handlers that start and shut down together. It keeps running across
+// reconnects.
 type Worker struct {
-	// Handlers are what it runs. Queue.Handler, Queue.BatchHandler and Service.Handler make them.
+	// Handlers lists the handlers to run. Create them with [Queue.Handler], [Queue.BatchHandler] or
+	// [Service.Handler].
 	Handlers []Handler
-	// OnReady, if there is one, is called once, when every subscription is open: the place for a readiness probe.
+	// OnReady, if set, is called once when all subscriptions are open. Use it for a readiness
+	// probe.
 	OnReady func()
 }
 
-// Handler is a function together with the queue whose messages or calls it handles. A panic of the function is an error: the worker goes on.
+// Handler binds a function to a queue, for a [Worker] to run. A panic in the function is recovered
+// and treated as an error.
 type Handler struct {
 	queue string
-	// Subscribes; what it gives then runs until its context or the subscription ends.
+	// Subscribes, and returns a function that runs the handler until its context or the
+	// subscription ends.
 	open func(context.Context) (*Subscription, func(context.Context) error, error)
 }
 
-// Run subscribes to all queues, and then handles what comes until ctx ends: see StopOnSignal. Then nothing further is taken, what waits here goes
-// to other consumers uncounted, and Run returns nil when the last function has returned. Their own context goes on for 25 s (WithGrace). Close the
-// client after it: that has the last settlements confirmed. When a function has not returned 5 s after the end of its context, its attempt fails
-// and Run returns an error. Run never closes the client, so other workers and publishers go on.
+// Run subscribes to all queues and runs the handlers until ctx is done; see [StopOnSignal]. It then
+// releases prefetched messages without using up an attempt, waits for running handlers, and returns
+// nil. Their contexts are cancelled after the grace period; see [WithGrace]. If a handler is still
+// running 5 seconds later, its attempt fails and Run returns an error.
 //
-// When a subscription ends with an error, because its queue was deleted or the broker refuses it, all others stop in the same way, and Run returns
-// that error.
+// If a subscription fails, for example because its queue was deleted, Run stops the others in the
+// same way and returns that error.
+//
+// Run does not close the client, which other workers and publishers may share. Call [Client.Close]
+// afterwards to confirm the final acknowledgements.
 func (w *Worker) Run(ctx context.Context) error {
 	if len(w.Handlers) == 0 {
-		return errors.New("qwerq: the worker has nothing to do; give it Handlers")
+		return errors.New("qwerq: the worker has nothing to do; set Worker.Handlers")
 	}
 	running, stop := context.WithCancel(ctx)
 	defer stop()
@@ -51,7 +59,7 @@ func (w *Worker) Run(ctx context.Context) error {
 			errs[i] = err
 			return w.ended(ctx, errs)
 		}
-		// One that runs leaves by itself.
+		// Needed only if a later subscription fails to open.
 		defer subscription.leave()
 		runs[i] = func() error { return subscription.runInTime(running, run) }
 	}
@@ -71,7 +79,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	return w.ended(ctx, errs)
 }
 
-// runInTime runs the functions of a handler until they have returned, or have ignored the end of their context for a while.
+// runInTime calls run, and abandons handlers that outlast the grace period by returnTimeout.
 func (s *Subscription) runInTime(ctx context.Context, run func(context.Context) error) error {
 	c := s.client
 	ended := make(chan error, 1)
@@ -82,10 +90,10 @@ func (s *Subscription) runInTime(ctx context.Context, run func(context.Context) 
 		return err
 	case <-ctx.Done():
 	case <-c.work.context.Done():
-		// Close has given them their time.
+		// Close has already waited for the grace period.
 		grace = 0
 	}
-	late := time.NewTimer(max(grace, grace+returnTimeout)) // The sum of a grace period without an end is negative.
+	late := time.NewTimer(max(grace, grace+returnTimeout)) // The sum may overflow.
 	defer late.Stop()
 	select {
 	case err := <-ended:
@@ -96,7 +104,7 @@ func (s *Subscription) runInTime(ctx context.Context, run func(context.Context) 
 	}
 }
 
-// ended is why the worker has ended: nil when it was told to, or its client was closed.
+// ended returns the error that stopped the worker, or nil after a requested shutdown.
 func (w *Worker) ended(ctx context.Context, errs []error) error {
 	for i, err := range errs {
 		stopped := errors.Is(err, context.Canceled) || ctx.Err() != nil && errors.Is(err, ctx.Err())
@@ -110,13 +118,15 @@ func (w *Worker) ended(ctx context.Context, errs []error) error {
 	return nil
 }
 
-// Handler makes a handler for a Worker: see Handle for what its result means.
+// Handler returns a message handler for a [Worker] to run. The function's error settles the
+// message, as described at [Client.Handle].
 func (c *Client) Handler(queue string, handler func(context.Context, *Delivery) error, options ...ConsumeOption) Handler {
 	return c.handler(queue, eachMessage(handler), newHandlerOptions(handler, options))
 }
 
-// BatchHandler makes a handler for a Worker that gets up to 100 messages at once, or what came within 1 s after the first one (Batch). Its result
-// is for all messages that it has not settled itself.
+// BatchHandler returns a handler for a [Worker] that receives messages in batches. By default, a
+// batch holds up to 100 messages and waits up to 1 second to fill; see [Batch]. The function's
+// error applies to every message that it has not settled itself.
 func (c *Client) BatchHandler(queue string, handler func(context.Context, []*Delivery) error, options ...ConsumeOption) Handler {
 	options = append(options[:len(options):len(options)], inBatches())
 	return c.handler(queue, eachBatch(handler), newHandlerOptions(handler, options))
@@ -130,7 +140,7 @@ func (c *Client) handler(queue string, h *handling, o *consumeOptions) Handler {
 	}}
 }
 
-// CallHandler makes a handler for a Worker that answers the calls of a queue: see Serve.
+// CallHandler is like [Client.Serve] but returns a [Handler] for a [Worker] to run.
 func (c *Client) CallHandler(queue string, handler func(context.Context, *Request) (Reply, error), options ...ConsumeOption) Handler {
 	recovering := func(ctx context.Context, request *Request) (reply Reply, err error) {
 		defer recovered(&err)

@@ -1,8 +1,9 @@
-// Package qwerqtest tests handlers without a broker. Its Broker takes a broker's place on this machine: a client connects to it, a Worker runs on
-// it, and the test gives the handlers messages, sees what became of each, and sees what they publish.
+// Package qwerqtest provides a fake in-process broker for testing handlers. Connect a client to a
+// [Broker] and run your worker on it. The test can then deliver messages, check how each was
+// settled, and inspect what the handlers published.
 //
-// It has no dead letter queue, no contracts and no limits, and no time passes. Calls go to whoever serves their queue on the same Broker. What is
-// published reaches a handler only after Forward.
+// The fake has no dead letter queue, contracts or limits, and delays never elapse. Calls are routed
+// to responders on the same Broker. Published messages reach handlers only after [Broker.Forward].
 package qwerqtest
 
 import (
@@ -18,14 +19,14 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Broker stands in for a broker.
+// Broker is a fake broker that listens on a loopback port. Create one with [NewBroker].
 type Broker struct {
 	t        testing.TB
 	listener net.Listener
 	serving  sync.WaitGroup
 
 	mu sync.Mutex
-	// Ends the wait of those who wait for a change of what is below.
+	// Closed and replaced to wake goroutines that wait for a state change.
 	changed     chan struct{}
 	closed      bool
 	connections map[*connection]struct{}
@@ -47,7 +48,7 @@ type consumer struct {
 	serves       bool
 }
 
-// given is a message that a handler has.
+// given is a message leased to a consumer.
 type given struct {
 	connection *connection
 	settled    chan Handled
@@ -55,88 +56,88 @@ type given struct {
 	stored     *stored // nil: the test has delivered it
 }
 
-// call is one that waits for its reply.
+// call is a call awaiting its reply.
 type call struct {
 	caller  *connection
 	request uint32
 }
 
-// Message is a message for a handler.
+// Message is a test message to pass to [Broker.Deliver].
 type Message struct {
-	// Body is the message; nil: Payload.
+	// Body is the message to encode. If it is nil, Payload is used.
 	Body proto.Message
-	// Payload is what reaches the handler as it is, such as one that does not decode.
+	// Payload is delivered unmodified. Use it to test malformed messages.
 	Payload []byte
 	// Headers are the message's headers.
 	Headers map[string]string
 	// OrderingKey is the message's ordering key.
 	OrderingKey string
-	// Group is the consumer group that gets it. Default: the first that consumes the queue.
+	// Group is the consumer group to deliver to. The default is that of the queue's first consumer.
 	Group string
-	// Attempt is which delivery it is. Default: 1.
+	// Attempt is the delivery attempt number. The default is 1.
 	Attempt uint32
-	// PublishedAt is when it was published. Default: now.
+	// PublishedAt is the publish time. The default is the current time.
 	PublishedAt time.Time
 	// Lane is the message's lane.
 	Lane string
-	// Priority is the message's priority; nil: 4.
+	// Priority is the message's priority. The default is 4.
 	Priority *int
 	// DelayKey is the message's delay key.
 	DelayKey string
-	// Parts says how the parts have ended that it has waited for; nil: it has not waited for any.
+	// Parts holds the outcomes of the parts that the message waited for, if any.
 	Parts *PartCounts
 
 	id []byte
 }
 
-// PartCounts says how the parts of a message have ended.
+// PartCounts holds the outcomes of a fan-in's parts at the time the waiting message became due.
 type PartCounts struct {
-	// Acknowledged, Failed and Missing are all parts together.
+	// Acknowledged, Failed and Missing add up to the total number of parts.
 	Acknowledged, Failed, Missing int
 }
 
-// Progress is how far a handler has said that it is.
+// Progress is a handler's progress report.
 type Progress struct {
-	// Percent is from 0 to 100.
+	// Percent is the completed share of the work, from 0 to 100.
 	Percent int
-	// Text says what the handler did then.
+	// Text describes the step that the handler was working on.
 	Text string
 }
 
-// Settlement is what a consumer says about a message in the end.
+// Settlement is the way in which a consumer settled a message.
 type Settlement string
 
 const (
-	// Acked: it is done.
+	// Acked means that the message was processed successfully.
 	Acked Settlement = "acked"
-	// Nacked: the attempt failed; a broker delivers the message again.
+	// Nacked means that the attempt failed. A real broker would retry the message.
 	Nacked Settlement = "nacked"
-	// Snoozed: a broker delivers the message again after RetryAfter, and counts no attempt.
+	// Snoozed means that the message was postponed by RetryAfter without using up an attempt.
 	Snoozed Settlement = "snoozed"
-	// Rejected: it is hopeless; a broker makes it a dead letter.
+	// Rejected means that the message failed permanently. A real broker would dead-letter it.
 	Rejected Settlement = "rejected"
-	// Released: it goes back as if it had not been delivered.
+	// Released means that the message was returned without using up an attempt.
 	Released Settlement = "released"
-	// Lost: the consumer's connection ended before it was settled.
+	// Lost means that the consumer disconnected before settling the message.
 	Lost Settlement = "lost"
 )
 
-// Handled is what became of a message.
+// Handled is the outcome of delivering a message.
 type Handled struct {
-	// Settlement is what the consumer said.
+	// Settlement is how the consumer settled the message.
 	Settlement Settlement
-	// Reason is why it was nacked or rejected.
+	// Reason is why the message was nacked or rejected.
 	Reason string
-	// RetryAfter is when it is to be delivered again, from now; nil: when the queue says.
+	// RetryAfter is the requested redelivery delay, or nil for the queue's backoff.
 	RetryAfter *time.Duration
-	// Progress is the handler's last report; nil: it has made none.
+	// Progress is the handler's last progress report, or nil.
 	Progress *Progress
 
 	// A pointer, so that tests can compare values of Handled.
 	result *[]byte
 }
 
-// Result is that of the ack, encoded; nil: it had none.
+// Result returns the handler's encoded result, or nil if there was none.
 func (h Handled) Result() []byte {
 	if h.result == nil {
 		return nil
@@ -144,7 +145,7 @@ func (h Handled) Result() []byte {
 	return *h.result
 }
 
-// Decode reads the result into body.
+// Decode unmarshals the handler's result into body. It returns an error if there was no result.
 func (h Handled) Decode(body proto.Message) error {
 	if h.result == nil {
 		return errors.New("qwerqtest: the message was " + string(h.Settlement) + " without a result")
@@ -152,45 +153,46 @@ func (h Handled) Decode(body proto.Message) error {
 	return proto.Unmarshal(*h.result, body)
 }
 
-// Published is a message that was published.
+// Published is a message that a client published to the [Broker].
 type Published struct {
-	// Queue is where it went.
+	// Queue is the name of the destination queue.
 	Queue string
 	// Payload is the message, encoded.
 	Payload []byte
-	// Headers are its headers.
+	// Headers holds the message's headers.
 	Headers map[string]string
-	// OrderingKey is its ordering key.
+	// OrderingKey is the ordering key set by the publisher, if any.
 	OrderingKey string
-	// IdempotencyKey is its idempotency key.
+	// IdempotencyKey is the idempotency key set by the publisher, if any.
 	IdempotencyKey string
-	// Delay is how much later it is to be delivered.
+	// Delay is the requested delivery delay.
 	Delay time.Duration
-	// Lane is its lane.
+	// Lane is the message's lane, or empty for the default lane.
 	Lane string
-	// Priority is its priority; nil: the publisher gave none.
+	// Priority is the priority set by the publisher, or nil.
 	Priority *int
-	// DelayKey is its delay key.
+	// DelayKey is the delay key set by the publisher, if any.
 	DelayKey string
-	// MaxDelay is its longest delay.
+	// MaxDelay is the limit on how long replacements may postpone the message, or zero.
 	MaxDelay time.Duration
-	// UniqueKey is its unique key.
+	// UniqueKey is the unique key set by the publisher, if any.
 	UniqueKey string
-	// Parts is how many parts it waits for; nil: it waits for none.
+	// Parts is the number of parts that the message waits for, or nil if it is not a fan-in
+	// message.
 	Parts *int
-	// PartsGroup is the group that ends them.
+	// PartsGroup is the consumer group that must finish the parts.
 	PartsGroup string
-	// PartIndex is which part it is; nil: it is none.
+	// PartIndex is the message's index in its set of parts, or nil if it is not a part.
 	PartIndex *int
 }
 
-// Decode reads the message into body.
+// Decode unmarshals the payload into body.
 func (p Published) Decode(body proto.Message) error { return proto.Unmarshal(p.Payload, body) }
 
-// handlerTimeout is how long a test waits for a handler that nobody has started.
+// handlerTimeout is how long Deliver waits for a consumer to subscribe.
 const handlerTimeout = time.Minute
 
-// NewBroker starts a broker that ends with the test.
+// NewBroker starts a fake broker, which is shut down when the test finishes.
 func NewBroker(t testing.TB) *Broker {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -207,18 +209,18 @@ func NewBroker(t testing.TB) *Broker {
 	return b
 }
 
-// Address is where clients connect to.
+// Address returns the host:port to pass to Dial.
 func (b *Broker) Address() string { return b.listener.Addr().String() }
 
-// Deliver gives a message to whoever consumes the queue, and waits until it is settled. It waits up to a minute for a consumer, which may be
-// starting.
+// Deliver sends a message to a consumer of the queue and waits until it is settled. It fails the
+// test if no consumer subscribes within a minute.
 func (b *Broker) Deliver(queue string, message Message) Handled {
 	b.t.Helper()
 	return b.DeliverAll(queue, message)[0]
 }
 
-// DeliverAll gives several messages to one consumer of the queue, such as a handler of batches, and waits until all are settled: the result of
-// each, in their order.
+// DeliverAll sends several messages to one consumer, such as a batch handler, and waits until all
+// are settled. It returns the outcomes in input order.
 func (b *Broker) DeliverAll(queue string, messages ...Message) []Handled {
 	b.t.Helper()
 	payloads := make([][]byte, len(messages))
@@ -250,12 +252,15 @@ func (b *Broker) DeliverAll(queue string, messages ...Message) []Handled {
 	return results
 }
 
-// Published is what was published to the queue, in order. What Publish has returned for is in it, unless it was a duplicate.
+// Published returns the messages published to the queue, in order. It includes every completed
+// publish except duplicates.
 func (b *Broker) Published(queue string) []Published {
 	return b.list(func(s *stored) bool { return s.Queue == queue })
 }
 
-// Delayed is the delayed messages of the queue that were neither replaced nor cancelled, in order. Only the end of its parts makes one due.
+// Delayed returns the queue's delayed messages in publish order, excluding replaced and cancelled
+// ones. Delays never elapse, so a delayed message becomes due only if it waits for parts and they
+// finish.
 func (b *Broker) Delayed(queue string) []Published {
 	return b.list(func(s *stored) bool { return s.Queue == queue && s.state == delayed })
 }
@@ -271,7 +276,7 @@ func (b *Broker) list(is func(*stored) bool) (published []Published) {
 	return published
 }
 
-// consumerOf waits for a consumer of the queue; nil: there is none.
+// consumerOf waits for a consumer of the queue, and returns nil on timeout.
 func (b *Broker) consumerOf(queue, group string) *consumer {
 	over := time.NewTimer(handlerTimeout)
 	defer over.Stop()
@@ -290,7 +295,8 @@ func (b *Broker) consumerOf(queue, group string) *consumer {
 	}
 }
 
-// find gives who consumes or serves the queue, in that group if one is named. Under the lock.
+// find returns the queue's first consumer or responder, optionally restricted to a group. The
+// caller must hold the lock.
 func (b *Broker) find(queue, group string, serves bool) *consumer {
 	at := slices.IndexFunc(b.consumers, func(c *consumer) bool {
 		return c.queue == queue && c.serves == serves && (group == "" || c.group == group)
@@ -301,13 +307,13 @@ func (b *Broker) find(queue, group string, serves bool) *consumer {
 	return b.consumers[at]
 }
 
-// change wakes whoever waits. Under the lock.
+// change wakes all waiters. The caller must hold the lock.
 func (b *Broker) change() {
 	close(b.changed)
 	b.changed = make(chan struct{})
 }
 
-// hand sends messages in one frame and gives where their settlements arrive. Under the lock.
+// hand delivers messages in one frame and returns their leases. The caller must hold the lock.
 func (b *Broker) hand(to *consumer, messages []Message, payloads [][]byte) []*given {
 	if len(messages) == 0 {
 		return nil
@@ -360,7 +366,7 @@ func leaseID(lease uint64) []byte { return binary.BigEndian.AppendUint64(make([]
 
 func messageID(n uint64) []byte { return binary.BigEndian.AppendUint64(make([]byte, 8, 16), n) }
 
-// leaseOf is the number in a lease id; 0: it is none of this broker's.
+// leaseOf returns the number in a lease ID, or 0 if the ID is malformed.
 func leaseOf(id []byte) uint64 {
 	if len(id) != 24 {
 		return 0
@@ -368,7 +374,7 @@ func leaseOf(id []byte) uint64 {
 	return binary.BigEndian.Uint64(id[16:])
 }
 
-// settle tells the test what became of a message; false: nobody has it.
+// settle reports a message's outcome to the test. It returns false for an unknown lease.
 func (b *Broker) settle(lease uint64, handled Handled) bool {
 	holder, ok := b.given[lease]
 	if !ok {

@@ -12,7 +12,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Opcodes; docs/protocol.md has them all, with the fields of their messages. A number is never reused.
+// Opcodes; docs/protocol.md has them all, with the fields of their messages. A number is never
+// reused.
 const (
 	opPublish               = 0x01
 	opPublishAck            = 0x02
@@ -43,7 +44,7 @@ const (
 	opProgress              = 0xd4
 )
 
-// What is said about a request that cannot be carried out.
+// Error codes, and the durability reported to publishers.
 const (
 	codeInvalidArgument = 1001
 	codeUnsupported     = 1015
@@ -54,7 +55,7 @@ const (
 	durable             = 1
 )
 
-// connection is a client's.
+// connection is a client's connection to the fake broker.
 type connection struct {
 	broker *Broker
 	conn   net.Conn
@@ -98,7 +99,7 @@ func (c *connection) write() {
 	}
 }
 
-// send has a frame written; the request that it answers is 0 where there is none.
+// send queues a frame. The request ID is 0 for frames that are not replies.
 func (c *connection) send(op byte, request uint32, payload []byte) {
 	frame := []byte{op, 0}
 	if request == 0 {
@@ -147,7 +148,7 @@ func (c *connection) read() {
 	}
 }
 
-// end: what its handlers had is lost, and so are the calls that wait for it.
+// end removes the connection's consumers and settles their messages as Lost.
 func (c *connection) end() {
 	b := c.broker
 	close(c.gone)
@@ -212,7 +213,7 @@ func (c *connection) receive(op byte, request uint32, m fields) {
 	case opCredit, opCancel:
 	default:
 		if request != 0 {
-			c.refuse(request, codeUnsupported, "unsupported", "a broker of qwerqtest publishes, delivers and calls; use a real one for this")
+			c.refuse(request, codeUnsupported, "unsupported", "qwerqtest does not support this request; use a real broker")
 		}
 	}
 }
@@ -253,7 +254,7 @@ func (c *connection) onSettle(op byte, request uint32, m fields) {
 	}
 }
 
-// onCall hands a call to whoever serves its queue.
+// onCall forwards a call to a responder.
 func (c *connection) onCall(request uint32, m fields) {
 	b := c.broker
 	responder := b.find(m.text(1), "", true)

@@ -2,7 +2,8 @@ package qwerqtest
 
 import "google.golang.org/protobuf/encoding/protowire"
 
-// fields is a protobuf message by the numbers of its fields, which is all that this package needs to know of it.
+// fields is a protobuf message by the numbers of its fields, which is all that this package needs
+// to know of it.
 type fields map[protowire.Number][]value
 
 type value struct {
@@ -10,7 +11,7 @@ type value struct {
 	bytes  []byte
 }
 
-// parse reads a message as far as it is one.
+// parse decodes a message, stopping at the first malformed field.
 func parse(message []byte) fields {
 	m := fields{}
 	for len(message) > 0 {

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Where a published message stands, in the words of a status.
+// Message states, as reported by MESSAGE_STATUS.
 const (
 	delayed    = "delayed"
 	waiting    = "waiting"
@@ -34,7 +34,7 @@ type stored struct {
 	last        Handled // the last attempt that has ended
 	// The message that waits for this part; nil: none.
 	partOf *stored
-	// For the parts that this message waits for, by their index: whether each was acknowledged, once it has ended.
+	// Whether each finished part was acknowledged, by index.
 	ended          map[int]bool
 	requireSuccess bool
 }
@@ -42,8 +42,9 @@ type stored struct {
 // isUnmet reports whether the message requires all of its parts to succeed, and one has failed.
 func (s *stored) isUnmet() bool { return s.requireSuccess && s.message().Parts.Failed > 0 }
 
-// Forward has the consumers of these queues get what is published there, also what waits already. A message has up to 5 attempts without a pause, and
-// a snoozed one stays snoozed. These messages get a status and a result, and end as parts. The first consumer of a queue gets them all.
+// Forward delivers messages published to the given queues, including those already waiting, to each
+// queue's first consumer. A message gets up to 5 attempts without backoff, and a snoozed message is
+// never redelivered. Status, results and fan-in work for forwarded messages.
 func (b *Broker) Forward(queues ...string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -51,7 +52,7 @@ func (b *Broker) Forward(queues ...string) {
 	b.forward()
 }
 
-// forward hands out the messages that wait and have a consumer. Under the lock.
+// forward hands out the messages that wait and have a consumer. The caller must hold the lock.
 func (b *Broker) forward() {
 	for _, queue := range b.forwarded {
 		to := b.find(queue, "", false)
@@ -90,7 +91,8 @@ func (s *stored) message() Message {
 	return m
 }
 
-// settled: an attempt has ended. After the last part of a set, the message that follows it is due.
+// settled records the outcome of an attempt. The last part of a set makes its follow-up message
+// due.
 func (s *stored) settled(handled Handled) {
 	s.holder, s.last = nil, handled
 	switch {
@@ -116,7 +118,7 @@ func (s *stored) settled(handled Handled) {
 	}
 }
 
-// newest is the last message of the queue that is such; nil: there is none. Under the lock.
+// newest returns the queue's last matching message, or nil. The caller must hold the lock.
 func (b *Broker) newest(queue string, is func(*stored) bool) *stored {
 	for _, s := range slices.Backward(b.stored) {
 		if s.Queue == queue && is(s) {
@@ -126,7 +128,8 @@ func (b *Broker) newest(queue string, is func(*stored) bool) *stored {
 	return nil
 }
 
-// holderOf is the delayed message of the queue that has this delay key or this id; nil: there is none. Under the lock.
+// holderOf returns the delayed message with the given delay key or ID, or nil. The caller must hold
+// the lock.
 func (b *Broker) holderOf(queue, delayKey, id string) *stored {
 	if delayKey == "" && id == "" {
 		return nil
@@ -136,7 +139,7 @@ func (b *Broker) holderOf(queue, delayKey, id string) *stored {
 	})
 }
 
-// remove takes that message out, and reports whether there was one. Under the lock.
+// remove removes a delayed message and reports whether it existed. The caller must hold the lock.
 func (b *Broker) remove(queue, delayKey, id string) bool {
 	s := b.holderOf(queue, delayKey, id)
 	if s != nil {
@@ -145,7 +148,8 @@ func (b *Broker) remove(queue, delayKey, id string) bool {
 	return s != nil
 }
 
-// original is the message that makes a publish a duplicate: by its unique key, or because it waits for the same parts. Under the lock.
+// original is the message that makes a publish a duplicate: by its unique key, or because it waits
+// for the same parts. The caller must hold the lock.
 func (b *Broker) original(p *Published) *stored {
 	if p.UniqueKey != "" {
 		return b.newest(p.Queue, func(s *stored) bool { return s.UniqueKey == p.UniqueKey && s.state == waiting && s.attempt == 1 })
@@ -156,7 +160,7 @@ func (b *Broker) original(p *Published) *stored {
 	return nil
 }
 
-// store takes a PublishItem and gives its PublishResult. Under the lock.
+// store stores a PublishItem and returns its PublishResult. The caller must hold the lock.
 func (b *Broker) store(queue string, item fields) []byte {
 	if refused := brokenRules(queue, item.bytes(1)); refused != nil {
 		return refused
@@ -214,7 +218,7 @@ func publishedOf(queue string, item fields) Published {
 	return p
 }
 
-// onStatus answers MESSAGE_STATUS. Under the lock.
+// onStatus answers MESSAGE_STATUS. The caller must hold the lock.
 func (c *connection) onStatus(request uint32, m fields) {
 	s := cmp.Or(c.broker.newest(m.text(1), func(s *stored) bool { return string(s.id) == m.text(2) }), &stored{state: removed})
 	waits, reason := m.number(4) != 0, "max-deliveries"

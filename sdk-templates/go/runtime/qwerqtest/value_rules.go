@@ -1,4 +1,5 @@
-// Value rules, which the Broker checks if the program's code was generated with `with = ["validate"]`.
+// Value rules, which the Broker checks if the program's code was generated with `with =
+// ["validate"]`.
 
 package qwerqtest
 
@@ -8,7 +9,7 @@ import (
 	qwerq "github.com/jonas/qwer-q/sdk-templates/go/runtime"
 )
 
-// brokenRules is the result of a publish whose payload breaks a value rule of its queue; nil: it breaks none.
+// brokenRules returns a failed PublishResult if the payload violates a value rule, or else nil.
 func brokenRules(queue string, payload []byte) []byte {
 	var broken *qwerq.Error
 	if !errors.As(qwerq.CheckPayload(queue, payload), &broken) {
@@ -25,6 +26,6 @@ func brokenRules(queue string, payload []byte) []byte {
 func (b *Broker) checkBody(queue string, payload []byte) {
 	b.t.Helper()
 	if err := qwerq.CheckPayload(queue, payload); err != nil {
-		b.t.Fatalf("qwerqtest: %v; to deliver it all the same, give its bytes as Payload", err)
+		b.t.Fatalf("qwerqtest: %v; to deliver it anyway, pass its bytes as Payload", err)
 	}
 }
