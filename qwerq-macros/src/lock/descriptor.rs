@@ -1,13 +1,16 @@
-//! Descriptor files to [`schema`](super::schema): FileDescriptorProto, field by field.
+//! Converts protobuf descriptors to the types in [`schema`](super::schema).
 //!
-//! Field numbers are those of google/protobuf/descriptor.proto. Editions come as they were
-//! uploaded, so their features are followed down from the file to each field.
-//! `qwerq_contracts::editions` owns that knowledge; the macros repeat the part that types need,
-//! because they stay fast to compile without another crate. Source info and options that no Rust
-//! type shows are passed over.
+//! Edition features are inherited from the file down to each field. This repeats the part of
+//! `qwerq_contracts::editions` that affects Rust types, because that crate is too large a
+//! dependency for the macros.
 
+use prost::Message as _;
+
+use super::descriptor_proto::{
+    DescriptorProto, EnumDescriptorProto, FeatureSet, FieldDescriptorProto, FileDescriptorProto,
+    FileDescriptorSet, OneofDescriptorProto,
+};
 use super::schema::{Cardinality, Enum, Field, FieldType, File, Message, Scalar};
-use super::wire::{Fields, Malformed};
 
 const LABEL_REQUIRED: i32 = 2;
 const LABEL_REPEATED: i32 = 3;
@@ -16,302 +19,173 @@ const TYPE_GROUP: i32 = 10;
 const TYPE_MESSAGE: i32 = 11;
 const TYPE_ENUM: i32 = 14;
 
-/// The files of a FileDescriptorSet, each as its bytes.
-pub(crate) fn split(set: &[u8]) -> Result<Vec<&[u8]>, Malformed> {
-    let mut files = Vec::new();
-    for field in Fields::of(set) {
-        if let (1, file) = field? {
-            files.push(file.bytes()?);
-        }
-    }
-    Ok(files)
+const EDITION_PROTO2: i32 = 998;
+const EDITION_PROTO3: i32 = 999;
+
+const PRESENCE_IMPLICIT: i32 = 2;
+const PRESENCE_LEGACY_REQUIRED: i32 = 3;
+const REPEATED_EXPANDED: i32 = 2;
+const MESSAGE_DELIMITED: i32 = 2;
+
+/// The input is not a valid descriptor set.
+#[derive(Debug)]
+pub(super) struct Malformed;
+
+/// Decodes a `FileDescriptorSet`, and returns the name and types of each file in order.
+pub(super) fn decode(bytes: &[u8]) -> Result<Vec<(String, File)>, Malformed> {
+    let set = FileDescriptorSet::decode(bytes).map_err(|_| Malformed)?;
+    set.file.into_iter().map(FileDescriptorProto::resolve).collect()
 }
 
-/// The name of a file.
-pub(crate) fn file_name(bytes: &[u8]) -> Result<String, Malformed> {
-    let mut name = String::new();
-    for field in Fields::of(bytes) {
-        if let (1, value) = field? {
-            name = value.text()?;
-        }
-    }
-    Ok(name)
-}
-
-/// A file with all its types.
-pub(crate) fn file(bytes: &[u8]) -> Result<File, Malformed> {
-    let mut raw = RawFile::default();
-    for field in Fields::of(bytes) {
-        match field? {
-            (2, value) => raw.package = value.text()?,
-            (4, value) => raw.messages.push(RawMessage::decode(value.bytes()?)?),
-            (5, value) => raw.enums.push(RawEnum::decode(value.bytes()?)?),
-            (8, value) => raw.features = features_in(value.bytes()?, 50)?,
-            (12, value) => raw.syntax = value.text()?,
-            (14, value) => raw.edition = value.int32()?,
-            _ => {}
-        }
-    }
-    let mut file = File::default();
-    let features = Features::of_syntax(&raw.syntax, raw.edition).with(raw.features);
-    for message in raw.messages {
-        message.resolve(&raw.package, features, &mut file)?;
-    }
-    file.enums.extend(raw.enums.into_iter().map(|own| own.resolve(&raw.package)));
-    Ok(file)
-}
-
-/// `google.protobuf.FeatureSet`, as far as it changes types; `None` in an element: as around it.
-#[derive(Debug, Clone, Copy, Default)]
-struct Features {
-    presence: Option<Presence>,
-    packed: Option<bool>,
-    delimited: Option<bool>,
-}
-
-#[derive(Debug, Clone, Copy)]
-enum Presence {
-    Explicit,
-    Implicit,
-    Required,
-}
-
-impl Features {
-    /// What a file without features of its own has. Editions 998 and 999 stand for proto2 and
-    /// proto3.
-    fn of_syntax(syntax: &str, edition: i32) -> Features {
-        let proto3 = syntax == "proto3" || (syntax == "editions" && edition == 999);
-        let proto2 = !proto3 && (syntax != "editions" || edition == 998);
-        let presence = if proto3 { Presence::Implicit } else { Presence::Explicit };
-        Features { presence: Some(presence), packed: Some(!proto2), delimited: Some(false) }
-    }
-
-    fn with(self, own: Features) -> Features {
-        Features {
-            presence: own.presence.or(self.presence),
-            packed: own.packed.or(self.packed),
-            delimited: own.delimited.or(self.delimited),
+impl FeatureSet {
+    /// Returns the features in which a syntax or edition differs from edition 2023.
+    fn of_syntax(syntax: &str, edition: i32) -> FeatureSet {
+        let proto3 = syntax == "proto3" || (syntax == "editions" && edition == EDITION_PROTO3);
+        let proto2 = !proto3 && (syntax != "editions" || edition == EDITION_PROTO2);
+        FeatureSet {
+            field_presence: proto3.then_some(PRESENCE_IMPLICIT),
+            repeated_field_encoding: proto2.then_some(REPEATED_EXPANDED),
+            message_encoding: None,
         }
     }
 
-    fn decode(bytes: &[u8]) -> Result<Features, Malformed> {
-        let mut features = Features::default();
-        for field in Fields::of(bytes) {
-            match field? {
-                (1, value) => {
-                    features.presence = match value.int32()? {
-                        2 => Some(Presence::Implicit),
-                        3 => Some(Presence::Required),
-                        _ => Some(Presence::Explicit),
-                    }
-                }
-                (3, value) => features.packed = Some(value.int32()? != 2),
-                (5, value) => features.delimited = Some(value.int32()? == 2),
-                _ => {}
-            }
+    fn with(self, overrides: FeatureSet) -> FeatureSet {
+        FeatureSet {
+            field_presence: overrides.field_presence.or(self.field_presence),
+            repeated_field_encoding: overrides
+                .repeated_field_encoding
+                .or(self.repeated_field_encoding),
+            message_encoding: overrides.message_encoding.or(self.message_encoding),
         }
-        Ok(features)
+    }
+}
+
+impl FileDescriptorProto {
+    fn resolve(self) -> Result<(String, File), Malformed> {
+        let features =
+            FeatureSet::of_syntax(&self.syntax, self.edition).with(self.options.features);
+
+        let mut file = File::default();
+        for message in self.message_type {
+            message.resolve(&self.package, features, &mut file)?;
+        }
+        file.enums.extend(self.enum_type.into_iter().map(|item| item.resolve(&self.package)));
+        Ok((self.name, file))
     }
 }
 
-/// The features in an options message, which hold another number in each kind of options.
-fn features_in(options: &[u8], number: u32) -> Result<Features, Malformed> {
-    let mut features = Features::default();
-    for field in Fields::of(options) {
-        match field? {
-            (found, value) if found == number => {
-                features = features.with(Features::decode(value.bytes()?)?)
-            }
-            _ => {}
-        }
-    }
-    Ok(features)
-}
+impl DescriptorProto {
+    /// Adds this message and its nested types to `file`.
+    fn resolve(self, scope: &str, inherited: FeatureSet, file: &mut File) -> Result<(), Malformed> {
+        let name = full_name(scope, &self.name);
+        let features = inherited.with(self.options.features);
 
-#[derive(Debug, Default)]
-struct RawFile {
-    package: String,
-    syntax: String,
-    edition: i32,
-    features: Features,
-    messages: Vec<RawMessage>,
-    enums: Vec<RawEnum>,
-}
-
-#[derive(Debug, Default)]
-struct RawMessage {
-    name: String,
-    fields: Vec<RawField>,
-    nested: Vec<RawMessage>,
-    enums: Vec<RawEnum>,
-    oneofs: Vec<(String, Features)>,
-    is_map_entry: bool,
-    features: Features,
-}
-
-#[derive(Debug, Default)]
-struct RawField {
-    name: String,
-    number: i32,
-    label: i32,
-    kind: i32,
-    type_name: String,
-    default: Option<String>,
-    oneof: Option<usize>,
-    proto3_optional: bool,
-    packed: Option<bool>,
-    features: Features,
-}
-
-#[derive(Debug, Default)]
-struct RawEnum {
-    name: String,
-    values: Vec<(String, i32)>,
-}
-
-impl RawMessage {
-    fn decode(bytes: &[u8]) -> Result<RawMessage, Malformed> {
-        let mut message = RawMessage::default();
-        for field in Fields::of(bytes) {
-            match field? {
-                (1, value) => message.name = value.text()?,
-                (2, value) => message.fields.push(RawField::decode(value.bytes()?)?),
-                (3, value) => message.nested.push(RawMessage::decode(value.bytes()?)?),
-                (4, value) => message.enums.push(RawEnum::decode(value.bytes()?)?),
-                (7, value) => {
-                    let options = value.bytes()?;
-                    message.features = features_in(options, 12)?;
-                    for option in Fields::of(options) {
-                        if let (7, value) = option? {
-                            message.is_map_entry = value.bool()?;
-                        }
-                    }
-                }
-                (8, value) => message.oneofs.push(oneof(value.bytes()?)?),
-                _ => {}
-            }
-        }
-        Ok(message)
-    }
-
-    /// Puts the message and all that is nested in it into `file`.
-    fn resolve(self, scope: &str, around: Features, file: &mut File) -> Result<(), Malformed> {
-        let name = joined(scope, &self.name);
-        let around = around.with(self.features);
         let mut maps = Vec::new();
-        for nested in self.nested {
-            if nested.is_map_entry {
-                maps.push((joined(&name, &nested.name), nested));
+        for nested in self.nested_type {
+            if nested.options.map_entry {
+                maps.push((full_name(&name, &nested.name), nested));
             } else {
-                nested.resolve(&name, around, file)?;
+                nested.resolve(&name, features, file)?;
             }
         }
-        let mut fields = Vec::with_capacity(self.fields.len());
-        for field in &self.fields {
-            fields.push(field.resolve(&self.oneofs, &maps, around)?);
-        }
-        let is_real = |at: &usize| {
-            self.fields.iter().any(|field| field.oneof == Some(*at) && !field.proto3_optional)
-        };
-        let oneofs = self
-            .oneofs
+
+        let fields = self
+            .field
             .iter()
-            .enumerate()
-            .filter(|(at, _)| is_real(at))
-            .map(|(_, (name, _))| name.clone())
+            .map(|field| field.resolve(&self.oneof_decl, &maps, features))
+            .collect::<Result<Vec<_>, _>>()?;
+        // The synthetic oneofs of proto3 `optional` fields have no members at this point.
+        let oneofs = self
+            .oneof_decl
+            .into_iter()
+            .map(|oneof| oneof.name)
+            .filter(|name| fields.iter().any(|field| field.oneof.as_ref() == Some(name)))
             .collect();
-        file.enums.extend(self.enums.into_iter().map(|own| own.resolve(&name)));
+
+        file.enums.extend(self.enum_type.into_iter().map(|item| item.resolve(&name)));
         file.messages.push(Message { name, fields, oneofs });
         Ok(())
     }
+
+    /// Returns the map type that this map entry describes.
+    fn map_kind(&self) -> Result<FieldType, Malformed> {
+        let type_of = |number| {
+            let field = self.field.iter().find(|field| field.number == number).ok_or(Malformed)?;
+            field.kind(FeatureSet::default())
+        };
+        match (type_of(1)?, type_of(2)?) {
+            (FieldType::Scalar(key), value) => Ok(FieldType::Map(key, Box::new(value))),
+            _ => Err(Malformed),
+        }
+    }
 }
 
-impl RawField {
-    fn decode(bytes: &[u8]) -> Result<RawField, Malformed> {
-        let mut raw = RawField::default();
-        for field in Fields::of(bytes) {
-            match field? {
-                (1, value) => raw.name = value.text()?,
-                (3, value) => raw.number = value.int32()?,
-                (4, value) => raw.label = value.int32()?,
-                (5, value) => raw.kind = value.int32()?,
-                (6, value) => raw.type_name = value.text()?,
-                (7, value) => raw.default = Some(value.text()?),
-                (8, value) => {
-                    let options = value.bytes()?;
-                    raw.features = features_in(options, 21)?;
-                    for option in Fields::of(options) {
-                        if let (2, value) = option? {
-                            raw.packed = Some(value.bool()?);
-                        }
-                    }
-                }
-                (9, value) => {
-                    raw.oneof = Some(usize::try_from(value.int32()?).map_err(|_| Malformed)?)
-                }
-                (17, value) => raw.proto3_optional = value.bool()?,
-                _ => {}
-            }
-        }
-        Ok(raw)
-    }
-
+impl FieldDescriptorProto {
     fn resolve(
         &self,
-        oneofs: &[(String, Features)],
-        maps: &[(String, RawMessage)],
-        around: Features,
+        oneofs: &[OneofDescriptorProto],
+        maps: &[(String, DescriptorProto)],
+        inherited: FeatureSet,
     ) -> Result<Field, Malformed> {
-        let oneof = match self.oneof {
-            Some(at) if !self.proto3_optional => Some(oneofs.get(at).ok_or(Malformed)?),
+        let oneof = match self.oneof_index {
+            Some(index) if !self.proto3_optional => {
+                let index = usize::try_from(index).map_err(|_| Malformed)?;
+                Some(oneofs.get(index).ok_or(Malformed)?)
+            }
             _ => None,
         };
-        let features = around
-            .with(oneof.map_or(Features::default(), |(_, features)| *features))
-            .with(self.features);
+        let features = inherited
+            .with(oneof.map(|oneof| oneof.options.features).unwrap_or_default())
+            .with(self.options.features);
+
         let type_name = self.type_name.strip_prefix('.').unwrap_or(&self.type_name);
         let entry = maps.iter().find(|(name, _)| name == type_name).map(|(_, entry)| entry);
         let kind = match entry {
-            // Maps keep their own encoding, whatever the features say.
+            // Features do not affect how maps are encoded.
             Some(entry) => entry.map_kind()?,
             None => self.kind(features)?,
         };
-        let cardinality = match (self.label, features.presence) {
+        let cardinality = match (self.label, features.field_presence) {
             (LABEL_REPEATED, _) => Cardinality::Repeated,
             (LABEL_REQUIRED, _) => Cardinality::Required,
             _ if oneof.is_some() || self.proto3_optional => Cardinality::Optional,
-            (_, Some(Presence::Required)) => Cardinality::Required,
-            (_, Some(Presence::Implicit))
+            (_, Some(PRESENCE_LEGACY_REQUIRED)) => Cardinality::Required,
+            (_, Some(PRESENCE_IMPLICIT))
                 if !matches!(kind, FieldType::Message(_) | FieldType::Group(_)) =>
             {
                 Cardinality::Implicit
             }
             _ => Cardinality::Optional,
         };
+
         let can_be_packed = match &kind {
             FieldType::Scalar(scalar) => scalar.is_numeric(),
             FieldType::Enum(_) => true,
             FieldType::Message(_) | FieldType::Group(_) | FieldType::Map(..) => false,
         };
+        let packed_by_default = features.repeated_field_encoding != Some(REPEATED_EXPANDED);
         let packed = cardinality == Cardinality::Repeated
             && can_be_packed
-            && self.packed.or(features.packed).unwrap_or_default();
+            && self.options.packed.unwrap_or(packed_by_default);
+
         Ok(Field {
             name: self.name.clone(),
             number: u32::try_from(self.number).map_err(|_| Malformed)?,
             cardinality,
             kind,
-            oneof: oneof.map(|(name, _)| name.clone()),
+            oneof: oneof.map(|oneof| oneof.name.clone()),
             packed,
-            default: self.default.clone(),
+            default: self.default_value.clone(),
         })
     }
 
-    fn kind(&self, features: Features) -> Result<FieldType, Malformed> {
+    fn kind(&self, features: FeatureSet) -> Result<FieldType, Malformed> {
         let name = || self.type_name.strip_prefix('.').unwrap_or(&self.type_name).to_owned();
-        Ok(match self.kind {
+        Ok(match self.r#type {
             TYPE_GROUP => FieldType::Group(name()),
-            TYPE_MESSAGE if features.delimited == Some(true) => FieldType::Group(name()),
+            TYPE_MESSAGE if features.message_encoding == Some(MESSAGE_DELIMITED) => {
+                FieldType::Group(name())
+            }
             TYPE_MESSAGE => FieldType::Message(name()),
             TYPE_ENUM => FieldType::Enum(name()),
             scalar => FieldType::Scalar(scalar_of(scalar).ok_or(Malformed)?),
@@ -319,65 +193,14 @@ impl RawField {
     }
 }
 
-impl RawMessage {
-    /// The map that an entry stands for.
-    fn map_kind(&self) -> Result<FieldType, Malformed> {
-        let part = |number| {
-            self.fields
-                .iter()
-                .find(|field| field.number == number)
-                .ok_or(Malformed)?
-                .kind(Features::default())
-        };
-        match (part(1)?, part(2)?) {
-            (FieldType::Scalar(key), value) => Ok(FieldType::Map(key, Box::new(value))),
-            _ => Err(Malformed),
-        }
-    }
-}
-
-impl RawEnum {
-    fn decode(bytes: &[u8]) -> Result<RawEnum, Malformed> {
-        let mut raw = RawEnum::default();
-        for field in Fields::of(bytes) {
-            match field? {
-                (1, value) => raw.name = value.text()?,
-                (2, value) => {
-                    let (mut name, mut number) = (String::new(), 0);
-                    for field in Fields::of(value.bytes()?) {
-                        match field? {
-                            (1, value) => name = value.text()?,
-                            (2, value) => number = value.int32()?,
-                            _ => {}
-                        }
-                    }
-                    raw.values.push((name, number));
-                }
-                _ => {}
-            }
-        }
-        Ok(raw)
-    }
-
+impl EnumDescriptorProto {
     fn resolve(self, scope: &str) -> Enum {
-        Enum { name: joined(scope, &self.name), values: self.values }
+        let values = self.value.into_iter().map(|value| (value.name, value.number)).collect();
+        Enum { name: full_name(scope, &self.name), values }
     }
 }
 
-/// A oneof's name and features.
-fn oneof(bytes: &[u8]) -> Result<(String, Features), Malformed> {
-    let (mut name, mut features) = (String::new(), Features::default());
-    for field in Fields::of(bytes) {
-        match field? {
-            (1, value) => name = value.text()?,
-            (2, value) => features = features_in(value.bytes()?, 1)?,
-            _ => {}
-        }
-    }
-    Ok((name, features))
-}
-
-fn joined(scope: &str, name: &str) -> String {
+fn full_name(scope: &str, name: &str) -> String {
     if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") }
 }
 

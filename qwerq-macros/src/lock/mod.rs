@@ -7,10 +7,9 @@
 //! contract says of its types.
 
 mod descriptor;
+mod descriptor_proto;
 pub(crate) mod schema;
-mod sha256;
 mod text;
-mod wire;
 
 use std::{
     env, fs, io,
@@ -21,6 +20,7 @@ use std::{
 
 use proc_macro2::{Literal, Span, TokenStream};
 use quote::quote;
+use sha2::{Digest, Sha256};
 use syn::LitStr;
 
 use self::schema::{Enum, File, Message};
@@ -196,19 +196,18 @@ impl Lock {
             }
             Err(error) => return Err(unreadable(error)),
         };
-        if sha256::hex(&bytes) != text.sha256 {
+        if sha256_hex(&bytes) != text.sha256 {
             return Err(broken(format!(
                 "{DESCRIPTORS} is not the one that it was written with; both files are committed \
                  together"
             )));
         }
         let no_descriptors = |_| broken(format!("{DESCRIPTORS} holds no descriptors"));
-        let raw = descriptor::split(&bytes).map_err(no_descriptors)?;
-        let mut keys: Vec<String> = Vec::with_capacity(raw.len());
-        let mut files = Vec::with_capacity(raw.len());
-        for file in raw {
+        let decoded = descriptor::decode(&bytes).map_err(no_descriptors)?;
+        let mut keys: Vec<String> = Vec::with_capacity(decoded.len());
+        let mut files = Vec::with_capacity(decoded.len());
+        for (name, file) in decoded {
             // The second content of one name is `name~2`.
-            let name = descriptor::file_name(file).map_err(no_descriptors)?;
             let mut numbered =
                 std::iter::once(name.clone()).chain((2..).map(|number| format!("{name}~{number}")));
             keys.push(
@@ -216,7 +215,7 @@ impl Lock {
                     .find(|key| !keys.contains(key))
                     .expect("there are more numbers than files"),
             );
-            files.push(descriptor::file(file).map_err(no_descriptors)?);
+            files.push(file);
         }
         let contracts = text.contracts.into_iter().map(|locked| {
             let file = |name: &String| {
@@ -281,6 +280,10 @@ impl Place {
     fn descriptors(&self) -> PathBuf {
         self.path.with_file_name(DESCRIPTORS)
     }
+}
+
+fn sha256_hex(bytes: &[u8]) -> String {
+    Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn tracked(path: &Path) -> TokenStream {

@@ -1,5 +1,8 @@
-//! What macros read is what `qwer-q gen` wrote, and damage is told with its cure.
+//! Tests of reading lock files written by `qwer-q gen`, both intact and damaged.
 
+use prost::Message as _;
+
+use super::descriptor_proto::{DescriptorProto, FileDescriptorSet};
 use super::schema::Message;
 use super::*;
 use crate::definition::Definition;
@@ -100,12 +103,8 @@ fn types_are_read_as_an_edition_says_them() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../codegen/tests/golden/edition/in/edition.binpb");
     let bytes = fs::read(path).unwrap();
-    let files: Vec<File> = descriptor::split(&bytes)
-        .unwrap()
-        .into_iter()
-        .map(|file| descriptor::file(file).unwrap())
-        .collect();
-    let mut messages = files.iter().flat_map(|file| &file.messages);
+    let files = descriptor::decode(&bytes).unwrap();
+    let mut messages = files.iter().flat_map(|(_, file)| &file.messages);
     assert_eq!(
         shown(messages.find(|message| message.name == "edition.v1.Features").unwrap()),
         [
@@ -235,25 +234,18 @@ fn a_lock_is_read_again_when_it_has_changed() {
 fn two_texts_of_one_file_are_told_apart() {
     let folder = tempfile::tempdir().unwrap();
     let bytes = fs::read(fixture().join(DESCRIPTORS)).unwrap();
-    let files = descriptor::split(&bytes).unwrap();
-    let order = files
-        .iter()
-        .find(|file| descriptor::file_name(file) == Ok("shop/v1/order.proto".to_owned()))
-        .unwrap();
+    let mut files = FileDescriptorSet::decode(&*bytes).unwrap().file;
+    files.retain(|file| file.name == "shop/v1/order.proto");
     // The same file with another message `Line`, which has no fields.
-    let second = [*order, b"\x22\x06\x0a\x04Line"].concat();
-    let length = [
-        u8::try_from(second.len() & 0x7f).unwrap() | 0x80,
-        u8::try_from(second.len() >> 7).unwrap(),
-    ];
-    let set = [&bytes[..], b"\x0a", &length, &second].concat();
+    files[0].message_type.push(DescriptorProto { name: "Line".to_owned(), ..Default::default() });
+    let set = [bytes.clone(), FileDescriptorSet { file: files }.encode_to_vec()].concat();
     let text = fs::read_to_string(fixture().join(LOCK)).unwrap();
     let (before, paid) = text.split_once("queue = \"orders.paid\"").unwrap();
     let text = format!(
         "{before}queue = \"orders.paid\"{}",
         paid.replacen("/order.proto", "/order.proto~2", 1)
     );
-    fs::write(folder.path().join(LOCK), text.replace(&sha256::hex(&bytes), &sha256::hex(&set)))
+    fs::write(folder.path().join(LOCK), text.replace(&sha256_hex(&bytes), &sha256_hex(&set)))
         .unwrap();
     fs::write(folder.path().join(DESCRIPTORS), set).unwrap();
 
@@ -276,4 +268,28 @@ fn two_texts_of_one_file_are_told_apart() {
         "{ambiguous}"
     );
     assert_eq!(named("shop.v1.Line", Some(&lit("orders.created"))), "shop.v1.Line v4");
+}
+
+#[test]
+fn the_hash_is_lowercase_hex_with_leading_zeros() {
+    assert_eq!(
+        sha256_hex(b"abc"),
+        "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
+    );
+}
+
+#[test]
+fn malformed_descriptors_are_rejected() {
+    let bytes = fs::read(fixture().join(DESCRIPTORS)).unwrap();
+    for malformed in [&bytes[..1], &bytes[..bytes.len() - 1], &[0x0b], &[0xff; 11]] {
+        assert!(descriptor::decode(malformed).is_err(), "{malformed:?}");
+    }
+}
+
+#[test]
+fn a_negative_enum_value_keeps_its_sign() {
+    // One file with one enum, whose only value is -1.
+    let set = b"\x0a\x0f\x2a\x0d\x12\x0b\x10\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01";
+    let (_, file) = descriptor::decode(set).unwrap().remove(0);
+    assert_eq!(file.enums[0].values, [(String::new(), -1)]);
 }

@@ -1,30 +1,29 @@
-//! The text of `qwerq.lock`: the part of TOML that `qwer-q gen` writes, and nothing more.
+//! Parses `qwerq.lock`.
 //!
-//! A general TOML reader would cost everybody who compiles a macro more than this file. What is
-//! read here and written there is held together by tests on locks that `qwer-q gen` made. What the
-//! names in a lock stand for is in `lock`.
+//! This uses the document API of `toml`, so that users of the macros need not compile serde.
 
-use std::collections::BTreeMap;
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
 
-/// The format that is read.
+/// The supported lock file format.
 const FORMAT: &str = "1";
 
-/// A lock as it stands in the file.
+/// The contents of a lock file.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Text {
-    /// The name of the descriptor file, which lies beside the lock.
+pub(crate) struct LockFile {
+    /// The name of the descriptor file, which is in the same directory.
     pub(crate) descriptors: String,
-    /// Its SHA-256.
+    /// The descriptor file's SHA-256 hash, in hex.
     pub(crate) sha256: String,
-    /// The contracts in their order.
-    pub(crate) contracts: Vec<Locked>,
-    /// The declared groups, each behind its queue.
+    /// The contracts in file order.
+    pub(crate) contracts: Vec<ContractEntry>,
+    /// The declared groups, as `(queue, group)` pairs.
     pub(crate) groups: Vec<(String, String)>,
 }
 
 /// One `[[contract]]`.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Locked {
+pub(crate) struct ContractEntry {
     pub(crate) queue: String,
     pub(crate) version: u32,
     pub(crate) message_type: String,
@@ -34,30 +33,14 @@ pub(crate) struct Locked {
     pub(crate) files: Vec<String>,
 }
 
-/// A value and the line that it begins in.
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Value {
-    Number(String),
-    Text(String),
-    List(Vec<String>),
-}
-
-/// The keys of one table.
-#[derive(Debug, Default)]
-struct Table {
-    /// Its first line, for errors about what it lacks.
-    line: usize,
-    keys: BTreeMap<String, (usize, Value)>,
-}
-
-/// Reads a lock.
+/// Parses a lock file.
 ///
 /// # Errors
-/// What is wrong and in which line, to be followed by what to do about it.
-pub(crate) fn read(text: &str) -> Result<Text, String> {
+/// Returns a description of the problem, with a line number where there is one.
+pub(crate) fn read(text: &str) -> Result<LockFile, String> {
     // Some editors put a byte order mark in front.
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    // Before anything else: a newer format may be nothing that the lines below understand.
+    // Check the format first, because a newer one might not even parse.
     match text.lines().find_map(|line| line.trim().strip_prefix("format = ")) {
         Some(FORMAT) => {}
         Some(other) => {
@@ -66,193 +49,129 @@ pub(crate) fn read(text: &str) -> Result<Text, String> {
                  version everywhere"
             ));
         }
-        None => return Err("says no format, so it is no lock of `qwer-q gen`".to_owned()),
+        None => return Err("has no `format` key, so it was not written by `qwer-q gen`".to_owned()),
     }
-    let (mut top, mut descriptors, mut contracts) = tables(text)?;
-    top.number("format")?;
-    top.text("runtime")?;
-    top.finish("the top")?;
-    let lock = Text {
-        descriptors: descriptors.text("file")?,
-        sha256: descriptors.text("sha256")?,
-        contracts: contracts.iter_mut().map(Table::contract).collect::<Result<_, _>>()?,
+
+    let document = DeTable::parse(text).map_err(|error| {
+        let offset = error.span().map_or(0, |span| span.start);
+        error_at(text, offset, &format!("invalid TOML: {}", error.message()))
+    })?;
+    let mut root = Table { source: text, offset: 0, entries: document.into_inner() };
+    root.number("format")?;
+    root.string("runtime")?;
+    let mut descriptors = root.take("descriptors", "a table", |value| Table::new(text, value))?;
+    let contracts = root.optional("contract", Table::tables)?.unwrap_or_default();
+    root.finish("the top-level table")?;
+
+    let lock = LockFile {
+        descriptors: descriptors.string("file")?,
+        sha256: descriptors.string("sha256")?,
+        contracts: contracts.into_iter().map(contract).collect::<Result<_, _>>()?,
         groups: text.lines().filter_map(group).collect(),
     };
     descriptors.finish("[descriptors]")?;
     Ok(lock)
 }
 
-/// Queue and group, if the line declares one. It is a comment, so that older versions skip it. A
-/// comma begins a remark.
+fn contract(mut table: Table<'_>) -> Result<ContractEntry, String> {
+    let queue = table.string("queue")?;
+    let fingerprint = unhex(&table.string("fingerprint")?)
+        .ok_or_else(|| format!("queue {queue}: its fingerprint is not 64 hexadecimal digits"))?;
+
+    let contract = ContractEntry {
+        queue,
+        version: table.number("version")?,
+        message_type: table.string("message_type")?,
+        reply_type: table.optional("reply_type", Table::string)?,
+        result_type: table.optional("result_type", Table::string)?,
+        fingerprint,
+        files: table.strings("files")?,
+    };
+    table.finish("[[contract]]")?;
+    Ok(contract)
+}
+
+/// Parses `# group GROUP of queue QUEUE[, remark]` into `(queue, group)`. Groups are stored as
+/// comments so that older versions ignore them.
 fn group(line: &str) -> Option<(String, String)> {
     let (group, queue) = line.trim().strip_prefix("# group ")?.split_once(" of queue ")?;
     Some((queue.split(',').next()?.to_owned(), group.to_owned()))
 }
 
-/// The top, `[descriptors]`, and every `[[contract]]`.
-fn tables(text: &str) -> Result<(Table, Table, Vec<Table>), String> {
-    let (mut top, mut descriptors, mut contracts) =
-        (Table::default(), Table::default(), Vec::new());
-    let mut lines = text.lines().enumerate().map(|(at, line)| (at + 1, line.trim()));
-    // 0: the top; 1: the descriptors; 2: the last contract.
-    let mut current = 0;
-    while let Some((at, line)) = lines.next() {
-        if line.is_empty() || line.starts_with('#') {
-            continue;
-        }
-        match line {
-            "[descriptors]" => {
-                descriptors.line = at;
-                current = 1;
-                continue;
-            }
-            "[[contract]]" => {
-                contracts.push(Table { line: at, ..Table::default() });
-                current = 2;
-                continue;
-            }
-            _ => {}
-        }
-        let (key, rest) = line
-            .split_once('=')
-            .ok_or_else(|| format!("line {at} is not `key = value`: {line}"))?;
-        let value = match rest.trim() {
-            "[" => {
-                let mut items = Vec::new();
-                loop {
-                    match lines.next() {
-                        Some((_, "]")) => break Value::List(items),
-                        Some((at, line)) => {
-                            let item = line.strip_suffix(',').unwrap_or(line);
-                            items.push(string(item).ok_or_else(|| {
-                                format!("line {at} is no text in quotes: {line}")
-                            })?);
-                        }
-                        None => {
-                            return Err(format!("the list that begins in line {at} has no end"));
-                        }
-                    }
-                }
-            }
-            "[]" => Value::List(Vec::new()),
-            number if !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()) => {
-                Value::Number(number.to_owned())
-            }
-            quoted => Value::Text(string(quoted).ok_or_else(|| {
-                format!("line {at} is neither a number nor text in quotes: {line}")
-            })?),
-        };
-        let table = match current {
-            0 => &mut top,
-            1 => &mut descriptors,
-            _ => contracts.last_mut().expect("its header was read"),
-        };
-        if table.keys.insert(key.trim().to_owned(), (at, value)).is_some() {
-            return Err(format!("line {at} says `{}` twice", key.trim()));
-        }
-    }
-    Ok((top, descriptors, contracts))
+/// A TOML table whose entries are removed as they are read.
+struct Table<'a> {
+    /// The whole file, for line numbers.
+    source: &'a str,
+    /// The byte offset of the table's header.
+    offset: usize,
+    entries: DeTable<'a>,
 }
 
-impl Table {
-    fn contract(&mut self) -> Result<Locked, String> {
-        let queue = self.text("queue")?;
-        let version = self.number("version")?;
-        let digits = self.text("fingerprint")?;
-        let locked = Locked {
-            version: version
-                .parse()
-                .map_err(|_| format!("queue {queue}: {version} is no version"))?,
-            message_type: self.text("message_type")?,
-            reply_type: self
-                .keys
-                .contains_key("reply_type")
-                .then(|| self.text("reply_type"))
-                .transpose()?,
-            result_type: self
-                .keys
-                .contains_key("result_type")
-                .then(|| self.text("result_type"))
-                .transpose()?,
-            fingerprint: unhex(&digits).ok_or_else(|| {
-                format!("queue {queue}: its fingerprint is not 64 hexadecimal digits")
-            })?,
-            files: self.list("files")?,
-            queue,
+impl<'a> Table<'a> {
+    fn new(source: &'a str, value: &Spanned<DeValue<'a>>) -> Option<Self> {
+        let entries = value.get_ref().as_table()?.clone();
+        Some(Table { source, offset: value.span().start, entries })
+    }
+
+    fn string(&mut self, key: &str) -> Result<String, String> {
+        self.take(key, "a string", |value| value.get_ref().as_str().map(str::to_owned))
+    }
+
+    fn number(&mut self, key: &str) -> Result<u32, String> {
+        self.take(key, "an unsigned 32-bit integer", |value| {
+            let integer = value.get_ref().as_integer()?;
+            u32::from_str_radix(integer.as_str(), integer.radix()).ok()
+        })
+    }
+
+    fn strings(&mut self, key: &str) -> Result<Vec<String>, String> {
+        self.take(key, "an array of strings", |value| {
+            let items = value.get_ref().as_array()?;
+            items.iter().map(|item| item.get_ref().as_str().map(str::to_owned)).collect()
+        })
+    }
+
+    fn tables(&mut self, key: &str) -> Result<Vec<Self>, String> {
+        let source = self.source;
+        self.take(key, "an array of tables", |value| {
+            value.get_ref().as_array()?.iter().map(|item| Table::new(source, item)).collect()
+        })
+    }
+
+    fn optional<T>(
+        &mut self,
+        key: &str,
+        read: fn(&mut Self, &str) -> Result<T, String>,
+    ) -> Result<Option<T>, String> {
+        self.entries.contains_key(key).then(|| read(self, key)).transpose()
+    }
+
+    fn take<T>(
+        &mut self,
+        key: &str,
+        expected: &str,
+        convert: impl FnOnce(&Spanned<DeValue<'a>>) -> Option<T>,
+    ) -> Result<T, String> {
+        let Some(value) = self.entries.remove(key) else {
+            return Err(error_at(self.source, self.offset, &format!("missing key `{key}`")));
         };
-        self.finish("[[contract]]")?;
-        Ok(locked)
+        convert(&value).ok_or_else(|| {
+            error_at(self.source, value.span().start, &format!("`{key}` must be {expected}"))
+        })
     }
 
-    fn text(&mut self, key: &str) -> Result<String, String> {
-        match self.take(key)? {
-            (_, Value::Text(text)) => Ok(text),
-            (at, _) => Err(format!("line {at}: `{key}` is not text in quotes")),
-        }
-    }
-
-    fn number(&mut self, key: &str) -> Result<String, String> {
-        match self.take(key)? {
-            (_, Value::Number(number)) => Ok(number),
-            (at, _) => Err(format!("line {at}: `{key}` is no number")),
-        }
-    }
-
-    fn list(&mut self, key: &str) -> Result<Vec<String>, String> {
-        match self.take(key)? {
-            (_, Value::List(list)) => Ok(list),
-            (at, _) => Err(format!("line {at}: `{key}` is no list")),
-        }
-    }
-
-    fn take(&mut self, key: &str) -> Result<(usize, Value), String> {
-        self.keys
-            .remove(key)
-            .ok_or_else(|| format!("line {}: `{key}` is missing below it", self.line.max(1)))
-    }
-
-    /// A key that nobody asked for means something that this version does not know.
-    fn finish(&self, table: &str) -> Result<(), String> {
-        match self.keys.iter().next() {
-            None => Ok(()),
-            Some((key, (at, _))) => Err(format!("line {at}: `{key}` is not known in {table}")),
-        }
+    /// Rejects any key that has not been read.
+    fn finish(self, table: &str) -> Result<(), String> {
+        let Some(key) = self.entries.keys().next() else { return Ok(()) };
+        let message = format!("unknown key `{}` in {table}", key.get_ref());
+        Err(error_at(self.source, key.span().start, &message))
     }
 }
 
-/// A TOML string in one line, `"with escapes"` or `'without'`.
-fn string(quoted: &str) -> Option<String> {
-    if let Some(plain) = quoted.strip_prefix('\'') {
-        let plain = plain.strip_suffix('\'')?;
-        return (!plain.contains('\'')).then(|| plain.to_owned());
-    }
-    let mut chars = quoted.strip_prefix('"')?.chars();
-    let mut text = String::new();
-    loop {
-        match chars.next()? {
-            '"' => return chars.next().is_none().then_some(text),
-            '\\' => text.push(match chars.next()? {
-                'b' => '\u{8}',
-                't' => '\t',
-                'n' => '\n',
-                'f' => '\u{c}',
-                'r' => '\r',
-                'u' => code_point(&mut chars, 4)?,
-                'U' => code_point(&mut chars, 8)?,
-                same @ ('"' | '\\') => same,
-                _ => return None,
-            }),
-            other => text.push(other),
-        }
-    }
-}
-
-fn code_point(chars: &mut std::str::Chars<'_>, digits: usize) -> Option<char> {
-    let mut value = 0;
-    for _ in 0..digits {
-        value = value * 16 + chars.next()?.to_digit(16)?;
-    }
-    char::from_u32(value)
+/// Prefixes `message` with the line number of a byte offset in `source`.
+fn error_at(source: &str, offset: usize, message: &str) -> String {
+    let line = 1 + source.bytes().take(offset).filter(|byte| *byte == b'\n').count();
+    format!("line {line}: {message}")
 }
 
 fn unhex(digits: &str) -> Option<[u8; 32]> {
@@ -293,36 +212,32 @@ mod tests {
     fn what_is_wrong_is_said_with_its_line() {
         for (from, to, expected) in [
             ("format = 1", "format = 9", "has format 9, and this version of qwerq reads 1"),
-            ("format = 1", "", "says no format"),
-            ("version = 1", "<<<<<<< HEAD", "line 12 is not `key = value`: <<<<<<< HEAD"),
-            ("version = 1", "version = \"1\"", "line 12: `version` is no number"),
-            ("version = 1", "version = 99999999999", "queue orders: 99999999999 is no version"),
+            ("format = 1", "", "has no `format` key"),
+            ("version = 1", "<<<<<<< HEAD", "line 12: invalid TOML"),
+            (
+                "version = 1",
+                "version = \"1\"",
+                "line 12: `version` must be an unsigned 32-bit integer",
+            ),
+            (
+                "version = 1",
+                "version = 99999999999",
+                "line 12: `version` must be an unsigned 32-bit integer",
+            ),
             (
                 "version = 1",
                 "version = 1\nowner = \"me\"",
-                "line 13: `owner` is not known in [[contract]]",
+                "line 13: unknown key `owner` in [[contract]]",
             ),
-            ("version = 1", "version = 1\nversion = 1", "line 13 says `version` twice"),
-            (
-                "message_type = \"shop.v1.Order\"\n",
-                "",
-                "line 10: `message_type` is missing below it",
-            ),
-            (
-                "\"shop.v1.Order\"",
-                "\"shop.v1.Order",
-                "line 13 is neither a number nor text in quotes",
-            ),
+            ("version = 1", "version = 1\nversion = 1", "line 13: invalid TOML: duplicate key"),
+            ("message_type = \"shop.v1.Order\"\n", "", "line 10: missing key `message_type`"),
+            ("\"shop.v1.Order\"", "\"shop.v1.Order", "line 13: invalid TOML"),
             (
                 "fingerprint = \"8d",
                 "fingerprint = \"zz",
                 "queue orders: its fingerprint is not 64 hexadecimal digits",
             ),
-            (
-                "order.proto\",\n]\n",
-                "order.proto\",\n",
-                "the list that begins in line 15 has no end",
-            ),
+            ("order.proto\",\n]\n", "order.proto\",\n", "line 16: invalid TOML: unclosed array"),
         ] {
             assert!(LOCK.contains(from), "{from}");
             let error = read(&LOCK.replacen(from, to, 1)).unwrap_err();
@@ -347,12 +262,13 @@ mod tests {
             (r#""a""#, Some("a")),
             (r#""\"\\\t\u00e9\U0001F980""#, Some("\"\\\té🦀")),
             (r"'a\b'", Some(r"a\b")),
-            (r#""a" # b"#, None),
+            (r#""a" # b"#, Some("a")),
             (r#""a"#, None),
             (r#""\q""#, None),
             ("a", None),
         ] {
-            assert_eq!(string(quoted).as_deref(), expected, "{quoted}");
+            let lock = read(&LOCK.replace("\"orders\"", quoted)).ok();
+            assert_eq!(lock.as_ref().map(|lock| &*lock.contracts[0].queue), expected, "{quoted}");
         }
     }
 }

@@ -3,6 +3,9 @@
 //! Written with 0, 3, 6 or 9 digits of a second's fraction; read with up to 9, timestamps in any
 //! time zone.
 
+use jiff::SignedDuration;
+use jiff::civil::Date;
+
 use super::error::JsonError;
 
 /// The start of year 1 and the end of year 9999, in seconds since 1970.
@@ -13,6 +16,13 @@ pub(crate) const TIMESTAMP_SECONDS: std::ops::RangeInclusive<i64> =
 pub(crate) const DURATION_SECONDS_MAX: i64 = 315_576_000_000;
 
 pub(crate) const SECONDS_PER_DAY: i64 = 24 * 60 * 60;
+
+const EPOCH: Date = Date::constant(1970, 1, 1);
+
+/// The Gregorian calendar repeats every 400 years. Dates are shifted by whole cycles into jiff's
+/// range, which ends with 9999: east of UTC, the last valid timestamps fall in the year 10000.
+const CYCLE_YEARS: i64 = 400;
+const CYCLE_DAYS: i64 = 146_097;
 
 /// Seconds and nanoseconds, as both messages hold them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -150,31 +160,20 @@ fn fraction(nanos: u32) -> String {
     }
 }
 
-/// Days since 1970 as year, month and day, in the Gregorian calendar for all times. Howard Hinnant,
-/// "chrono-Compatible Low-Level Date Algorithms".
+/// Converts days since 1970 to year, month and day in the proleptic Gregorian calendar.
 pub(crate) fn date(days: i64) -> (i64, i64, i64) {
-    // Years begin in March here, so that the leap day is the last one.
-    let days = days + 719_468;
-    let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year_of_era =
-        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month + 2) / 5 + 1;
-    let (month, next_year) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
-    (era * 400 + year_of_era + next_year, month, day)
+    let offset = SignedDuration::from_secs(days.rem_euclid(CYCLE_DAYS) * SECONDS_PER_DAY);
+    let date = EPOCH.checked_add(offset).expect("the date is between 1970 and 2370");
+    let year = i64::from(date.year()) + days.div_euclid(CYCLE_DAYS) * CYCLE_YEARS;
+    (year, date.month().into(), date.day().into())
 }
 
-/// The reverse of `date`; `None` for a day that the calendar does not have.
+/// Converts a date to days since 1970. Returns `None` if the date does not exist.
 pub(crate) fn days(year: i64, month: i64, day: i64) -> Option<i64> {
-    let (march_year, march_month) =
-        if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let (era, year_of_era) = (march_year.div_euclid(400), march_year.rem_euclid(400));
-    let day_of_year = (153 * march_month + 2) / 5 + day - 1;
-    let days = era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100
-        + day_of_year
-        - 719_468;
-    (date(days) == (year, month, day)).then_some(days)
+    let year_in_cycle = year.rem_euclid(CYCLE_YEARS).try_into().ok()?;
+    let date = Date::new(year_in_cycle, month.try_into().ok()?, day.try_into().ok()?).ok()?;
+    let days = date.duration_since(EPOCH).as_secs() / SECONDS_PER_DAY;
+    Some(days + year.div_euclid(CYCLE_YEARS) * CYCLE_DAYS)
 }
 
 #[cfg(test)]
@@ -228,6 +227,23 @@ mod tests {
         }
         assert!(Time { seconds: 0, nanos: -1 }.timestamp_text().is_err());
         assert!(Time { seconds: i64::MIN, nanos: 0 }.timestamp_text().is_err());
+    }
+
+    #[test]
+    fn the_calendar_covers_every_timestamp_in_every_time_zone() {
+        for (number, (year, month, day)) in [
+            (-719_163, (0, 12, 31)),
+            (-719_162, (1, 1, 1)),
+            (-1, (1969, 12, 31)),
+            (11_016, (2000, 2, 29)),
+            (146_097, (2370, 1, 1)),
+            (2_932_896, (9999, 12, 31)),
+            (2_932_897, (10_000, 1, 1)),
+        ] {
+            assert_eq!(date(number), (year, month, day));
+            assert_eq!(days(year, month, day), Some(number));
+        }
+        assert_eq!(days(1900, 2, 29), None);
     }
 
     #[test]

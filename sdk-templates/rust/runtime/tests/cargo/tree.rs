@@ -31,11 +31,16 @@ fn the_client_brings_no_compiler_of_schemas() {
 }
 
 #[test]
-fn the_macros_need_the_three_crates_that_macros_are_made_of() {
+fn the_macros_have_few_dependencies() {
     let mut direct =
         tree(&["--package", "qwerq-macros", "--edges", "normal,build", "--depth", "1"]);
     direct.sort();
-    assert_eq!(direct, ["proc-macro2", "quote", "qwerq-macros", "syn"]);
+    assert_eq!(direct, ["proc-macro2", "prost", "quote", "qwerq-macros", "sha2", "syn", "toml"]);
+
+    let all = tree(&["--package", "qwerq-macros", "--edges", "normal,build"]);
+    for unneeded in ["const-oid", "serde", "serde_core", "toml_writer"] {
+        assert!(!all.iter().any(|name| name == unneeded), "{unneeded} is in {all:?}");
+    }
 }
 
 #[test]
