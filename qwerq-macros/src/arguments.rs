@@ -1,15 +1,13 @@
-//! What stands in the parentheses of an attribute: a name first, then `key = value` and words, in
-//! any order.
+//! Parses attribute arguments: a name, followed by `key = value` options and flags in any order.
 //!
-//! Each attribute says which keys and words it knows; one that nobody knows is a mistake on its own
-//! token.
+//! Each attribute lists the options it accepts. An unknown option is reported at its own span.
 
 use proc_macro2::Span;
 use syn::parse::{Parse, ParseStream};
 use syn::punctuated::Punctuated;
 use syn::{Ident, LitInt, LitStr, Path, Token};
 
-use crate::mistakes::Mistakes;
+use crate::diagnostics::Diagnostics;
 use crate::suggestion;
 
 /// One argument.
@@ -49,7 +47,7 @@ impl Parse for Argument {
 /// The arguments of one attribute.
 #[derive(Default)]
 pub(crate) struct Arguments {
-    /// The name in front: a queue, a type.
+    /// The positional argument, such as a queue or type name.
     pub(crate) name: Option<LitStr>,
     keyed: Vec<(Ident, LitStr)>,
     paths: Vec<(Ident, Path)>,
@@ -58,31 +56,31 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
-    /// Reads them; `keys`, `paths` and `words` are those that the attribute knows.
+    /// Parses the arguments. `known` lists the accepted string options, path options and flags.
     pub(crate) fn read(
         tokens: proc_macro2::TokenStream,
         known: (&[&str], &[&str], &[&str]),
-        mistakes: &mut Mistakes,
+        errors: &mut Diagnostics,
     ) -> Arguments {
-        Arguments::read_with_numbers(tokens, known, &[], mistakes)
+        Arguments::read_with_numbers(tokens, known, &[], errors)
     }
 
-    /// The same; `numbers` are the keys of numbers.
+    /// Like [`Self::read`], and also accepts the integer options in `numbers`.
     pub(crate) fn read_with_numbers(
         tokens: proc_macro2::TokenStream,
         (keys, paths, words): (&[&str], &[&str], &[&str]),
         numbers: &[&str],
-        mistakes: &mut Mistakes,
+        errors: &mut Diagnostics,
     ) -> Arguments {
         let mut arguments = Arguments::default();
         let parser = Punctuated::<Argument, Token![,]>::parse_terminated;
-        let Some(parsed) = mistakes.keep(syn::parse::Parser::parse2(parser, tokens)) else {
+        let Some(parsed) = errors.keep(syn::parse::Parser::parse2(parser, tokens)) else {
             return arguments;
         };
         for argument in parsed {
             let (key, known) = match &argument {
                 Argument::Text(text) if arguments.name.is_some() => {
-                    mistakes.on(text, "one name is enough");
+                    errors.on(text, "one name is enough");
                     continue;
                 }
                 Argument::Text(_) => {
@@ -118,12 +116,12 @@ impl Arguments {
                     }
                     () => format!("`{name}` is not known here; {}", suggestion::hint(&name, all)),
                 };
-                mistakes.on(key, what);
+                errors.on(key, what);
                 continue;
             }
             let again = arguments.keys().any(|other| *other == *key);
             if again {
-                mistakes.on(key, format!("`{name}` is said twice"));
+                errors.on(key, format!("`{name}` is said twice"));
                 continue;
             }
             match argument {
@@ -137,14 +135,15 @@ impl Arguments {
         arguments
     }
 
-    /// The name in front; without one a mistake, unless there are others that may be why.
+    /// Returns the positional argument. Reports its absence, unless an earlier error may be the
+    /// cause.
     pub(crate) fn required_name(
         &self,
         otherwise: &str,
-        mistakes: &mut Mistakes,
+        errors: &mut Diagnostics,
     ) -> Option<&LitStr> {
-        if self.name.is_none() && mistakes.is_empty() {
-            mistakes.at(Span::call_site(), otherwise);
+        if self.name.is_none() && errors.is_empty() {
+            errors.at(Span::call_site(), otherwise);
         }
         self.name.as_ref()
     }
@@ -160,16 +159,16 @@ impl Arguments {
     }
 
     /// The number of `key = number`, which is at least 1.
-    pub(crate) fn positive(&self, key: &str, mistakes: &mut Mistakes) -> Option<u32> {
+    pub(crate) fn positive(&self, key: &str, errors: &mut Diagnostics) -> Option<u32> {
         let (key, number) = self.numbers.iter().find(|(found, _)| found == key)?;
         let value = number.base10_parse().ok().filter(|value| *value > 0);
         if value.is_none() {
-            mistakes.on(number, format!("`{key}` is at least 1 and at most {}", u32::MAX));
+            errors.on(number, format!("`{key}` is at least 1 and at most {}", u32::MAX));
         }
         value
     }
 
-    /// Whether a word stands there.
+    /// Whether the flag is present.
     pub(crate) fn has(&self, word: &str) -> bool {
         self.words.iter().any(|found| found == word)
     }
@@ -189,7 +188,7 @@ mod tests {
 
     #[test]
     fn every_argument_that_is_wrong_is_told() {
-        let mut mistakes = Mistakes::default();
+        let mut errors = Diagnostics::default();
         let tokens = quote!(
             "orders",
             mesage = "a.B",
@@ -202,9 +201,9 @@ mod tests {
             reply = a::B,
         );
         let arguments =
-            Arguments::read(tokens, (&["message"], &["reply"], &["subset"]), &mut mistakes);
+            Arguments::read(tokens, (&["message"], &["reply"], &["subset"]), &mut errors);
         assert_eq!(
-            mistakes.texts(),
+            errors.texts(),
             [
                 "`mesage` is not known here; did you mean `message`?",
                 "`subset` is said twice",

@@ -1,31 +1,31 @@
-//! What the compiler is left to check, because a macro sees text and no types: that a type inside
-//! stands for the schema's type.
+//! Generates const assertions that a Rust type represents the expected protobuf type. Macros see
+//! only tokens, so the compiler has to make these checks.
 //!
-//! Each is an item of its own with the span of the user's type, so that the error is there.
+//! Each assertion has the span of the user's type, so that the error points there.
 
 use proc_macro2::TokenStream;
 use quote::{ToTokens, quote, quote_spanned};
 use syn::spanned::Spanned;
 
-use crate::mistakes::code;
+use crate::diagnostics::code;
 
-/// The Rust type stands for the message of that name. `said` is what the contract says.
-pub(crate) fn is_message(ty: &impl ToTokens, name: &str, said: &str) -> TokenStream {
-    is_called(ty, &quote!(MessageType), name, said)
+/// Asserts that `ty` represents the message `name`. `expectation` starts the error message.
+pub(crate) fn is_message(ty: &impl ToTokens, name: &str, expectation: &str) -> TokenStream {
+    is_named(ty, &quote!(MessageType), name, expectation)
 }
 
-/// The Rust enum stands for the enum of that name.
-pub(crate) fn is_enum(ty: &impl ToTokens, name: &str, said: &str) -> TokenStream {
-    is_called(ty, &quote!(EnumType), name, said)
+/// Asserts that `ty` represents the enum `name`.
+pub(crate) fn is_enum(ty: &impl ToTokens, name: &str, expectation: &str) -> TokenStream {
+    is_named(ty, &quote!(EnumType), name, expectation)
 }
 
-/// The Rust enum holds that oneof.
-pub(crate) fn is_oneof(ty: &impl ToTokens, name: &str, said: &str) -> TokenStream {
-    is_called(ty, &quote!(OneofType), name, said)
+/// Asserts that `ty` represents the oneof `name`.
+pub(crate) fn is_oneof(ty: &impl ToTokens, name: &str, expectation: &str) -> TokenStream {
+    is_named(ty, &quote!(OneofType), name, expectation)
 }
 
-fn is_called(ty: &impl ToTokens, of: &TokenStream, name: &str, said: &str) -> TokenStream {
-    let before = format!("{said}; `{}` is ", code(ty));
+fn is_named(ty: &impl ToTokens, of: &TokenStream, name: &str, expectation: &str) -> TokenStream {
+    let before = format!("{expectation}; `{}` is ", code(ty));
     quote_spanned! {ty.span()=>
         const _: () = {
             const NAME: &str = <#ty as ::qwerq::#of>::NAME;
@@ -38,7 +38,7 @@ fn is_called(ty: &impl ToTokens, of: &TokenStream, name: &str, said: &str) -> To
     }
 }
 
-/// The Rust type is that one, under whatever name.
+/// Asserts that `ty` is `expected` or an alias of it.
 pub(crate) fn is_type(ty: &impl ToTokens, expected: &TokenStream) -> TokenStream {
     quote_spanned! {ty.span()=>
         const _: fn(#ty) -> #expected = |value| value;

@@ -1,6 +1,5 @@
-//! What ties Rust types to a contract of the lock: its constants as tokens, and assertions that the
-//! compiler makes on the user's own types. It looks into no type; that a type has the fields that
-//! its contract says was checked where the type was bound.
+//! Generates the constants and assertions that bind consumers and services to a contract. The
+//! fields of their message types are checked where those types are defined.
 
 use proc_macro2::TokenStream;
 use quote::{quote, quote_spanned};
@@ -8,11 +7,11 @@ use syn::Type;
 use syn::spanned::Spanned;
 
 use crate::assertion;
+use crate::diagnostics::code;
 use crate::lock::LockedContract;
-use crate::mistakes::code;
 use crate::queue;
 
-/// `ContractInfo` of a contract.
+/// Generates a contract's `ContractInfo`.
 pub(crate) fn contract_info(contract: &LockedContract) -> TokenStream {
     let (queue, message_type, version) =
         (&contract.queue, &contract.message_type, contract.version);
@@ -20,7 +19,7 @@ pub(crate) fn contract_info(contract: &LockedContract) -> TokenStream {
     quote!(::qwerq::ContractInfo::new(#queue, #message_type, #fingerprint, #version))
 }
 
-/// The same for a consumer of a Rust type, which says what it reads where the type is a subset.
+/// Generates a consumer's `ContractInfo`, including the fields it reads if its type is a subset.
 pub(crate) fn consumer_info(contract: &LockedContract, rust: &Type) -> TokenStream {
     let info = contract_info(contract);
     quote_spanned! {rust.span()=> {
@@ -33,13 +32,13 @@ pub(crate) fn consumer_info(contract: &LockedContract, rust: &Type) -> TokenStre
     }}
 }
 
-/// `ContractInfo` where there is no contract to take it from; only ever beside an error.
+/// Generates a placeholder `ContractInfo`. It is only ever emitted along with a compile error.
 pub(crate) fn no_contract_info(queue: &str) -> TokenStream {
     quote!(::qwerq::ContractInfo::new(#queue, "", [0; 32], 0))
 }
 
-/// Refuses a Rust type that stands for another message type than the contract's. `role` is what the
-/// contract holds: `holds`, `replies with`.
+/// Asserts that `rust` represents `message_type`. `role` is the verb in the error message, such as
+/// `holds` or `replies with`.
 pub(crate) fn assert_message_type(
     rust: &Type,
     contract: &LockedContract,
@@ -53,7 +52,7 @@ pub(crate) fn assert_message_type(
     )
 }
 
-/// Refuses a Rust type that `#[qwerq::queue]` binds to another queue.
+/// Asserts that `#[qwerq::queue]` has not bound the type to a different queue.
 pub(crate) fn assert_queue(rust: &Type, queue: &str) -> TokenStream {
     let (before, after) = (
         format!("`{}` is bound to queue `", code(rust)),
@@ -77,8 +76,8 @@ pub(crate) fn assert_queue(rust: &Type, queue: &str) -> TokenStream {
     }
 }
 
-/// Whether a consumer that returns `output` returns results, as a constant. It refuses other types
-/// than the contract's, `()` and `Raw`.
+/// Generates a constant that is true if the consumer returns a result. Compilation fails unless the
+/// `Ok` type of `output` is the contract's result type, `()` or `Raw`.
 pub(crate) fn returns_results(
     output: &Type,
     contract: &LockedContract,

@@ -1,7 +1,7 @@
-//! Names of a schema as Rust writes them, the way prost does.
+//! Converts protobuf names to Rust names as prost does.
 //!
-//! The words of a name are those of the crate heck, which prost asks; it is written out because a
-//! dependency would be everybody's.
+//! Word boundaries follow the `heck` crate, which prost uses. The rule is repeated here to save
+//! users a dependency.
 
 /// `customerId` and `CUSTOMER_ID` as `customer_id`.
 pub(crate) fn snake(name: &str) -> String {
@@ -13,8 +13,8 @@ pub(crate) fn camel(name: &str) -> String {
     words(name).iter().map(|word| capitalized(word)).collect()
 }
 
-/// The variant that prost makes of an enum's value: without the enum's name in front, if something
-/// remains that is a name.
+/// Returns prost's variant name for an enum value. The enum's name is stripped from the front if
+/// the remainder is a valid name.
 pub(crate) fn variant(enumeration: &str, value: &str) -> String {
     let (whole, prefix) = (camel(value), camel(enumeration));
     match whole.strip_prefix(&prefix) {
@@ -23,7 +23,7 @@ pub(crate) fn variant(enumeration: &str, value: &str) -> String {
     }
 }
 
-/// Whether a Rust name, without `r#`, stands for a name of a schema.
+/// Whether a Rust field name, without `r#`, matches a protobuf field name.
 pub(crate) fn is_field(rust: &str, schema: &str) -> bool {
     let snake = snake(schema);
     rust == schema || rust == snake || rust.strip_suffix('_') == Some(&snake)
@@ -43,8 +43,7 @@ enum Case {
     Upper,
 }
 
-/// A word ends at anything but letters and digits, before a capital behind a small letter, and
-/// before the last of several capitals that a small letter follows.
+/// Splits a name at non-alphanumeric characters and at case changes, as in `fooBar` and `HTTPBar`.
 fn words(name: &str) -> Vec<String> {
     let mut words = Vec::new();
     for part in name.split(|c: char| !c.is_alphanumeric()) {

@@ -1,7 +1,4 @@
-//! `qwerq::contracts!()`: the contracts that a crate was compiled against, as a value.
-//!
-//! All of the lock, or those whose queues are named. What is done with them at start is
-//! `qwerq::Contracts`.
+//! Expands `qwerq::contracts!()` to a `qwerq::Contracts` value with contracts from the lock file.
 
 use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens, quote};
@@ -11,16 +8,16 @@ use syn::{LitStr, Token};
 
 use crate::arguments::Argument;
 use crate::binding::contract_info;
+use crate::diagnostics::Diagnostics;
 use crate::lock::{Lock, LockedContract};
-use crate::mistakes::Mistakes;
 use crate::suggestion;
 
 /// `contracts!()`, `contracts!("orders.*", "pricing")`
 pub(crate) fn expand(arguments: TokenStream) -> TokenStream {
-    let mut mistakes = Mistakes::default();
+    let mut errors = Diagnostics::default();
     let (mut patterns, mut schema) = (Vec::new(), None);
     let parsed = Punctuated::<Argument, Token![,]>::parse_terminated.parse2(arguments);
-    for argument in mistakes.keep(parsed).into_iter().flatten() {
+    for argument in errors.keep(parsed).into_iter().flatten() {
         match argument {
             Argument::Text(pattern) => patterns.push(pattern),
             Argument::Keyed(key, path) if key == "schema" => schema = Some(path),
@@ -28,7 +25,7 @@ pub(crate) fn expand(arguments: TokenStream) -> TokenStream {
             | Argument::Path(key, _)
             | Argument::Number(key, _)
             | Argument::Word(key) => {
-                mistakes.on(
+                errors.on(
                     &key,
                     format!(
                         "`{key}` is not known here: name queues in quotes, or `schema = \"..\"`"
@@ -37,33 +34,32 @@ pub(crate) fn expand(arguments: TokenStream) -> TokenStream {
             }
         }
     }
-    let lock = mistakes.keep(Lock::load(Span::call_site(), schema.as_ref()));
+    let lock = errors.keep(Lock::load(Span::call_site(), schema.as_ref()));
     let contracts =
-        lock.as_ref().map(|lock| chosen(lock, &patterns, &mut mistakes)).unwrap_or_default();
+        lock.as_ref().map(|lock| chosen(lock, &patterns, &mut errors)).unwrap_or_default();
     let infos = contracts.into_iter().map(contract_info);
     let tracked = lock.as_ref().map(|lock| lock.tracked_with_descriptors());
-    let mistakes = mistakes.to_token_stream();
+    let errors = errors.to_token_stream();
     quote! {{
         #tracked
-        #mistakes
+        #errors
         const CONTRACTS: &[::qwerq::ContractInfo] = &[#(#infos),*];
         ::qwerq::Contracts::new(CONTRACTS)
     }}
 }
 
-/// The contracts whose queue is one of `patterns`; all without any.
+/// Returns the contracts whose queue matches a pattern, or all of them if there are no patterns.
 fn chosen<'l>(
     lock: &'l Lock,
     patterns: &[LitStr],
-    mistakes: &mut Mistakes,
+    errors: &mut Diagnostics,
 ) -> Vec<&'l LockedContract> {
     let all = lock.contracts();
     for pattern in patterns {
         let text = pattern.value();
         if !all.iter().any(|contract| is_match(&text, &contract.queue)) {
             let hint = suggestion::hint(&text, all.iter().map(|contract| &*contract.queue));
-            mistakes
-                .on(pattern, format!("no queue in {} is called `{text}`; {hint}", lock.shown()));
+            errors.on(pattern, format!("no queue in {} is called `{text}`; {hint}", lock.shown()));
         }
     }
     let is_chosen = |contract: &&LockedContract| {
@@ -73,7 +69,7 @@ fn chosen<'l>(
     all.iter().filter(is_chosen).collect()
 }
 
-/// Whether a queue has the name; `*` is any text.
+/// Whether `queue` matches `pattern`, in which `*` matches any characters.
 fn is_match(pattern: &str, queue: &str) -> bool {
     match pattern.split_once('*') {
         None => pattern == queue,

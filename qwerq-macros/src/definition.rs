@@ -1,6 +1,4 @@
-//! A type of the lock that an item is held to, and how errors speak of it.
-//!
-//! Chosen by a queue or by the type's own name; what the item has is not known here.
+//! Looks up the protobuf type that an item is checked against, by queue or by type name.
 
 use syn::LitStr;
 
@@ -14,16 +12,16 @@ pub(crate) struct Definition<'l, T> {
     pub(crate) lock: &'l Lock,
     pub(crate) contract: &'l LockedContract,
     pub(crate) of: &'l T,
-    /// `shop.v1.Order v4`
+    /// The name to use in errors, such as `shop.v1.Order v4`.
     pub(crate) shown: String,
 }
 
-/// What messages and enums have in common here.
+/// A protobuf type that can be looked up by name.
 pub(crate) trait Named: PartialEq + Sized + 'static {
-    /// What it is called in errors.
+    /// The term for this kind of type in errors.
     const WHAT: &'static str;
 
-    /// All of a contract.
+    /// Returns all types of this kind in a contract.
     fn all<'l>(
         lock: &'l Lock,
         contract: &'l LockedContract,
@@ -64,10 +62,10 @@ impl Named for Enum {
 }
 
 impl<'l> Definition<'l, Message> {
-    /// The message type that a queue carries. `message` is what the attribute says it is.
+    /// Looks up a queue's message type.
     ///
     /// # Errors
-    /// On `message`: the queue carries another type.
+    /// Fails if the attribute's `message` option names a different type.
     pub(crate) fn of_queue(
         lock: &'l Lock,
         contract: &'l LockedContract,
@@ -98,12 +96,12 @@ impl<'l> Definition<'l, Message> {
 }
 
 impl<'l, T: Named> Definition<'l, T> {
-    /// The type of that name, of the contract of `queue` if that is said, else of whichever
-    /// contract has it.
+    /// Looks up a type by name in the contract of `queue`, or in all contracts if `queue` is
+    /// `None`.
     ///
     /// # Errors
-    /// On the name: no contract has it, or two have it in different texts. On `queue`: there is no
-    /// such contract.
+    /// Fails if the type is not found, two contracts define it differently, or `queue` has no
+    /// contract.
     pub(crate) fn named(
         lock: &'l Lock,
         name: &LitStr,

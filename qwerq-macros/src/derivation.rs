@@ -1,8 +1,7 @@
-//! The derives of prost: added to an item that was filled in, or stood in for where it could not
-//! be.
+//! Adds prost's derives to an item, or placeholder impls if the item has errors.
 //!
-//! A stand-in has the derive's traits and methods in name only. The item does not compile anyway;
-//! with them, its uses elsewhere are not reported as mistakes of their own.
+//! The placeholders never run, because compilation fails anyway. They prevent follow-up errors
+//! wherever the item is used.
 
 use proc_macro2::{Span, TokenStream};
 use quote::quote;
@@ -27,8 +26,8 @@ impl Derive {
         }
     }
 
-    /// What prost derives besides: a derive of the same by the user would be a second one.
-    fn brings(self) -> &'static [&'static str] {
+    /// The other traits that this derive implements. Deriving them again would conflict.
+    fn implied_traits(self) -> &'static [&'static str] {
         match self {
             Derive::Message => &["Debug", "Default"],
             Derive::Enumeration => &[],
@@ -36,9 +35,9 @@ impl Derive {
         }
     }
 
-    /// Has an item derive the trait, unless it says so itself.
+    /// Adds the derive unless it is already present.
     pub(crate) fn add(self, attributes: &mut Vec<Attribute>) {
-        remove(attributes, self.brings());
+        remove(attributes, self.implied_traits());
         if !self.is_among(attributes) {
             let name = Ident::new(self.name(), Span::call_site());
             attributes.push(attribute(&quote!(#[derive(::qwerq::prost::#name)])));
@@ -48,9 +47,9 @@ impl Derive {
         }
     }
 
-    /// Takes the derive away; gives what stands for it.
+    /// Removes the derive and returns placeholder impls.
     pub(crate) fn replace(self, attributes: &mut Vec<Attribute>, ident: &Ident) -> TokenStream {
-        remove(attributes, self.brings());
+        remove(attributes, self.implied_traits());
         remove(attributes, &[self.name()]);
         attributes.retain(|attribute| !is_prost(attribute));
         match self {
@@ -60,30 +59,30 @@ impl Derive {
         }
     }
 
-    /// Whether an item says it itself.
+    /// Whether the attributes already include this derive.
     pub(crate) fn is_among(self, attributes: &[Attribute]) -> bool {
         attributes
             .iter()
-            .any(|attribute| derived(attribute).iter().any(|path| is_called(path, &[self.name()])))
+            .any(|attribute| derived(attribute).iter().any(|path| is_named(path, &[self.name()])))
     }
 }
 
-/// Takes derives out of the lists that they stand in.
+/// Removes the named traits from all `#[derive(..)]` lists.
 fn remove(attributes: &mut [Attribute], names: &[&str]) {
     for own in attributes {
         let all = derived(own);
-        if all.iter().any(|path| is_called(path, names)) {
-            let others = all.into_iter().filter(|path| !is_called(path, names));
+        if all.iter().any(|path| is_named(path, names)) {
+            let others = all.into_iter().filter(|path| !is_named(path, names));
             *own = attribute(&quote!(#[derive(#(#others),*)]));
         }
     }
 }
 
-fn is_called(path: &Path, names: &[&str]) -> bool {
+fn is_named(path: &Path, names: &[&str]) -> bool {
     path.segments.last().is_some_and(|last| names.iter().any(|name| last.ident == name))
 }
 
-/// What a `#[derive(..)]` derives.
+/// Returns the traits listed in a `#[derive(..)]` attribute.
 fn derived(attribute: &Attribute) -> Punctuated<Path, Token![,]> {
     if !attribute.path().is_ident("derive") {
         return Punctuated::new();
@@ -91,12 +90,12 @@ fn derived(attribute: &Attribute) -> Punctuated<Path, Token![,]> {
     attribute.parse_args_with(Punctuated::parse_terminated).unwrap_or_default()
 }
 
-/// Whether it is read by prost's derives and by nobody else.
+/// Whether this is a `#[prost(..)]` attribute.
 pub(crate) fn is_prost(attribute: &Attribute) -> bool {
     attribute.path().is_ident("prost")
 }
 
-/// An attribute that was written here.
+/// Parses an attribute that this crate generated.
 pub(crate) fn attribute(tokens: &TokenStream) -> Attribute {
     let attributes =
         Attribute::parse_outer.parse2(tokens.clone()).expect("it was written as an attribute");

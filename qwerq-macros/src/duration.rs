@@ -1,11 +1,10 @@
-//! Durations as users write them: `500ms`, `30s`, `5m`, `2h`, `7d`; the same as on the command line
-//! (`src/duration.rs`).
+//! Parses durations in the command line's syntax: `500ms`, `30s`, `5m`, `2h` or `7d`.
 
 /// The units with their milliseconds.
 const UNITS: [(&str, u64); 5] =
     [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
 
-/// Reads a duration in milliseconds; the error is a sentence for the user.
+/// Parses a duration into milliseconds. The error is a message for the user.
 pub(crate) fn parse_ms(text: &str) -> Result<u64, String> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let (number, unit) = text.split_at(digits);

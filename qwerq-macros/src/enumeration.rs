@@ -12,34 +12,33 @@ use crate::arguments::Arguments;
 use crate::casing;
 use crate::definition::Definition;
 use crate::derivation::Derive;
+use crate::diagnostics::Diagnostics;
 use crate::lock::Lock;
 use crate::lock::schema::Enum;
-use crate::mistakes::Mistakes;
 use crate::suggestion;
 
 /// `#[qwerq::enumeration("shop.v1.Status")]`
 pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
-    let mut mistakes = Mistakes::default();
+    let mut errors = Diagnostics::default();
     let arguments =
-        Arguments::read(arguments, (&["queue", "schema"], &[], &["subset"]), &mut mistakes);
-    let Some(mut item) =
-        mistakes.item::<ItemEnum>(&item, "#[qwerq::enumeration] belongs on an enum")
+        Arguments::read(arguments, (&["queue", "schema"], &[], &["subset"]), &mut errors);
+    let Some(mut item) = errors.item::<ItemEnum>(&item, "#[qwerq::enumeration] belongs on an enum")
     else {
-        return quote!(#item #mistakes);
+        return quote!(#item #errors);
     };
     let name = arguments
-        .required_name("say which enum: `#[qwerq::enumeration(\"package.Enum\")]`", &mut mistakes);
-    let lock = mistakes.keep(Lock::load(Span::call_site(), arguments.text("schema")));
+        .required_name("say which enum: `#[qwerq::enumeration(\"package.Enum\")]`", &mut errors);
+    let lock = errors.keep(Lock::load(Span::call_site(), arguments.text("schema")));
     let definition: Option<Definition<'_, Enum>> = match (&lock, name) {
         (Some(lock), Some(name)) => {
-            mistakes.keep(Definition::named(lock, name, arguments.text("queue")))
+            errors.keep(Definition::named(lock, name, arguments.text("queue")))
         }
         _ => None,
     };
     if let Some(definition) = &definition {
-        hold(&mut item, definition, arguments.has("subset"), &mut mistakes);
+        check_variants(&mut item, definition, arguments.has("subset"), &mut errors);
     }
-    let stand_in = if definition.is_some() && mistakes.is_empty() {
+    let placeholder = if definition.is_some() && errors.is_empty() {
         Derive::Enumeration.add(&mut item.attrs);
         TokenStream::new()
     } else {
@@ -53,22 +52,22 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         impl ::qwerq::EnumType for #ident {
             const NAME: &'static str = #full;
         }
-        #stand_in #tracked #mistakes
+        #placeholder #tracked #errors
     }
 }
 
-fn hold(
+fn check_variants(
     item: &mut ItemEnum,
     definition: &Definition<'_, Enum>,
     subset: bool,
-    mistakes: &mut Mistakes,
+    errors: &mut Diagnostics,
 ) {
     let enumeration = definition.of;
     let last = enumeration.name.rsplit('.').next().unwrap_or(&enumeration.name).to_owned();
-    let mut held = Vec::new();
+    let mut checked = Vec::new();
     for variant in &mut item.variants {
         if !matches!(variant.fields, Fields::Unit) {
-            mistakes.on(&variant.fields, "a value of an enum holds nothing");
+            errors.on(&variant.fields, "a value of an enum holds nothing");
             continue;
         }
         let own = variant.ident.unraw().to_string();
@@ -83,7 +82,7 @@ fn hold(
                     "`{value}` is {expected} in {}; the enum has {number}",
                     definition.shown
                 );
-                mistakes.on(&variant.discriminant.as_ref().map(|(_, number)| number), what);
+                errors.on(&variant.discriminant.as_ref().map(|(_, number)| number), what);
             }
             (Some(number), None) => {
                 match enumeration.values.iter().find(|(_, other)| *other == number) {
@@ -92,19 +91,19 @@ fn hold(
                             "{number} is `{value}` in {}; the enum calls it `{own}`",
                             definition.shown
                         );
-                        mistakes.on(
+                        errors.on(
                             &variant.ident,
                             format!("{what}: write `{}`", casing::variant(&last, value)),
                         );
                     }
-                    None => unknown(variant, &own, &last, definition, mistakes),
+                    None => unknown(variant, &own, &last, definition, errors),
                 }
             }
-            (None, None) => unknown(variant, &own, &last, definition, mistakes),
+            (None, None) => unknown(variant, &own, &last, definition, errors),
             (Some(_), Some(_)) => {}
             (None, Some((_, number))) => {
                 if variant.discriminant.is_some() {
-                    mistakes.on(
+                    errors.on(
                         &variant.discriminant.as_ref().map(|(_, number)| number),
                         "write the number as a number",
                     );
@@ -115,17 +114,17 @@ fn hold(
                 variant.discriminant = Some((syn::Token![=](Span::call_site()), number));
             }
         }
-        held.extend(by_name.map(|(_, number)| *number));
+        checked.extend(by_name.map(|(_, number)| *number));
     }
     let lacks: Vec<String> = enumeration
         .values
         .iter()
-        .filter(|(_, number)| !held.contains(number))
+        .filter(|(_, number)| !checked.contains(number))
         .map(|(value, number)| format!("{number} `{value}`"))
         .collect();
-    if !subset && mistakes.is_empty() && !lacks.is_empty() {
+    if !subset && errors.is_empty() && !lacks.is_empty() {
         let what = format!("the enum lacks {} of {}", lacks.join(", "), definition.shown);
-        mistakes.on(
+        errors.on(
             &item.ident,
             format!(
                 "{what}\nadd what is missing, or say `subset`: other values \
@@ -140,18 +139,18 @@ fn unknown(
     own: &str,
     last: &str,
     definition: &Definition<'_, Enum>,
-    mistakes: &mut Mistakes,
+    errors: &mut Diagnostics,
 ) {
     let names: Vec<String> =
         definition.of.values.iter().map(|(value, _)| casing::variant(last, value)).collect();
     let hint = suggestion::hint(own, names.iter().map(String::as_str));
-    mistakes.on(
+    errors.on(
         &variant.ident,
         format!("there is no value for `{own}` in {}; {hint}", definition.shown),
     );
 }
 
-/// A number that is written as one.
+/// Returns the value of an integer literal.
 fn literal(number: &Expr) -> Option<i32> {
     number.to_token_stream().to_string().replace([' ', '_'], "").parse().ok()
 }

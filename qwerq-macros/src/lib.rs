@@ -1,16 +1,15 @@
-//! Attribute macros of the crate `qwerq`, which shows them; use them from there.
+//! Procedural macros for the QWER-Q client. Use them through the `qwerq` crate.
 //!
-//! They hold Rust items to the contracts in `qwerq.lock` at compile time. Life of an expansion:
-//! [`arguments`] are read, [`lock`] finds the contracts, [`definition`] picks the type; its fields
-//! meet the item's ([`member`]) and are compared ([`agreement`]) or filled in ([`filling`]); the
-//! item is written again with what was found wrong ([`mistakes`]) beside it. Nothing here reaches a
-//! network or a compiler of .proto text.
+//! The macros check Rust items against the contracts in `qwerq.lock` at compile time. They need
+//! neither a network connection nor a protobuf compiler.
 //!
-//! Two make something of what runs: [`consumer`] a worker of a function, [`service`] a client and a
-//! server of a trait. They compare types with the lock by assertions ([`binding`]) that the
-//! compiler makes.
+//! # Implementation
+//!
+//! An expansion parses its `arguments`, loads the `lock`, and looks up the type's `definition`.
+//! Each `member` is then compared with its field (`field_check`) or has its attribute inferred
+//! (`inference`). The item is emitted along with any `diagnostics`. Consumers and services check
+//! their types through const assertions (`binding`).
 
-mod agreement;
 mod arguments;
 mod assertion;
 mod binding;
@@ -19,13 +18,14 @@ mod consumer;
 mod contracts;
 mod definition;
 mod derivation;
+mod diagnostics;
 mod duration;
 mod enumeration;
-mod filling;
+mod field_check;
+mod inference;
 mod lock;
 mod member;
 mod message;
-mod mistakes;
 mod name;
 mod oneof;
 mod prost_attribute;
@@ -36,110 +36,222 @@ mod suggestion;
 
 use proc_macro::TokenStream;
 
-/// Holds a struct to the message type of a queue's contract, at compile time, and implements
-/// `qwerq::Contract` for it.
+/// Checks a struct against a queue's contract at compile time, and implements `qwerq::Contract`.
 ///
-/// ```text
-/// #[qwerq::queue("orders.created", message = "shop.v1.Order")]
+/// ```
+/// #[qwerq::queue("orders.paid", message = "shop.v1.Payment")]
 /// #[derive(Clone, PartialEq)]
-/// struct Order {
-///     id: String,
-///     total: i64,
+/// struct Payment {
+///     order_id: String,
+///     cents: i64,
 /// }
 /// ```
 ///
-/// The contract comes from `qwerq.lock` in the crate's folder or above. A struct whose fields have
-/// `#[prost(.., tag = "1")]` is compared with it: names, numbers, types, labels, packing, defaults.
-/// Of a struct without numbers the Rust types are compared, and what prost needs is filled in,
-/// `derive(prost::Message)` with it.
+/// Fields are matched by name. The macro takes their numbers and encodings from the contract and
+/// derives `prost::Message`, which includes `Debug` and `Default`. If the fields already have
+/// `#[prost(.., tag = "1")]` attributes, it instead checks their names, numbers, types, labels,
+/// packing and defaults.
 ///
-/// - `message = ".."`: the message type, compared with the lock's; may be left out.
-/// - `subset`: fields may be left out, for a consumer that does not read them. `READS` lists those
-///   that are there.
-/// - `reply = Quote`: of a queue that is called, the type of the reply; implements
-///   `qwerq::CallContract`.
-/// - `result = Report`: of a queue whose handlers return a result, its type; implements
+/// # Options
+///
+/// - `message = ".."`: the expected message type. Defaults to the contract's.
+/// - `subset`: lets a consumer omit fields that it does not read. The generated constant `READS`
+///   lists the remaining fields.
+/// - `reply = Quote`: the reply type of a request/reply queue. Implements `qwerq::CallContract`.
+/// - `result = Report`: the type that the queue's handlers return. Implements
 ///   `qwerq::ResultContract`.
-/// - `schema = "path"`: the lock, or its folder, relative to the folder of Cargo.toml.
+/// - `schema = "path"`: the lock file or its directory, relative to `Cargo.toml`. Defaults to the
+///   nearest `qwerq.lock` in the crate's directory or above.
 ///
-/// On fields: `#[qwerq(name = "total")]` when the contract calls it so, `#[qwerq(unchecked)]` to
-/// take the type inside on trust.
+/// On a field, `#[qwerq(name = "total")]` sets its name in the contract, and `#[qwerq(unchecked)]`
+/// skips the check of its nested message, enum or oneof type.
+///
+/// # Errors
+/// Compilation fails if the lock file is missing or damaged, the queue has no contract in it, or
+/// the struct does not match the contract. Run `qwer-q gen` to create or update the lock file.
 #[proc_macro_attribute]
 pub fn queue(arguments: TokenStream, item: TokenStream) -> TokenStream {
     queue::expand(arguments.into(), item.into()).into()
 }
 
-/// Holds a struct to a message type, for messages inside of others:
-/// `#[qwerq::message("shop.v1.Line")]`.
+/// Checks a struct against a protobuf message in `qwerq.lock`. Use it for nested messages, replies
+/// and results. Fields work as in [`macro@queue`].
 ///
-/// Takes `subset` and `schema` as [`macro@queue`] does, and `queue = ".."` where contracts hold
-/// different texts of the type.
+/// ```
+/// #[qwerq::message("shop.v1.Line")]
+/// #[derive(Clone, PartialEq)]
+/// struct Line {
+///     article: String,
+///     quantity: u32,
+/// }
+/// ```
+///
+/// # Options
+///
+/// - `queue = ".."`: the queue whose contract defines the type. By default, all contracts are
+///   searched.
+/// - `subset` and `schema`: see [`macro@queue`].
+///
+/// # Errors
+/// Compilation fails if the type is not found, the struct does not match it, or contracts define it
+/// differently and `queue` is not set.
 #[proc_macro_attribute]
 pub fn message(arguments: TokenStream, item: TokenStream) -> TokenStream {
     message::expand(arguments.into(), item.into()).into()
 }
 
-/// Holds an enum to an enum of a contract: `#[qwerq::enumeration("shop.v1.Status")]`.
+/// Checks an enum against a protobuf enum in `qwerq.lock`, and derives `prost::Enumeration`.
 ///
-/// Variants without a number get it from the contract, `derive(prost::Enumeration)` comes by
-/// itself. Takes `subset`, `schema` and `queue` as [`macro@message`] does.
+/// Variants are matched by name, so `STATUS_OPEN` is `Open` or `StatusOpen`. A variant without a
+/// discriminant takes its number from the contract.
+///
+/// ```
+/// #[qwerq::enumeration("shop.v1.Status")]
+/// #[derive(Clone, Copy, Debug, PartialEq)]
+/// enum Status {
+///     Unspecified,
+///     Open,
+///     Paid,
+/// }
+/// ```
+///
+/// Accepts the `queue`, `subset` and `schema` options of [`macro@message`].
+///
+/// # Errors
+/// Compilation fails if the enum is not found, a variant's name or number does not match, or a
+/// value is missing and `subset` is not set.
 #[proc_macro_attribute]
 pub fn enumeration(arguments: TokenStream, item: TokenStream) -> TokenStream {
     enumeration::expand(arguments.into(), item.into()).into()
 }
 
-/// Holds an enum to a oneof of a message: `#[qwerq::oneof("shop.v1.Order.delivery")]`.
+/// Checks an enum against a protobuf oneof in `qwerq.lock`.
 ///
-/// Variants without a number get it from the contract, `derive(prost::Oneof)` with it. Takes
-/// `schema` and `queue` as [`macro@message`] does.
+/// Each variant wraps one field's value. Unless the variants have prost tags, the macro takes them
+/// from the contract and derives `prost::Oneof`. In the message, the oneof is an `Option` of this
+/// enum.
+///
+/// ```
+/// #[qwerq::oneof("shop.v1.Order.delivery")]
+/// #[derive(Clone, PartialEq)]
+/// enum Delivery {
+///     Pickup(String),
+///     Address(Address),
+/// }
+/// # #[qwerq::message("shop.v1.Address")]
+/// # #[derive(Clone, PartialEq)]
+/// # struct Address { street: String, city: String }
+/// ```
+///
+/// Accepts the `queue` and `schema` options of [`macro@message`].
+///
+/// # Errors
+/// Compilation fails if the oneof is not found, or a variant is missing or does not match its
+/// field.
 #[proc_macro_attribute]
 pub fn oneof(arguments: TokenStream, item: TokenStream) -> TokenStream {
     oneof::expand(arguments.into(), item.into()).into()
 }
 
-/// The contracts that the crate was compiled against, as `qwerq::Contracts`: all of the lock, or
-/// those of the queues that are named, `contracts!("orders.*", "pricing")`.
+/// Returns the contracts that the crate was compiled against, as a `qwerq::Contracts`. Use it to
+/// check them against the broker at startup.
+///
+/// The arguments are queue names, in which `*` matches any characters. The default is every
+/// contract in `qwerq.lock`. Also accepts the `schema` option of [`macro@queue`].
+///
+/// ```
+/// async fn check(client: &qwerq::Client) -> Result<(), Box<dyn std::error::Error>> {
+///     qwerq::contracts!("orders.*", "pricing.quote").check(client).await?;
+///     Ok(())
+/// }
+/// ```
+///
+/// # Errors
+/// Compilation fails if the lock file is missing or damaged, or a name matches no queue.
 #[proc_macro]
 pub fn contracts(arguments: TokenStream) -> TokenStream {
     contracts::expand(arguments.into()).into()
 }
 
-/// Makes a worker of an async function:
-/// `#[qwerq::consumer("orders.created", group = "billing", concurrency = 8)]`.
+/// Turns an async function into a message handler that can be passed to `App::worker`. The function
+/// can still be called directly.
 ///
-/// The function stays one that can be called. `App::worker` runs it: `Ok(())` acknowledges the
-/// message, an error has it delivered again after the queue's backoff (unless the error says
-/// otherwise, see `IntoFailure`), and so does a panic. If the contract has a result type, the
-/// function may return `Result<ThatType, E>`; the ack then has the result.
+/// ```
+/// # #[qwerq::queue("orders.paid")]
+/// # #[derive(Clone, PartialEq)]
+/// # struct Payment { order_id: String, cents: i64 }
+/// #[qwerq::consumer("orders.paid", group = "billing", concurrency = 8)]
+/// async fn book(payment: Payment) -> Result<(), std::io::Error> {
+///     println!("order {}: {} cents", payment.order_id, payment.cents);
+///     Ok(())
+/// }
+/// ```
 ///
-/// The first argument is the message: a struct that `#[qwerq::queue]` binds, a generated message,
-/// or `Raw` for the bytes. After it come, in any order, `Ctx`, `State<T>`, `Headers`, and types
-/// that implement `FromCtx`.
+/// Returning `Ok(())` acknowledges the message. After an error or a panic, it is redelivered with
+/// the queue's backoff; see `IntoFailure` to change that for an error. If the contract has a result
+/// type `T`, the function may return `Result<T, E>` to send the result with the ack.
 ///
-/// | option | meaning | default |
-/// |---|---|---|
-/// | `group = "billing"` | the consumer group, as text or a constant; one of those that the lock declares for the queue, if it has any | `default`; on a stream a reader of its own |
-/// | `concurrency = 8` | messages that are handled at once | 1 |
-/// | `prefetch = 64` | messages that are held at once | 32, or twice the concurrency if that is more |
-/// | `visibility_timeout = "30s"` | how long a lease lasts between renewals | the queue's |
-/// | `start_at = "end"` | where a new group starts: `beginning` or `end` | the queue's |
-/// | `undecodable = "nack"` | what becomes of payloads that are not the message: `reject` or `nack` | `reject` |
-/// | `schema = "path"` | the lock, or its folder, relative to the crate | found from the crate's folder upwards |
+/// The first argument is the message: a [`macro@queue`] struct, a generated message, or `Raw` for
+/// undecoded bytes. It may be followed by `Ctx`, `State<T>`, `Headers` and other `FromCtx` types,
+/// in any order.
+///
+/// # Options
+///
+/// - `group = "billing"`: the consumer group, as a string or a constant. Defaults to `default` on a
+///   queue, and to an independent reader on a stream.
+/// - `concurrency = 8`: the maximum number of messages handled at once. Defaults to 1.
+/// - `prefetch = 64`: the maximum number of unacknowledged messages. Defaults to 32 or twice the
+///   concurrency, whichever is greater.
+/// - `visibility_timeout = "30s"`: how long a lease lasts between renewals, up to 12 hours.
+///   Defaults to the queue's setting.
+/// - `timeout = "5m"`: the time limit for handling one message. Unlimited by default.
+/// - `start_at = "end"`: where a new group starts, `beginning` or `end`. Defaults to the queue's
+///   setting.
+/// - `undecodable = "nack"`: whether to `reject` (the default) or `nack` a payload that cannot be
+///   decoded.
+/// - `schema = "path"`: see [`macro@queue`].
+///
+/// # Errors
+/// Compilation fails if the message or result type does not match the contract, or the lock file
+/// declares groups for the queue and `group` names a different one. The function must not be
+/// generic, and takes at most eight arguments, all by value.
 #[proc_macro_attribute]
 pub fn consumer(arguments: TokenStream, item: TokenStream) -> TokenStream {
     consumer::expand(arguments.into(), item.into()).into()
 }
 
-/// Makes a typed client and server of a trait: `#[qwerq::service("pricing")] trait Pricing`.
+/// Generates a typed RPC client and server from a trait.
 ///
-/// Each method is the contract on the queue `pricing.<method>`, as
-/// `qwer-q contract register --service` makes it, and is checked against `qwerq.lock`. The
-/// attribute makes `PricingClient`, which has the methods, and `PricingServer`, which
-/// `App::service` takes with what implements the trait.
+/// For a trait `Pricing`, the macro generates `PricingClient`, whose calls time out after 30
+/// seconds by default, and `PricingServer`, which wraps an implementation for `App::service`. Each
+/// method uses the queue `<service>.<method>`, as registered by
+/// `qwer-q contract register --service`.
 ///
-/// A method takes `&self`, the request and, if it wants to know headers and deadline, `CallInfo`;
-/// it returns `Result<Reply, Status>`. `schema = "path"` names the lock, or its folder, relative to
-/// the crate.
+/// ```
+/// # #[qwerq::message("shop.v1.QuoteRequest")]
+/// # #[derive(Clone, PartialEq)]
+/// # struct QuoteRequest { article: String, quantity: u32 }
+/// # #[qwerq::message("shop.v1.Quote")]
+/// # #[derive(Clone, PartialEq)]
+/// # struct Quote { cents: i64 }
+/// #[qwerq::service("pricing")]
+/// trait Pricing {
+///     async fn quote(&self, request: QuoteRequest) -> Result<Quote, qwerq::Status>;
+/// }
+///
+/// async fn price_of_tea(client: &qwerq::Client) -> Result<Quote, qwerq::Error> {
+///     let request = QuoteRequest { article: "tea".to_owned(), quantity: 1 };
+///     PricingClient::new(client).quote(request).await
+/// }
+/// ```
+///
+/// A method takes `&self`, the request, and optionally a `CallInfo` with the call's headers and
+/// deadline. It returns `Result<Reply, Status>`. The macro accepts the `schema` option of
+/// [`macro@queue`].
+///
+/// # Errors
+/// Compilation fails if a method has a different signature, has no contract in `qwerq.lock`, or
+/// does not match the contract's request and reply types.
 #[proc_macro_attribute]
 pub fn service(arguments: TokenStream, item: TokenStream) -> TokenStream {
     service::expand(arguments.into(), item.into()).into()

@@ -1,7 +1,6 @@
-//! A field of a struct, or a variant of a oneof's enum, as it is written.
+//! Parses a struct field or oneof variant, and finds the matching field in the contract.
 //!
-//! Finds the field of the contract that it stands for. Whether the types agree is in `agreement`;
-//! what is written for it when the attribute is silent is in `filling`.
+//! Types are checked in `field_check` for tagged members, and in `inference` for untagged ones.
 
 use proc_macro2::Span;
 use syn::ext::IdentExt;
@@ -10,8 +9,8 @@ use syn::{Attribute, Ident, LitStr, Type};
 
 use crate::arguments::Arguments;
 use crate::casing;
+use crate::diagnostics::Diagnostics;
 use crate::lock::schema::Field;
-use crate::mistakes::Mistakes;
 use crate::prost_attribute::ProstAttribute;
 use crate::suggestion;
 
@@ -21,17 +20,17 @@ pub(crate) struct Member<'i> {
     pub(crate) ident: Option<&'i Ident>,
     pub(crate) ty: &'i Type,
     pub(crate) prost: ProstAttribute,
-    /// `#[qwerq(name = "..")]`: what the contract calls it.
+    /// `#[qwerq(name = "..")]`: the field's name in the contract.
     renamed: Option<LitStr>,
-    /// `#[qwerq(unchecked)]`: the type inside is taken on trust.
+    /// `#[qwerq(unchecked)]`: skip the check of the nested type.
     pub(crate) unchecked: bool,
     is_variant: bool,
 }
 
 impl<'i> Member<'i> {
     /// A struct's field.
-    pub(crate) fn field(field: &'i syn::Field, mistakes: &mut Mistakes) -> Member<'i> {
-        Member::read(field.ident.as_ref(), &field.ty, &field.attrs, false, mistakes)
+    pub(crate) fn field(field: &'i syn::Field, errors: &mut Diagnostics) -> Member<'i> {
+        Member::read(field.ident.as_ref(), &field.ty, &field.attrs, false, errors)
     }
 
     /// A variant of an enum, with the type that it holds.
@@ -39,9 +38,9 @@ impl<'i> Member<'i> {
         ident: &'i Ident,
         ty: &'i Type,
         attributes: &[Attribute],
-        mistakes: &mut Mistakes,
+        errors: &mut Diagnostics,
     ) -> Member<'i> {
-        Member::read(Some(ident), ty, attributes, true, mistakes)
+        Member::read(Some(ident), ty, attributes, true, errors)
     }
 
     fn read(
@@ -49,16 +48,15 @@ impl<'i> Member<'i> {
         ty: &'i Type,
         attributes: &[Attribute],
         is_variant: bool,
-        mistakes: &mut Mistakes,
+        errors: &mut Diagnostics,
     ) -> Member<'i> {
         let (mut renamed, mut unchecked) = (None, false);
-        for attribute in attributes.iter().filter(|attribute| is_ours(attribute)) {
-            let tokens =
-                mistakes.keep(attribute.meta.require_list()).map(|list| list.tokens.clone());
+        for attribute in attributes.iter().filter(|attribute| is_qwerq(attribute)) {
+            let tokens = errors.keep(attribute.meta.require_list()).map(|list| list.tokens.clone());
             let own = Arguments::read(
                 tokens.unwrap_or_default(),
                 (&["name"], &[], &["unchecked"]),
-                mistakes,
+                errors,
             );
             renamed = own.text("name").cloned().or(renamed);
             unchecked |= own.has("unchecked");
@@ -66,19 +64,19 @@ impl<'i> Member<'i> {
         Member {
             ident,
             ty,
-            prost: ProstAttribute::read(attributes, mistakes),
+            prost: ProstAttribute::read(attributes, errors),
             renamed,
             unchecked,
             is_variant,
         }
     }
 
-    /// Where its name stands.
+    /// The span of the name, or of the type for a tuple field.
     pub(crate) fn span(&self) -> Span {
         self.ident.map_or_else(|| self.ty.span(), Ident::span)
     }
 
-    /// What the contract is expected to call it, if it has a name.
+    /// The name to look for in the contract, if any.
     pub(crate) fn name(&self) -> Option<String> {
         self.renamed
             .as_ref()
@@ -86,8 +84,8 @@ impl<'i> Member<'i> {
             .or_else(|| self.ident.map(|ident| ident.unraw().to_string()))
     }
 
-    /// Whether the field of the contract has its name.
-    pub(crate) fn is_called(&self, name: &str) -> bool {
+    /// Whether this member matches the protobuf name `name`.
+    pub(crate) fn is_named(&self, name: &str) -> bool {
         match (&self.renamed, self.ident) {
             (Some(renamed), _) => renamed.value() == name,
             (None, None) => true,
@@ -98,28 +96,28 @@ impl<'i> Member<'i> {
         }
     }
 
-    /// The field that it stands for, by its number if it has one, else by its name. Of
-    /// `candidates`, the fields that it may be.
+    /// Finds the matching field in `candidates`: by tag if the member has one, and otherwise by
+    /// name.
     pub(crate) fn find<'m>(
         &self,
         candidates: &[&'m Field],
         shown: &str,
-        mistakes: &mut Mistakes,
+        errors: &mut Diagnostics,
     ) -> Option<&'m Field> {
         let by_name = candidates
             .iter()
             .copied()
-            .find(|field| self.ident.is_some() && self.is_called(&field.name));
+            .find(|field| self.ident.is_some() && self.is_named(&field.name));
         let Some((tag_span, tags)) = &self.prost.tags else {
             if by_name.is_none() {
-                self.unknown(None, candidates, shown, mistakes);
+                self.unknown(None, candidates, shown, errors);
             }
             return by_name;
         };
         let number = tags.first().copied().unwrap_or_default();
         let by_number = candidates.iter().copied().find(|field| field.number == number);
         match (by_number, by_name) {
-            (Some(field), _) if self.is_called(&field.name) => Some(field),
+            (Some(field), _) if self.is_named(&field.name) => Some(field),
             (_, Some(field)) => {
                 let what = format!(
                     "field `{}` is number {} in {shown}; the {} has {number}",
@@ -127,7 +125,7 @@ impl<'i> Member<'i> {
                     field.number,
                     self.owner()
                 );
-                mistakes.at(*tag_span, what);
+                errors.at(*tag_span, what);
                 Some(field)
             }
             (Some(field), None) => {
@@ -138,13 +136,13 @@ impl<'i> Member<'i> {
                     self.owner()
                 );
                 self.on_name(
-                    mistakes,
+                    errors,
                     format!("{what} (if you want the name: `#[qwerq(name = \"{}\")]`)", field.name),
                 );
                 Some(field)
             }
             (None, None) => {
-                self.unknown(Some(number), candidates, shown, mistakes);
+                self.unknown(Some(number), candidates, shown, errors);
                 None
             }
         }
@@ -155,7 +153,7 @@ impl<'i> Member<'i> {
         number: Option<u32>,
         candidates: &[&Field],
         shown: &str,
-        mistakes: &mut Mistakes,
+        errors: &mut Diagnostics,
     ) {
         let own = self.name().unwrap_or_default();
         let number = number.map_or(String::new(), |number| format!("{number} "));
@@ -166,18 +164,18 @@ impl<'i> Member<'i> {
             names.collect()
         };
         let hint = suggestion::hint(&own, names.iter().map(String::as_str));
-        self.on_name(mistakes, format!("there is no field {number}`{own}` in {shown}; {hint}"));
+        self.on_name(errors, format!("there is no field {number}`{own}` in {shown}; {hint}"));
     }
 
-    fn on_name(&self, mistakes: &mut Mistakes, what: String) {
+    fn on_name(&self, errors: &mut Diagnostics, what: String) {
         match (&self.renamed, self.ident) {
-            (Some(renamed), _) => mistakes.on(renamed, what),
-            (None, Some(ident)) => mistakes.on(ident, what),
-            (None, None) => mistakes.on(self.ty, what),
+            (Some(renamed), _) => errors.on(renamed, what),
+            (None, Some(ident)) => errors.on(ident, what),
+            (None, None) => errors.on(self.ty, what),
         }
     }
 
-    /// What it belongs to, for errors.
+    /// The kind of the enclosing item, for error messages.
     pub(crate) fn owner(&self) -> &'static str {
         if self.is_variant { "enum" } else { "struct" }
     }
@@ -188,7 +186,7 @@ impl<'i> Member<'i> {
     }
 }
 
-/// Whether an attribute of a field is read here and nowhere else.
-pub(crate) fn is_ours(attribute: &Attribute) -> bool {
+/// Whether this is a `#[qwerq(..)]` attribute.
+pub(crate) fn is_qwerq(attribute: &Attribute) -> bool {
     attribute.path().is_ident("qwerq")
 }

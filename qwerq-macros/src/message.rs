@@ -1,8 +1,8 @@
-//! `#[qwerq::message]`, and the part of `#[qwerq::queue]` that holds a struct to a message type.
+//! Checks a struct against a message type, for `#[qwerq::message]` and `#[qwerq::queue]`.
 //!
-//! A struct whose fields have numbers is compared with the contract; one without is filled in from
-//! it. The item is always written again, and so are the traits that it would have, so that a
-//! mistake is told once and not again wherever the type is used.
+//! Tagged fields are compared with the contract, and untagged fields are inferred from it. The
+//! struct and its impls are emitted even after an error, to prevent follow-up errors where it is
+//! used.
 
 use proc_macro2::{Span, TokenStream};
 use quote::quote;
@@ -11,92 +11,92 @@ use syn::{ItemStruct, LitStr};
 use crate::arguments::Arguments;
 use crate::definition::Definition;
 use crate::derivation::{Derive, attribute, is_prost};
-use crate::filling;
+use crate::diagnostics::{Diagnostics, code};
+use crate::inference;
 use crate::lock::Lock;
 use crate::lock::schema::{Cardinality, Field, Message};
-use crate::member::{Member, is_ours};
-use crate::mistakes::{Mistakes, code};
-use crate::prost_attribute::Written;
+use crate::member::{Member, is_qwerq};
+use crate::prost_attribute::ProstType;
 use crate::rust_type::{RustType, Wrapper};
-use crate::{agreement, assertion};
+use crate::{assertion, field_check};
 
 /// `#[qwerq::message("shop.v1.Line")]`
 pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
-    let mut mistakes = Mistakes::default();
+    let mut errors = Diagnostics::default();
     let arguments =
-        Arguments::read(arguments, (&["queue", "schema"], &[], &["subset"]), &mut mistakes);
-    let Some(item) = mistakes.item::<ItemStruct>(&item, "#[qwerq::message] belongs on a struct")
+        Arguments::read(arguments, (&["queue", "schema"], &[], &["subset"]), &mut errors);
+    let Some(item) = errors.item::<ItemStruct>(&item, "#[qwerq::message] belongs on a struct")
     else {
-        return quote!(#item #mistakes);
+        return quote!(#item #errors);
     };
     let name = arguments.required_name(
         "say which message type: `#[qwerq::message(\"package.Message\")]`",
-        &mut mistakes,
+        &mut errors,
     );
-    let lock = mistakes.keep(Lock::load(Span::call_site(), arguments.text("schema")));
+    let lock = errors.keep(Lock::load(Span::call_site(), arguments.text("schema")));
     let definition = match (&lock, name) {
         (Some(lock), Some(name)) => {
-            mistakes.keep(Definition::named(lock, name, arguments.text("queue")))
+            errors.keep(Definition::named(lock, name, arguments.text("queue")))
         }
         _ => None,
     };
     let assumed = name.map(LitStr::value).unwrap_or_default();
-    let bound = bind(item, definition.as_ref(), &assumed, arguments.has("subset"), &mut mistakes);
+    let bound = bind(item, definition.as_ref(), &assumed, arguments.has("subset"), &mut errors);
     let tracked = lock.map(|lock| lock.tracked());
-    quote!(#bound #tracked #mistakes)
+    quote!(#bound #tracked #errors)
 }
 
-/// Holds a struct to a definition and writes it again, with [`MessageType`] and what prost needs.
-/// `assumed` is the type's name when there is no definition, because that could not be read.
+/// Checks a struct and emits it with its `MessageType` impl and prost attributes. `assumed` is the
+/// type name to use if the definition could not be loaded.
 pub(crate) fn bind(
     mut item: ItemStruct,
     definition: Option<&Definition<'_, Message>>,
     assumed: &str,
     subset: bool,
-    mistakes: &mut Mistakes,
+    errors: &mut Diagnostics,
 ) -> TokenStream {
     if !item.generics.params.is_empty() {
-        mistakes.on(
+        errors.on(
             &item.generics,
             "a message of a contract is one type, so its struct has no generics",
         );
     }
     let fields = item.fields.clone();
     let members: Vec<Member<'_>> =
-        fields.iter().map(|field| Member::field(field, mistakes)).collect();
-    let is_filled = !members.iter().any(|member| member.prost.is_numbered());
-    let mut held = Held::default();
+        fields.iter().map(|field| Member::field(field, errors)).collect();
+    let is_inferred = !members.iter().any(|member| member.prost.is_numbered());
+    let mut checked = Checked::default();
     if let Some(definition) = definition {
-        held = if is_filled {
-            filled(&members, definition, subset, mistakes)
+        checked = if is_inferred {
+            infer_untagged(&members, definition, subset, errors)
         } else {
-            compared(&members, definition, subset, mistakes)
+            check_tagged(&members, definition, subset, errors)
         };
-        missing(&item, &held, definition, subset, mistakes);
+        missing(&item, &checked, definition, subset, errors);
     }
     for field in &mut item.fields {
-        field.attrs.retain(|attribute| !is_ours(attribute));
+        field.attrs.retain(|attribute| !is_qwerq(attribute));
     }
-    let mut beside = held.assertions;
+    let mut extra_items = checked.assertions;
     let name = definition.map_or(assumed, |definition| &definition.of.name);
-    if is_filled && definition.is_some() && mistakes.is_empty() {
-        for (field, filled) in item.fields.iter_mut().zip(&held.attributes) {
-            field.attrs.push(attribute(filled));
+    if is_inferred && definition.is_some() && errors.is_empty() {
+        for (field, inferred) in item.fields.iter_mut().zip(&checked.attributes) {
+            field.attrs.push(attribute(inferred));
         }
         Derive::Message.add(&mut item.attrs);
-    } else if is_filled
+    } else if is_inferred
         || (Derive::Message.is_among(&item.attrs)
             && !members.iter().all(|member| member.prost.is_numbered()))
     {
-        // prost's derive could only fail as well, and does so by a panic.
+        // prost's derive would panic on this struct.
         for field in &mut item.fields {
             field.attrs.retain(|attribute| !is_prost(attribute));
         }
-        beside.extend(Derive::Message.replace(&mut item.attrs, &item.ident));
+        extra_items.extend(Derive::Message.replace(&mut item.attrs, &item.ident));
     }
     let ident = &item.ident;
     if subset && let Some(definition) = definition {
-        let (reads, all) = (&held.reads, definition.of.fields.len());
+        let (reads, all) = (&checked.reads, definition.of.fields.len());
         let listed = reads.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ");
         let doc = format!(
             "Reads {} of the {all} fields of `{}`: {listed}.",
@@ -107,7 +107,7 @@ pub(crate) fn bind(
         item.attrs.push(attribute(&quote!(#[doc = #doc])));
         let visibility = &item.vis;
         let own = format!("The fields of `{}` that this type reads.", definition.of.name);
-        beside.extend(quote! {
+        extra_items.extend(quote! {
             impl #ident {
                 #[doc = #own]
                 #[allow(dead_code)]
@@ -121,30 +121,30 @@ pub(crate) fn bind(
         impl ::qwerq::MessageType for #ident {
             const NAME: &'static str = #name;
         }
-        #beside
+        #extra_items
     }
 }
 
-/// What came of holding members to a definition.
+/// The result of checking a struct's members.
 #[derive(Debug, Default)]
-struct Held {
-    /// The attribute that each member gets, in their order, if all are filled in.
+struct Checked {
+    /// The inferred attribute of each member, in order.
     attributes: Vec<TokenStream>,
     assertions: TokenStream,
-    /// Names of the contract's fields that are there, also those that are there with a mistake.
+    /// The names of the contract's fields that the struct has, including those with errors.
     reads: Vec<String>,
 }
 
-impl Held {
+impl Checked {
     fn read(
         &mut self,
         field: &Field,
         span: Span,
         definition: &Definition<'_, Message>,
-        mistakes: &mut Mistakes,
+        errors: &mut Diagnostics,
     ) {
         if self.reads.contains(&field.name) {
-            mistakes.at(
+            errors.at(
                 span,
                 format!(
                     "field {} `{}` of {} stands here twice",
@@ -156,17 +156,17 @@ impl Held {
     }
 }
 
-/// Fills every member in.
-fn filled(
+/// Infers the attributes of untagged members.
+fn infer_untagged(
     members: &[Member<'_>],
     definition: &Definition<'_, Message>,
     subset: bool,
-    mistakes: &mut Mistakes,
-) -> Held {
-    let mut held = Held::default();
+    errors: &mut Diagnostics,
+) -> Checked {
+    let mut checked = Checked::default();
     for member in members {
         let Some(name) = member.name() else {
-            mistakes.on(member.ty, "fields get their numbers by their names, so they need names");
+            errors.on(member.ty, "fields get their numbers by their names, so they need names");
             continue;
         };
         if let Some(oneof) = oneof_of(member, &name, definition) {
@@ -179,40 +179,40 @@ fn filled(
                     definition.shown,
                     code(member.ty)
                 );
-                mistakes.on(member.ty, what);
+                errors.on(member.ty, what);
             }
             let path = code(inner(member));
-            held.attributes.push(match member.prost.kind {
+            checked.attributes.push(match member.prost.kind {
                 Some(_) => quote!(#[prost(tags = #tags)]),
                 None => quote!(#[prost(oneof = #path, tags = #tags)]),
             });
-            hold_oneof(member, oneof, definition, &mut held, mistakes);
+            check_oneof(member, oneof, definition, &mut checked, errors);
             continue;
         }
-        let field = find(member, definition, subset, true, mistakes);
-        let filled = field.and_then(|field| {
-            held.read(field, member.span(), definition, mistakes);
-            filling::fill(member, field, definition, mistakes)
+        let field = find(member, definition, subset, true, errors);
+        let inferred = field.and_then(|field| {
+            checked.read(field, member.span(), definition, errors);
+            inference::infer(member, field, definition, errors)
         });
-        if let Some(filled) = filled {
-            held.assertions.extend(filled.assertions);
-            held.attributes.push(filled.attribute);
+        if let Some(inferred) = inferred {
+            checked.assertions.extend(inferred.assertions);
+            checked.attributes.push(inferred.attribute);
         }
     }
-    held
+    checked
 }
 
-/// Compares every member.
-fn compared(
+/// Compares tagged members with the contract.
+fn check_tagged(
     members: &[Member<'_>],
     definition: &Definition<'_, Message>,
     subset: bool,
-    mistakes: &mut Mistakes,
-) -> Held {
-    let mut held = Held::default();
+    errors: &mut Diagnostics,
+) -> Checked {
+    let mut checked = Checked::default();
     let shown = &definition.shown;
     for member in members {
-        if let Some((span, Written::Oneof(_))) = &member.prost.kind {
+        if let Some((span, ProstType::Oneof(_))) = &member.prost.kind {
             let name = member.name().unwrap_or_default();
             let tags = member.prost.tags.as_ref().map(|(_, tags)| &**tags).unwrap_or_default();
             let by_tags = || {
@@ -220,10 +220,10 @@ fn compared(
                     definition.of.members(oneof).any(|field| tags.contains(&field.number))
                 })
             };
-            let oneof = definition.of.oneofs.iter().find(|oneof| member.is_called(oneof));
+            let oneof = definition.of.oneofs.iter().find(|oneof| member.is_named(oneof));
             match oneof.filter(|_| member.ident.is_some()).or_else(by_tags) {
-                Some(oneof) if !member.is_called(oneof) => {
-                    mistakes.at(
+                Some(oneof) if !member.is_named(oneof) => {
+                    errors.at(
                         member.span(),
                         format!("the oneof is `{oneof}` in {shown}; the struct calls it `{name}`"),
                     );
@@ -240,16 +240,16 @@ fn compared(
                             listed(&expected),
                             listed(tags)
                         );
-                        mistakes.at(span, what);
+                        errors.at(span, what);
                     }
-                    hold_oneof(member, oneof, definition, &mut held, mistakes);
+                    check_oneof(member, oneof, definition, &mut checked, errors);
                 }
                 None => {
                     let hint = crate::suggestion::hint(
                         &name,
                         definition.of.oneofs.iter().map(String::as_str),
                     );
-                    mistakes.at(
+                    errors.at(
                         member.span(),
                         format!("there is no oneof `{name}` in {shown}; {hint}"),
                     );
@@ -263,42 +263,42 @@ fn compared(
                 "`{name}` has no number and others have: write all `tag`s, or none of them and \
                  the contract fills them in"
             );
-            mistakes.at(member.prost.span.unwrap_or_else(|| member.span()), what);
-            held.reads.extend(
+            errors.at(member.prost.span.unwrap_or_else(|| member.span()), what);
+            checked.reads.extend(
                 definition
                     .of
                     .fields
                     .iter()
-                    .find(|field| member.is_called(&field.name))
+                    .find(|field| member.is_named(&field.name))
                     .map(|field| field.name.clone()),
             );
             continue;
         }
-        let Some(field) = find(member, definition, subset, false, mistakes) else { continue };
-        held.read(field, member.span(), definition, mistakes);
-        held.assertions.extend(agreement::check(member, field, shown, mistakes));
+        let Some(field) = find(member, definition, subset, false, errors) else { continue };
+        checked.read(field, member.span(), definition, errors);
+        checked.assertions.extend(field_check::check(member, field, shown, errors));
     }
-    held
+    checked
 }
 
-/// The field that a member stands for. Members of a oneof stand in its enum; a subset, which is
-/// only read, may hold one by itself.
+/// Finds a member's field. Oneof fields belong in the oneof's enum, but a read-only subset may
+/// declare one directly.
 fn find<'l>(
     member: &Member<'_>,
     definition: &Definition<'l, Message>,
     subset: bool,
-    is_filled: bool,
-    mistakes: &mut Mistakes,
+    is_inferred: bool,
+    errors: &mut Diagnostics,
 ) -> Option<&'l Field> {
-    let is_optional = is_filled || member.prost.cardinality() == Cardinality::Optional;
-    let apart = |field: &&Field| field.oneof.is_none() || (subset && is_optional);
-    let candidates: Vec<&Field> = definition.of.fields.iter().filter(apart).collect();
+    let is_optional = is_inferred || member.prost.cardinality() == Cardinality::Optional;
+    let is_standalone = |field: &&Field| field.oneof.is_none() || (subset && is_optional);
+    let candidates: Vec<&Field> = definition.of.fields.iter().filter(is_standalone).collect();
     let number = member.prost.tags.as_ref().and_then(|(_, tags)| tags.first().copied());
-    let is_it = |field: &&Field| {
-        number.map_or_else(|| member.is_called(&field.name), |number| number == field.number)
+    let matches_member = |field: &&Field| {
+        number.map_or_else(|| member.is_named(&field.name), |number| number == field.number)
     };
     if let Some(Field { name, number, oneof: Some(oneof), .. }) =
-        definition.of.fields.iter().filter(|field| !apart(field)).find(is_it)
+        definition.of.fields.iter().filter(|field| !is_standalone(field)).find(matches_member)
     {
         let what = format!(
             "field {number} `{name}` is a member of the oneof `{oneof}` in {}",
@@ -309,46 +309,46 @@ fn find<'l>(
         } else {
             "hold the oneof instead, or say `subset` to read only this member"
         };
-        mistakes.at(member.span(), format!("{what}: {instead}"));
+        errors.at(member.span(), format!("{what}: {instead}"));
         return None;
     }
-    member.find(&candidates, &definition.shown, mistakes)
+    member.find(&candidates, &definition.shown, errors)
 }
 
-/// The oneof that a member of a struct without numbers stands for.
+/// Finds the oneof that an untagged member represents.
 fn oneof_of<'m>(
     member: &Member<'_>,
     name: &str,
     definition: &Definition<'m, Message>,
 ) -> Option<&'m str> {
     let own = member.prost.kind.as_ref().map(|(_, written)| written);
-    if own.is_some_and(|own| !matches!(own, Written::Oneof(_)))
+    if own.is_some_and(|own| !matches!(own, ProstType::Oneof(_)))
         || definition.of.fields.iter().any(|field| field.name == name)
     {
         return None;
     }
-    definition.of.oneofs.iter().find(|oneof| member.is_called(oneof)).map(String::as_str)
+    definition.of.oneofs.iter().find(|oneof| member.is_named(oneof)).map(String::as_str)
 }
 
-/// Notes the fields of a oneof as read and leaves its enum to the compiler.
-fn hold_oneof(
+/// Marks a oneof's fields as present, and adds an assertion on its enum type.
+fn check_oneof(
     member: &Member<'_>,
     oneof: &str,
     definition: &Definition<'_, Message>,
-    held: &mut Held,
-    mistakes: &mut Mistakes,
+    checked: &mut Checked,
+    errors: &mut Diagnostics,
 ) {
     for field in definition.of.members(oneof) {
-        held.read(field, member.span(), definition, mistakes);
+        checked.read(field, member.span(), definition, errors);
     }
     if member.unchecked {
         return;
     }
     let name = format!("{}.{oneof}", definition.of.name);
-    let said = format!("`{oneof}` is the oneof {name} in {}", definition.shown);
-    held.assertions.extend(match &member.prost.kind {
-        Some((_, Written::Oneof(path))) => assertion::is_oneof(path, &name, &said),
-        _ => assertion::is_oneof(inner(member), &name, &said),
+    let expectation = format!("`{oneof}` is the oneof {name} in {}", definition.shown);
+    checked.assertions.extend(match &member.prost.kind {
+        Some((_, ProstType::Oneof(path))) => assertion::is_oneof(path, &name, &expectation),
+        _ => assertion::is_oneof(inner(member), &name, &expectation),
     });
 }
 
@@ -356,18 +356,18 @@ fn inner<'i>(member: &Member<'i>) -> &'i syn::Type {
     RustType::of(member.ty).inner
 }
 
-/// A mistake on the struct's name for all that it lacks.
+/// Reports all missing fields in one error at the struct's name.
 fn missing(
     item: &ItemStruct,
-    held: &Held,
+    checked: &Checked,
     definition: &Definition<'_, Message>,
     subset: bool,
-    mistakes: &mut Mistakes,
+    errors: &mut Diagnostics,
 ) {
     if subset {
         return;
     }
-    let is_missing = |field: &&Field| !held.reads.contains(&field.name);
+    let is_missing = |field: &&Field| !checked.reads.contains(&field.name);
     let fields =
         definition.of.fields.iter().filter(|field| field.oneof.is_none()).filter(is_missing);
     let fields = fields.map(|field| format!("{} `{}` ({field})", field.number, field.name));
@@ -380,7 +380,7 @@ fn missing(
         fields.chain(oneofs.map(|oneof| format!("the oneof `{oneof}`"))).collect();
     if !lacks.is_empty() {
         let what = format!("the struct lacks {} of {}", lacks.join(", "), definition.shown);
-        mistakes.on(
+        errors.on(
             &item.ident,
             format!("{what}\nadd what is missing, or say `subset` if it is only read"),
         );

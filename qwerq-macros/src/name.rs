@@ -1,12 +1,11 @@
-//! The naming rule of queues and groups; the broker's, in `proto/src/name.rs`, which macros cannot
-//! afford to compile.
+//! Validates queue and group names. Mirrors `proto/src/name.rs`, to avoid depending on that crate.
 
 use syn::LitStr;
 
 /// Longest name, in bytes.
 const NAME_BYTES_MAX: usize = 251;
 
-/// Refuses what no queue or group is called.
+/// Fails if `name` is not a valid queue or group name.
 pub(crate) fn check(name: &LitStr) -> syn::Result<()> {
     if is_valid(&name.value()) {
         return Ok(());

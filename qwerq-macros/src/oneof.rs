@@ -1,60 +1,60 @@
-//! `#[qwerq::oneof]`: a Rust enum that holds a oneof of a message.
+//! Expands `#[qwerq::oneof]`.
 //!
-//! A oneof is held whole: prost ends the program at a field that a oneof lists and its enum does
-//! not have.
+//! Subsets are not supported, because prost panics when it decodes a oneof field that has no
+//! variant.
 
 use proc_macro2::{Span, TokenStream};
 use quote::quote;
 use syn::{Fields, ItemEnum, LitStr};
 
-use crate::agreement;
 use crate::arguments::Arguments;
 use crate::definition::Definition;
 use crate::derivation::{Derive, attribute, is_prost};
-use crate::filling;
+use crate::diagnostics::Diagnostics;
+use crate::field_check;
+use crate::inference;
 use crate::lock::Lock;
 use crate::lock::schema::{Field, Message};
-use crate::member::{Member, is_ours};
-use crate::mistakes::Mistakes;
+use crate::member::{Member, is_qwerq};
 use crate::suggestion;
 
 /// `#[qwerq::oneof("shop.v1.Order.delivery")]`
 pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
-    let mut mistakes = Mistakes::default();
-    let arguments = Arguments::read(arguments, (&["queue", "schema"], &[], &[]), &mut mistakes);
-    let Some(mut item) = mistakes.item::<ItemEnum>(&item, "#[qwerq::oneof] belongs on an enum")
+    let mut errors = Diagnostics::default();
+    let arguments = Arguments::read(arguments, (&["queue", "schema"], &[], &[]), &mut errors);
+    let Some(mut item) = errors.item::<ItemEnum>(&item, "#[qwerq::oneof] belongs on an enum")
     else {
-        return quote!(#item #mistakes);
+        return quote!(#item #errors);
     };
     let name = arguments.required_name(
         "say which oneof: `#[qwerq::oneof(\"package.Message.oneof\")]`",
-        &mut mistakes,
+        &mut errors,
     );
-    let lock = mistakes.keep(Lock::load(Span::call_site(), arguments.text("schema")));
+    let lock = errors.keep(Lock::load(Span::call_site(), arguments.text("schema")));
     let definition = match (&lock, name) {
-        (Some(lock), Some(name)) => mistakes.keep(of_oneof(lock, name, arguments.text("queue"))),
+        (Some(lock), Some(name)) => errors.keep(of_oneof(lock, name, arguments.text("queue"))),
         _ => None,
     };
-    let held = definition
+    let checked = definition
         .as_ref()
-        .map(|(definition, oneof)| hold(&item, definition, oneof, &mut mistakes));
+        .map(|(definition, oneof)| check_variants(&item, definition, oneof, &mut errors));
     let is_numbered = item.variants.iter().any(|variant| variant.attrs.iter().any(is_prost));
-    let Held { is_filled, attributes, assertions } =
-        held.unwrap_or(Held { is_filled: !is_numbered, ..Held::default() });
+    let Checked { is_inferred, attributes, assertions } =
+        checked.unwrap_or(Checked { is_inferred: !is_numbered, ..Checked::default() });
     for variant in &mut item.variants {
-        variant.attrs.retain(|attribute| !is_ours(attribute));
+        variant.attrs.retain(|attribute| !is_qwerq(attribute));
     }
-    let mut stand_in = TokenStream::new();
-    if is_filled && definition.is_some() && mistakes.is_empty() {
-        for (variant, filled) in item.variants.iter_mut().zip(&attributes) {
-            variant.attrs.push(attribute(filled));
+    let mut placeholder = TokenStream::new();
+    if is_inferred && definition.is_some() && errors.is_empty() {
+        for (variant, inferred) in item.variants.iter_mut().zip(&attributes) {
+            variant.attrs.push(attribute(inferred));
         }
         Derive::Oneof.add(&mut item.attrs);
-    } else if is_filled {
+    } else if is_inferred {
         for variant in &mut item.variants {
             variant.attrs.retain(|attribute| !is_prost(attribute));
         }
-        stand_in = Derive::Oneof.replace(&mut item.attrs, &item.ident);
+        placeholder = Derive::Oneof.replace(&mut item.attrs, &item.ident);
     }
     let (ident, full) = (&item.ident, name.map(LitStr::value).unwrap_or_default());
     let tracked = lock.as_ref().map(|lock| lock.tracked());
@@ -64,11 +64,11 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         impl ::qwerq::OneofType for #ident {
             const NAME: &'static str = #full;
         }
-        #assertions #stand_in #tracked #mistakes
+        #assertions #placeholder #tracked #errors
     }
 }
 
-/// The message of `package.Message.oneof`, and the oneof.
+/// Resolves `package.Message.oneof` to the message and the oneof's name.
 fn of_oneof<'l>(
     lock: &'l Lock,
     name: &LitStr,
@@ -95,47 +95,47 @@ fn of_oneof<'l>(
     }
 }
 
-/// What came of holding an enum to a oneof.
+/// The result of checking an enum against a oneof.
 #[derive(Default)]
-struct Held {
-    is_filled: bool,
-    /// The attribute that each variant gets, in their order, if all are filled in.
+struct Checked {
+    is_inferred: bool,
+    /// The inferred attribute of each variant, in order.
     attributes: Vec<TokenStream>,
     assertions: TokenStream,
 }
 
-/// Holds every variant to a field of the oneof.
-fn hold(
+/// Checks every variant against its field in the oneof.
+fn check_variants(
     item: &ItemEnum,
     definition: &Definition<'_, Message>,
     oneof: &str,
-    mistakes: &mut Mistakes,
-) -> Held {
+    errors: &mut Diagnostics,
+) -> Checked {
     let fields: Vec<&Field> = definition.of.members(oneof).collect();
     let mut members = Vec::new();
     for variant in &item.variants {
         match &variant.fields {
-            Fields::Unnamed(held) if held.unnamed.len() == 1 => {
-                let ty = &held.unnamed[0].ty;
-                members.push(Member::variant(&variant.ident, ty, &variant.attrs, mistakes));
+            Fields::Unnamed(checked) if checked.unnamed.len() == 1 => {
+                let ty = &checked.unnamed[0].ty;
+                members.push(Member::variant(&variant.ident, ty, &variant.attrs, errors));
             }
-            _ => mistakes.on(variant, "a variant of a oneof holds one value: `Variant(Type)`"),
+            _ => errors.on(variant, "a variant of a oneof holds one value: `Variant(Type)`"),
         }
     }
-    let is_filled = !members.iter().any(|member| member.prost.is_numbered());
-    let (mut held, mut numbers) = (Held { is_filled, ..Held::default() }, Vec::new());
+    let is_inferred = !members.iter().any(|member| member.prost.is_numbered());
+    let (mut checked, mut numbers) = (Checked { is_inferred, ..Checked::default() }, Vec::new());
     for member in &members {
         let Some(field) =
-            member.find(&fields, &format!("oneof `{oneof}` of {}", definition.shown), mistakes)
+            member.find(&fields, &format!("oneof `{oneof}` of {}", definition.shown), errors)
         else {
             continue;
         };
         numbers.push(field.number);
-        if !is_filled {
-            held.assertions.extend(agreement::check(member, field, &definition.shown, mistakes));
-        } else if let Some(filled) = filling::fill(member, field, definition, mistakes) {
-            held.attributes.push(filled.attribute);
-            held.assertions.extend(filled.assertions);
+        if !is_inferred {
+            checked.assertions.extend(field_check::check(member, field, &definition.shown, errors));
+        } else if let Some(inferred) = inference::infer(member, field, definition, errors) {
+            checked.attributes.push(inferred.attribute);
+            checked.assertions.extend(inferred.assertions);
         }
     }
     let is_missing = |field: &&&Field| !numbers.contains(&field.number);
@@ -145,7 +145,7 @@ fn hold(
         .map(|field| format!("{} `{}` ({})", field.number, field.name, field.kind));
     let lacks: Vec<String> = lacks.collect();
     if !lacks.is_empty() {
-        mistakes.on(
+        errors.on(
             &item.ident,
             format!(
                 "the enum lacks {} of oneof `{oneof}` of {}",
@@ -154,5 +154,5 @@ fn hold(
             ),
         );
     }
-    held
+    checked
 }

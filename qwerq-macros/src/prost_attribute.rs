@@ -1,8 +1,6 @@
-//! `#[prost(..)]` on a field or a variant, read as prost-derive reads it, with the span of each
-//! part.
+//! Parses `#[prost(..)]` as prost-derive does, keeping the span of each argument.
 //!
-//! What prost itself would refuse is left to prost, which says it in its own words. What a contract
-//! says is not known here.
+//! Most invalid arguments are left for prost to report.
 
 use std::fmt;
 
@@ -12,15 +10,15 @@ use syn::punctuated::Punctuated;
 use syn::spanned::Spanned;
 use syn::{Attribute, Expr, ExprLit, Lit, LitStr, Meta, Path, Token};
 
+use crate::diagnostics::{Diagnostics, code};
 use crate::lock::schema::{Cardinality, FieldType, Scalar};
-use crate::mistakes::{Mistakes, code};
 
-/// The parts that were written.
+/// The arguments of a member's `#[prost(..)]` attributes.
 #[derive(Default)]
 pub(crate) struct ProstAttribute {
-    /// The first of its tokens.
+    /// The span of the first attribute.
     pub(crate) span: Option<Span>,
-    pub(crate) kind: Option<(Span, Written)>,
+    pub(crate) kind: Option<(Span, ProstType)>,
     pub(crate) label: Option<(Span, Cardinality)>,
     /// `tag = "3"`, or `tags = "3, 4"` of a oneof.
     pub(crate) tags: Option<(Span, Vec<u32>)>,
@@ -29,34 +27,34 @@ pub(crate) struct ProstAttribute {
     pub(crate) boxed: bool,
 }
 
-/// What a field holds, in the words of the attribute.
+/// The field type declared in the attribute.
 #[derive(Clone)]
-pub(crate) enum Written {
+pub(crate) enum ProstType {
     Scalar(Scalar),
     Message,
     Group,
     /// The Rust enum.
     Enumeration(Path),
-    Map(Scalar, Box<Written>),
+    Map(Scalar, Box<ProstType>),
     /// The Rust enum.
     Oneof(Path),
 }
 
 impl ProstAttribute {
     /// Reads all `#[prost(..)]` of a field.
-    pub(crate) fn read(attributes: &[Attribute], mistakes: &mut Mistakes) -> ProstAttribute {
+    pub(crate) fn read(attributes: &[Attribute], errors: &mut Diagnostics) -> ProstAttribute {
         let mut read = ProstAttribute::default();
         for attribute in attributes.iter().filter(|attribute| attribute.path().is_ident("prost")) {
             read.span.get_or_insert(attribute.span());
             let parts = attribute.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated);
-            for part in mistakes.keep(parts).into_iter().flatten() {
-                read.part(&part, mistakes);
+            for part in errors.keep(parts).into_iter().flatten() {
+                read.part(&part, errors);
             }
         }
         read
     }
 
-    fn part(&mut self, part: &Meta, mistakes: &mut Mistakes) {
+    fn part(&mut self, part: &Meta, errors: &mut Diagnostics) {
         let span = part.span();
         let Some(name) = part.path().get_ident().map(ToString::to_string) else { return };
         let value = value_of(part);
@@ -73,18 +71,18 @@ impl ProstAttribute {
                     text.split(',').map(|tag| tag.trim().parse()).collect();
                 match tags {
                     Ok(tags) => self.tags = Some((span, tags)),
-                    Err(_) => mistakes.at(span, format!("`{text}` is no field number")),
+                    Err(_) => errors.at(span, format!("`{text}` is no field number")),
                 }
             }
-            ("message", None) => self.kind = Some((span, Written::Message)),
-            ("group", None) => self.kind = Some((span, Written::Group)),
+            ("message", None) => self.kind = Some((span, ProstType::Message)),
+            ("group", None) => self.kind = Some((span, ProstType::Group)),
             ("enumeration" | "oneof", Some(text)) => {
                 let literal = LitStr::new(&text, value.map_or(span, |value| value.span()));
-                if let Some(path) = mistakes.keep(literal.parse::<Path>()) {
+                if let Some(path) = errors.keep(literal.parse::<Path>()) {
                     let written = if name == "oneof" {
-                        Written::Oneof(path)
+                        ProstType::Oneof(path)
                     } else {
-                        Written::Enumeration(path)
+                        ProstType::Enumeration(path)
                     };
                     self.kind = Some((span, written));
                 }
@@ -94,29 +92,29 @@ impl ProstAttribute {
                 match map(&literal) {
                     Some(map) => self.kind = Some((span, map)),
                     None => {
-                        mistakes.at(span, format!("`{text}` is no map: `map = \"string, int32\"`"))
+                        errors.at(span, format!("`{text}` is no map: `map = \"string, int32\"`"))
                     }
                 }
             }
             (scalar, _) => {
                 if let Some(scalar) = Scalar::named(scalar) {
-                    self.kind = Some((span, Written::Scalar(scalar)));
+                    self.kind = Some((span, ProstType::Scalar(scalar)));
                 }
             }
         }
     }
 
-    /// Whether it says a number, as one does who writes all of it.
+    /// Whether the attribute has a tag. If so, it is treated as complete and nothing is inferred.
     pub(crate) fn is_numbered(&self) -> bool {
         self.tags.is_some()
     }
 
-    /// The label with all that prost implies.
+    /// The explicit label, or else the one that prost implies.
     pub(crate) fn cardinality(&self) -> Cardinality {
         match (&self.label, &self.kind) {
             (Some((_, label)), _) => *label,
-            (None, Some((_, Written::Map(..)))) => Cardinality::Repeated,
-            (None, Some((_, Written::Message | Written::Group | Written::Oneof(_)))) => {
+            (None, Some((_, ProstType::Map(..)))) => Cardinality::Repeated,
+            (None, Some((_, ProstType::Message | ProstType::Group | ProstType::Oneof(_)))) => {
                 Cardinality::Optional
             }
             (None, _) => Cardinality::Implicit,
@@ -126,8 +124,8 @@ impl ProstAttribute {
     /// Whether prost packs the elements.
     pub(crate) fn is_packed(&self) -> bool {
         let can_be = match &self.kind {
-            Some((_, Written::Scalar(scalar))) => scalar.is_numeric(),
-            Some((_, Written::Enumeration(_))) => true,
+            Some((_, ProstType::Scalar(scalar))) => scalar.is_numeric(),
+            Some((_, ProstType::Enumeration(_))) => true,
             _ => false,
         };
         self.cardinality() == Cardinality::Repeated
@@ -135,36 +133,36 @@ impl ProstAttribute {
     }
 }
 
-impl Written {
-    /// Whether it is that kind, as far as an attribute says it: names of types are not in it.
+impl ProstType {
+    /// Whether this matches `kind`, ignoring the names of messages and enums.
     pub(crate) fn is(&self, kind: &FieldType) -> bool {
         match (self, kind) {
-            (Written::Scalar(own), FieldType::Scalar(kind)) => own == kind,
-            (Written::Map(own_key, own), FieldType::Map(key, value)) => {
+            (ProstType::Scalar(own), FieldType::Scalar(kind)) => own == kind,
+            (ProstType::Map(own_key, own), FieldType::Map(key, value)) => {
                 own_key == key && own.is(value)
             }
-            (Written::Message, FieldType::Message(_))
-            | (Written::Group, FieldType::Group(_))
-            | (Written::Enumeration(_), FieldType::Enum(_)) => true,
+            (ProstType::Message, FieldType::Message(_))
+            | (ProstType::Group, FieldType::Group(_))
+            | (ProstType::Enumeration(_), FieldType::Enum(_)) => true,
             _ => false,
         }
     }
 }
 
-impl fmt::Display for Written {
+impl fmt::Display for ProstType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Written::Scalar(scalar) => scalar.fmt(f),
-            Written::Message => f.write_str("message"),
-            Written::Group => f.write_str("group"),
-            Written::Enumeration(path) => write!(f, "enum {}", code(path)),
-            Written::Map(key, value) => write!(f, "map<{key}, {value}>"),
-            Written::Oneof(path) => write!(f, "oneof {}", code(path)),
+            ProstType::Scalar(scalar) => scalar.fmt(f),
+            ProstType::Message => f.write_str("message"),
+            ProstType::Group => f.write_str("group"),
+            ProstType::Enumeration(path) => write!(f, "enum {}", code(path)),
+            ProstType::Map(key, value) => write!(f, "map<{key}, {value}>"),
+            ProstType::Oneof(path) => write!(f, "oneof {}", code(path)),
         }
     }
 }
 
-/// The label and the kind, as errors say what the struct has.
+/// Formats the label and type for error messages.
 impl fmt::Display for ProstAttribute {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let label = match &self.label {
@@ -193,7 +191,7 @@ fn value_of(part: &Meta) -> Option<LitStr> {
 }
 
 /// `"string, enumeration(Status)"`
-fn map(literal: &LitStr) -> Option<Written> {
+fn map(literal: &LitStr) -> Option<ProstType> {
     let text = literal.value();
     let (key, value) = text.split_once(',')?;
     let key = Scalar::named(key.trim())?;
@@ -201,11 +199,11 @@ fn map(literal: &LitStr) -> Option<Written> {
     let enumeration = || {
         let inner = value.strip_prefix("enumeration")?.trim();
         let inner = inner.strip_prefix(['(', '<'])?.strip_suffix([')', '>'])?;
-        LitStr::new(inner.trim(), literal.span()).parse::<Path>().ok().map(Written::Enumeration)
+        LitStr::new(inner.trim(), literal.span()).parse::<Path>().ok().map(ProstType::Enumeration)
     };
     let value = match value {
-        "message" => Written::Message,
-        scalar => Scalar::named(scalar).map(Written::Scalar).or_else(enumeration)?,
+        "message" => ProstType::Message,
+        scalar => Scalar::named(scalar).map(ProstType::Scalar).or_else(enumeration)?,
     };
-    Some(Written::Map(key, Box::new(value)))
+    Some(ProstType::Map(key, Box::new(value)))
 }

@@ -1,7 +1,5 @@
-//! `#[qwerq::queue]`: a struct that holds the messages of a queue, as its contract says them.
-//!
-//! Puts [`message`](crate::message) and the queue together. What a contract is to the client is the
-//! trait `qwerq::Contract`.
+//! Expands `#[qwerq::queue]`: checks the struct with [`message`](mod@crate::message) and implements
+//! `qwerq::Contract`.
 
 use proc_macro2::{Literal, Span, TokenStream};
 use quote::quote;
@@ -10,51 +8,47 @@ use syn::{ItemStruct, LitStr};
 use crate::arguments::Arguments;
 use crate::assertion;
 use crate::definition::Definition;
+use crate::diagnostics::Diagnostics;
 use crate::lock::{Lock, LockedContract};
 use crate::message::bind;
-use crate::mistakes::Mistakes;
 
 /// `#[qwerq::queue("orders.created", message = "shop.v1.Order")]`
 pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
-    let mut mistakes = Mistakes::default();
+    let mut errors = Diagnostics::default();
     let arguments = Arguments::read(
         arguments,
         (&["message", "schema"], &["reply", "result"], &["subset"]),
-        &mut mistakes,
+        &mut errors,
     );
-    let Some(item) = mistakes.item::<ItemStruct>(&item, "#[qwerq::queue] belongs on a struct")
-    else {
-        return quote!(#item #mistakes);
+    let Some(item) = errors.item::<ItemStruct>(&item, "#[qwerq::queue] belongs on a struct") else {
+        return quote!(#item #errors);
     };
     let queue = arguments
-        .required_name("say which queue: `#[qwerq::queue(\"orders.created\")]`", &mut mistakes);
-    let lock = mistakes.keep(Lock::load(Span::call_site(), arguments.text("schema")));
+        .required_name("say which queue: `#[qwerq::queue(\"orders.created\")]`", &mut errors);
+    let lock = errors.keep(Lock::load(Span::call_site(), arguments.text("schema")));
     let contract = match (&lock, queue) {
-        (Some(lock), Some(queue)) => mistakes.keep(lock.contract(queue)),
+        (Some(lock), Some(queue)) => errors.keep(lock.contract(queue)),
         _ => None,
     };
     let message = arguments.text("message");
     let definition = match (&lock, contract) {
-        (Some(lock), Some(contract)) => {
-            mistakes.keep(Definition::of_queue(lock, contract, message))
-        }
+        (Some(lock), Some(contract)) => errors.keep(Definition::of_queue(lock, contract, message)),
         _ => None,
     };
     let assumed = message.map(LitStr::value).unwrap_or_default();
     let ident = item.ident.clone();
     let message_type =
         definition.as_ref().map_or(assumed.clone(), |definition| definition.of.name.clone());
-    let bound = bind(item, definition.as_ref(), &assumed, arguments.has("subset"), &mut mistakes);
-    // The struct lists its fields where it is held to a definition.
+    let bound = bind(item, definition.as_ref(), &assumed, arguments.has("subset"), &mut errors);
+    // The struct has a `READS` constant only if its definition was found.
     let reads = (arguments.has("subset") && definition.is_some())
         .then(|| quote!(const READS: ::core::option::Option<&'static [&'static str]> = ::core::option::Option::Some(#ident::READS);));
     let contract_impl = contract_impl(&ident, queue, contract, &message_type, reads);
-    let call =
-        arguments.path("reply").map(|reply| call_impl(&ident, reply, contract, &mut mistakes));
+    let call = arguments.path("reply").map(|reply| call_impl(&ident, reply, contract, &mut errors));
     let result =
-        arguments.path("result").map(|result| result_impl(&ident, result, contract, &mut mistakes));
+        arguments.path("result").map(|result| result_impl(&ident, result, contract, &mut errors));
     let tracked = lock.as_ref().map(|lock| lock.tracked());
-    quote!(#bound #contract_impl #call #result #tracked #mistakes)
+    quote!(#bound #contract_impl #call #result #tracked #errors)
 }
 
 fn contract_impl(
@@ -86,23 +80,24 @@ pub(crate) fn fingerprint(bytes: &[u8; 32]) -> TokenStream {
     quote!([#(#bytes),*])
 }
 
-/// The reply's type, of a queue that is called.
+/// Implements `CallContract` for the `reply` option.
 fn call_impl(
     ident: &syn::Ident,
     reply: &syn::Path,
     contract: Option<&LockedContract>,
-    mistakes: &mut Mistakes,
+    errors: &mut Diagnostics,
 ) -> TokenStream {
     let Some(contract) = contract else { return TokenStream::new() };
-    let said = contract.versioned(&format!("queue `{}`", contract.queue));
+    let expectation = contract.versioned(&format!("queue `{}`", contract.queue));
     let Some(reply_type) = &contract.reply_type else {
-        mistakes.on(reply, format!("{said} has no reply type: it is published to, not called"));
+        errors
+            .on(reply, format!("{expectation} has no reply type: it is published to, not called"));
         return TokenStream::new();
     };
     let assertion = assertion::is_message(
         reply,
         reply_type,
-        &format!("a call of {said} is answered with {reply_type}"),
+        &format!("a call of {expectation} is answered with {reply_type}"),
     );
     quote! {
         #[automatically_derived]
@@ -114,20 +109,21 @@ fn call_impl(
     }
 }
 
-/// The result's type, of a queue whose handlers return one.
+/// Implements `ResultContract` for the `result` option.
 fn result_impl(
     ident: &syn::Ident,
     result: &syn::Path,
     contract: Option<&LockedContract>,
-    mistakes: &mut Mistakes,
+    errors: &mut Diagnostics,
 ) -> TokenStream {
     let Some(contract) = contract else { return TokenStream::new() };
-    let said = contract.versioned(&format!("queue `{}`", contract.queue));
+    let expectation = contract.versioned(&format!("queue `{}`", contract.queue));
     let Some(result_type) = &contract.result_type else {
-        mistakes.on(
+        errors.on(
             result,
             format!(
-                "{said} has no result type: add `result` to its contract, and run `qwer-q gen`"
+                "{expectation} has no result type: add `result` to its contract, and run `qwer-q \
+                 gen`"
             ),
         );
         return TokenStream::new();
@@ -135,7 +131,7 @@ fn result_impl(
     let assertion = assertion::is_message(
         result,
         result_type,
-        &format!("a handler of {said} returns {result_type}"),
+        &format!("a handler of {expectation} returns {result_type}"),
     );
     quote! {
         #[automatically_derived]

@@ -1,10 +1,10 @@
-//! The Rust type of a field, as far as its text shows it: what wraps it, and what is inside.
+//! Splits a field's Rust type into its container and value type.
 //!
-//! A macro sees text, so an alias hides what it stands for; the compiler looks behind it later.
+//! Macros cannot resolve type aliases, so those are left to const assertions.
 
 use syn::{GenericArgument, PathArguments, Type};
 
-/// What is around the type of a value.
+/// The container around a field's value type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Wrapper {
     Plain,
@@ -14,7 +14,7 @@ pub(crate) enum Wrapper {
     Map,
 }
 
-/// A field's type taken apart.
+/// The components of a field's type.
 pub(crate) struct RustType<'t> {
     pub(crate) wrapper: Wrapper,
     /// The keys of a map.
@@ -25,7 +25,7 @@ pub(crate) struct RustType<'t> {
 }
 
 impl<'t> RustType<'t> {
-    /// Takes a type apart. `Vec<u8>` is bytes and stays whole.
+    /// Splits a type. `Vec<u8>` counts as bytes, not as a repeated field.
     pub(crate) fn of(ty: &'t Type) -> RustType<'t> {
         let (wrapper, key, inner) = match generic(ty) {
             Some((name, arguments)) => match (&*name, &*arguments) {
@@ -61,8 +61,7 @@ pub(crate) fn is_byte_vec(ty: &Type) -> bool {
     })
 }
 
-/// Whether the name belongs to the language or its library, so that it is no alias of something
-/// else.
+/// Whether the type is a primitive, standard or generic type, and so is assumed not to be an alias.
 pub(crate) fn is_builtin(ty: &Type) -> bool {
     const BUILTIN: [&str; 20] = [
         "bool",

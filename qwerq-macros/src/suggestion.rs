@@ -1,8 +1,6 @@
-//! "Did you mean": the known name that is nearest to a wrong one.
-//!
-//! Shared by everything that looks up a name which a user wrote.
+//! "Did you mean" suggestions for misspelled names.
 
-/// The nearest candidate, if it is near enough to be meant: a third of the letters may differ.
+/// Returns the closest candidate, if at most a third of its characters differ.
 pub(crate) fn nearest<'c>(
     wrong: &str,
     candidates: impl IntoIterator<Item = &'c str>,
@@ -15,7 +13,7 @@ pub(crate) fn nearest<'c>(
     (distance <= longer.div_ceil(3)).then_some(candidate)
 }
 
-/// `did you mean ...?`, or what there is when nothing is near.
+/// Suggests the closest candidate, or lists the candidates if none is close.
 pub(crate) fn hint<'c>(
     wrong: &str,
     candidates: impl IntoIterator<Item = &'c str> + Clone,
@@ -31,7 +29,7 @@ pub(crate) fn hint<'c>(
     }
 }
 
-/// Edits from one to the other: insert, remove, replace, and swap two neighbours.
+/// The edit distance, counting insertions, deletions, substitutions and adjacent swaps.
 fn distance(from: &str, to: &str) -> usize {
     let (from, to): (Vec<char>, Vec<char>) = (from.chars().collect(), to.chars().collect());
     let mut before = Vec::new();

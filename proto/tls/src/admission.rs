@@ -1,7 +1,8 @@
-//! Which clients a server admits by their certificates.
+//! Server-side verification of client certificates.
 //!
-//! The handshake asks for a certificate and has its key proven, but takes any. The server checks it
-//! afterwards, so that it can say what is wrong with it in its own protocol.
+//! The handshake requests a certificate and verifies possession of its key, but accepts any issuer.
+//! The server verifies the certificate afterwards, so that it can explain a rejection in its own
+//! protocol.
 
 use std::sync::Arc;
 
@@ -13,24 +14,28 @@ use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use crate::provider;
 use crate::refusal::CertificateRefused;
-use crate::trust::is_given;
+use crate::trust::is_pinned;
 
-/// Clients are admitted whose certificate one of these authorities has signed.
+/// Verifies client certificates against trusted CAs. Created by
+/// [`Trust::admission`](crate::Trust::admission).
 #[derive(Debug)]
 pub struct Admission {
-    pub(crate) by_authorities: Arc<dyn ClientCertVerifier>,
-    /// Certificates that are admitted as they are.
-    pub(crate) given: Vec<CertificateDer<'static>>,
+    pub(crate) ca_verifier: Arc<dyn ClientCertVerifier>,
+    /// Certificates that are trusted directly, regardless of their issuer.
+    pub(crate) pinned: Vec<CertificateDer<'static>>,
 }
 
 impl Admission {
-    /// Checks what a client has shown in its handshake; `None`: nothing.
+    /// Verifies the certificate chain that a client presented. Pass `None` if it presented none.
     ///
     /// # Errors
-    /// Why it is not admitted.
-    pub fn check(&self, shown: Option<&[CertificateDer<'_>]>) -> Result<(), CertificateRefused> {
+    /// Fails if the certificate is missing, untrusted, or outside its validity period.
+    pub fn check(
+        &self,
+        presented: Option<&[CertificateDer<'_>]>,
+    ) -> Result<(), CertificateRefused> {
         const CLIENT: &str = "the connecting side";
-        let Some((certificate, between)) = shown.and_then(<[_]>::split_first) else {
+        let Some((certificate, intermediates)) = presented.and_then(<[_]>::split_first) else {
             return Err(CertificateRefused {
                 subject: CLIENT.to_owned(),
                 reason: "shows no certificate".to_owned(),
@@ -39,22 +44,24 @@ impl Admission {
             });
         };
         let now = UnixTime::now();
-        let checked = match is_given(&self.given, certificate, now) {
+        let checked = match is_pinned(&self.pinned, certificate, now) {
             Ok(true) => return Ok(()),
             Ok(false) => {
-                self.by_authorities.verify_client_cert(certificate, between, now).map(drop)
+                self.ca_verifier.verify_client_cert(certificate, intermediates, now).map(drop)
             }
             Err(error) => Err(error.into()),
         };
-        checked.map_err(|error| CertificateRefused::because(certificate, between, CLIENT, &error))
+        checked.map_err(|error| {
+            CertificateRefused::because(certificate, intermediates, CLIENT, &error)
+        })
     }
 }
 
-/// Asks for a certificate and takes any, also none.
+/// Requests a client certificate, but accepts any certificate or none.
 #[derive(Debug)]
-pub(crate) struct Asking;
+pub(crate) struct AnyClientCertificate;
 
-impl ClientCertVerifier for Asking {
+impl ClientCertVerifier for AnyClientCertificate {
     fn client_auth_mandatory(&self) -> bool {
         false
     }

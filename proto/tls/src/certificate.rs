@@ -1,8 +1,7 @@
-//! The few facts of a certificate that people are told: whose it is, who signed it, and until when
-//! it is valid.
+//! Extracts the subject, issuer and validity period of an X.509 certificate.
 //!
-//! Whether it may be trusted is decided by rustls alone. What cannot be read here is left out of
-//! the sentence.
+//! Chain verification is left to rustls. Details that cannot be parsed here are omitted from error
+//! messages.
 
 use std::time::SystemTime;
 
@@ -12,21 +11,21 @@ use jiff::tz::TimeZone;
 use ring::digest;
 use rustls::pki_types::CertificateDer;
 
-/// What is told of a certificate.
+/// The subject, issuer and validity period of a certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Facts {
-    /// The common name of its owner, or the organisation. Many certificates have neither, but
-    /// alternative names only.
+    /// The subject's common name, or else its organisation. `None` if it has neither, which is
+    /// common for certificates with subject alternative names.
     pub subject: Option<String>,
-    /// The same of who signed it.
+    /// The issuer's common name, or else its organisation.
     pub issuer: Option<String>,
-    /// When it begins to be valid.
+    /// The start of the validity period.
     pub not_before: SystemTime,
-    /// When it ends to be valid.
+    /// The end of the validity period.
     pub not_after: SystemTime,
-    /// Whether it has alternative names. Most clients read no other.
+    /// Whether the certificate has subject alternative names. Most clients ignore the common name.
     pub has_names: bool,
-    /// The whole names of its owner and of who signed it, as they are encoded.
+    /// The DER-encoded distinguished names of the subject and issuer.
     subject_der: Vec<u8>,
     issuer_der: Vec<u8>,
 }
@@ -40,14 +39,14 @@ const EXTENSIONS: u8 = 0xa3;
 /// 2.5.4.3 and 2.5.4.10, with their tags and lengths.
 const COMMON_NAME: &[u8] = &[0x06, 0x03, 0x55, 0x04, 0x03];
 const ORGANISATION: &[u8] = &[0x06, 0x03, 0x55, 0x04, 0x0a];
-/// 2.5.29.17, the same way.
+/// 2.5.29.17, with its tag and length.
 const ALTERNATIVE_NAMES: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x11];
 
-/// Longest name that is told, in characters.
+/// Names are truncated to this many characters.
 const NAME_CHARS_MAX: usize = 100;
 
 impl Facts {
-    /// Reads them; `None`: it is no certificate.
+    /// Parses a DER certificate. Returns `None` if it is malformed.
     #[must_use]
     pub fn of(certificate: &CertificateDer<'_>) -> Option<Facts> {
         let mut rest = certificate.as_ref();
@@ -76,19 +75,19 @@ impl Facts {
         })
     }
 
-    /// Whether it names the owner of the other one as its issuer. The signature is not looked at.
+    /// Whether this certificate's issuer is the subject of `other`. Does not verify the signature.
     pub(crate) fn is_issued_by(&self, other: &Facts) -> bool {
         self.issuer_der == other.subject_der
     }
 
-    /// Whether it names its own owner as its issuer.
+    /// Whether the issuer and the subject are the same.
     pub(crate) fn is_self_signed(&self) -> bool {
         self.is_issued_by(self)
     }
 }
 
-/// The hash of a certificate by which a login is bound to its connection: `tls-server-end-point` of
-/// RFC 5929. `None`: the certificate's algorithm names no hash.
+/// Returns the certificate hash for `tls-server-end-point` channel binding (RFC 5929), or `None` if
+/// the signature algorithm has no supported hash function.
 #[must_use]
 pub fn end_point_hash(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
     const OBJECT_IDENTIFIER: u8 = 0x06;
@@ -99,7 +98,7 @@ pub fn end_point_hash(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
     let _signed = next(&mut parts)?;
     let algorithm = value(&mut value(&mut parts, SEQUENCE)?, OBJECT_IDENTIFIER)?;
     let hash = match algorithm.split_last()? {
-        // MD5 and SHA-1 give way to SHA-256.
+        // RFC 5929 replaces MD5 and SHA-1 with SHA-256.
         (4 | 5 | 11, RSA) | (2, ECDSA) => &digest::SHA256,
         (12, RSA) | (3, ECDSA) => &digest::SHA384,
         (13, RSA) | (4, ECDSA) => &digest::SHA512,
@@ -108,7 +107,7 @@ pub fn end_point_hash(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
     Some(digest::digest(hash, certificate.as_ref()).as_ref().to_vec())
 }
 
-/// Whether the bytes are as many as they say, as those of a whole certificate or key are.
+/// Whether the input is exactly one DER SEQUENCE, as a complete certificate or key is.
 pub(crate) fn is_one_sequence(mut der: &[u8]) -> bool {
     value(&mut der, SEQUENCE).is_some() && der.is_empty()
 }
@@ -132,17 +131,17 @@ fn next<'a>(input: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
     Some((*tag, value))
 }
 
-/// The value of the next element, which has that tag.
+/// Returns the value of the next element if it has the expected tag.
 fn value<'a>(input: &mut &'a [u8], expected: u8) -> Option<&'a [u8]> {
     next(input).filter(|(tag, _)| *tag == expected).map(|(_, value)| value)
 }
 
-/// What people would call the owner of a name.
+/// Returns the common name, or else the organisation, of a distinguished name.
 fn name(name: &[u8]) -> Option<String> {
     [COMMON_NAME, ORGANISATION].into_iter().find_map(|kind| {
         let at = name.windows(kind.len()).position(|window| window == kind)?;
         let (_, text) = next(&mut &name[at + kind.len()..])?;
-        // It comes from strangers and goes to terminals and logs.
+        // The name is untrusted input that ends up in terminals and logs.
         let text: String = String::from_utf8_lossy(text)
             .chars()
             .filter(|c| !c.is_control())
@@ -152,7 +151,7 @@ fn name(name: &[u8]) -> Option<String> {
     })
 }
 
-/// `YYMMDDHHMMSSZ` or `YYYYMMDDHHMMSSZ`, as RFC 5280 has them.
+/// Parses `YYMMDDHHMMSSZ` or `YYYYMMDDHHMMSSZ` (RFC 5280).
 fn time(input: &mut &[u8]) -> Option<SystemTime> {
     let (tag, text) = next(input)?;
     let text = std::str::from_utf8(text).ok()?;
@@ -163,12 +162,11 @@ fn time(input: &mut &[u8]) -> Option<SystemTime> {
         _ => return None,
     };
     let time = DateTime::strptime("%Y%m%d%H%M%SZ", format!("{century}{text}")).ok()?;
-    // The last second of 9999 says that the certificate never expires; it is later than any time
-    // that jiff has.
+    // The last second of 9999 means "never expires", and is beyond jiff's range.
     SystemTime::try_from(TimeZone::UTC.to_timestamp(time).unwrap_or(Timestamp::MAX)).ok()
 }
 
-/// The day of a moment, such as `2026-12-23`.
+/// Formats the UTC date, such as `2026-12-23`.
 pub(crate) fn day(time: SystemTime) -> String {
     Timestamp::try_from(time).unwrap_or(Timestamp::MAX).strftime("%F").to_string()
 }

@@ -1,7 +1,6 @@
-//! Files of certificates and keys: what is in one, and what to do about one that has something
-//! else.
+//! Loads certificate and key files, and explains how to fix files in the wrong format.
 //!
-//! No error quotes a file, nor a name that may be the key itself. `pem.rs` finds the blocks.
+//! Errors never quote a file's contents, or a path that might be a pasted key.
 
 use std::fmt;
 use std::fs::File;
@@ -12,12 +11,10 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::pem::{self, Block};
 
-/// Larger files are none of certificates. A file with the authorities of a whole system has some
-/// hundred KiB.
+/// The maximum file size. A system's whole CA bundle takes a few hundred KiB.
 const BYTES_MAX: u64 = 16 << 20;
 
-/// Blocks that people take for a certificate or a key, by the end of their label, and what they
-/// are.
+/// PEM blocks that are often mistaken for a certificate or key, as `(label suffix, explanation)`.
 const OTHER_BLOCKS: [(&str, &str); 7] = [
     ("OPENSSH PRIVATE KEY", "a key for SSH; make one for TLS, such as with `qwer-q cert`"),
     ("PRIVATE KEY", "a private key; were the two files exchanged?"),
@@ -38,7 +35,7 @@ const OTHER_BLOCKS: [(&str, &str); 7] = [
     ("PUBLIC KEY", "a public key; give the file of the certificate, and that of the private key"),
 ];
 
-/// A file that cannot be used, and what to do about it.
+/// A certificate or key file could not be used. The message names the file and the reason.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{name}: {reason}")]
 pub struct FileError {
@@ -52,9 +49,10 @@ impl FileError {
     }
 }
 
-/// Whether an error may quote what was given as the name of a file with a secret. People also give
-/// the secret itself there. So the file must exist, or its first folder, or the name must end like
-/// `.pem`.
+/// Returns whether `path` looks like a file name, and so is safe to quote in an error message.
+///
+/// Users sometimes pass a secret instead of the path to it. A path counts as a file name if its
+/// first component exists, or if it has an extension of up to five characters, such as `.pem`.
 #[must_use]
 pub fn is_file_name(path: &Path) -> bool {
     let is_short = |end: &std::ffi::OsStr| (1..=5).contains(&end.len());
@@ -63,7 +61,7 @@ pub fn is_file_name(path: &Path) -> bool {
         || path.extension().is_some_and(is_short)
 }
 
-/// The certificates of a file, of which there is at least one.
+/// Reads the certificates in a file. Fails if there are none.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileError> {
     let blocks = read(path, "certificate")?;
     let wanted = blocks
@@ -71,11 +69,11 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
         .filter(|block| matches!(block.label.as_str(), "CERTIFICATE" | "X509 CERTIFICATE"));
     let certificates: Result<Vec<_>, _> =
         wanted.map(|block| block.der().map(CertificateDer::from)).collect();
-    some(certificates, "certificate (-----BEGIN CERTIFICATE-----)", &blocks)
+    non_empty(certificates, "certificate (-----BEGIN CERTIFICATE-----)", &blocks)
         .map_err(|why| FileError::new(path, why))
 }
 
-/// The private keys of a file, of which there is at least one.
+/// Reads the private keys in a file. Fails if there are none.
 pub(crate) fn keys(path: &Path) -> Result<Vec<PrivateKeyDer<'static>>, FileError> {
     let blocks = read(path, "private key")?;
     let plain = blocks.iter().filter(|block| !block.is_encrypted());
@@ -95,12 +93,16 @@ pub(crate) fn keys(path: &Path) -> Result<Vec<PrivateKeyDer<'static>>, FileError
             "its key has a password; write one without with `openssl pkey -in FILE -out FILE.key`",
         ));
     }
-    some(keys, "private key (-----BEGIN PRIVATE KEY-----)", &blocks)
+    non_empty(keys, "private key (-----BEGIN PRIVATE KEY-----)", &blocks)
         .map_err(|why| FileError::new(path, why))
 }
 
-/// What was found, unless it is nothing. Then the error says what the file has instead.
-fn some<T>(found: Result<Vec<T>, String>, what: &str, blocks: &[Block]) -> Result<Vec<T>, String> {
+/// Turns an empty result into an error that describes what the file contains instead.
+fn non_empty<T>(
+    found: Result<Vec<T>, String>,
+    what: &str,
+    blocks: &[Block],
+) -> Result<Vec<T>, String> {
     if !found.as_ref().is_ok_and(Vec::is_empty) {
         return found;
     }
@@ -113,7 +115,7 @@ fn some<T>(found: Result<Vec<T>, String>, what: &str, blocks: &[Block]) -> Resul
     })
 }
 
-/// The blocks of a file that is to have `what`.
+/// Reads the PEM blocks in a file. `what` names the expected content in errors.
 fn read(path: &Path, what: &str) -> Result<Vec<Block>, FileError> {
     let mut bytes = Vec::new();
     if let Err(error) =
@@ -131,7 +133,7 @@ fn read(path: &Path, what: &str) -> Result<Vec<Block>, FileError> {
     if bytes.len() as u64 > BYTES_MAX {
         return Err(FileError::new(path, "it is too long for a file of certificates"));
     }
-    if let Some(remedy) = binary(&bytes) {
+    if let Some(remedy) = conversion_command(&bytes) {
         return Err(FileError::new(
             path,
             format_args!("it is not PEM; convert it with `{remedy}`"),
@@ -139,7 +141,7 @@ fn read(path: &Path, what: &str) -> Result<Vec<Block>, FileError> {
     }
     let text = pem::text(&bytes);
     let blocks = pem::blocks(&text).map_err(|why| FileError::new(path, why))?;
-    // Five dashes in base64, and the start of a certificate or a key.
+    // In base64, `LS0t` is a run of dashes, and `MI`, `MH` or `MC` starts a certificate or key.
     match text.trim_start().as_bytes() {
         _ if !blocks.is_empty() => Ok(blocks),
         [b'L', b'S', b'0', b't', ..] => Err(FileError::new(
@@ -154,15 +156,15 @@ fn read(path: &Path, what: &str) -> Result<Vec<Block>, FileError> {
     }
 }
 
-/// How a binary file becomes PEM; `None`: it is none that is known.
-fn binary(bytes: &[u8]) -> Option<&'static str> {
-    // One SEQUENCE, whose length is short or has a byte that says how long it is.
+/// Returns the command that converts a binary file to PEM, if the format is recognised.
+fn conversion_command(bytes: &[u8]) -> Option<&'static str> {
+    // A DER SEQUENCE, with its length in short or long form.
     let content = match *bytes {
         [0x30, length @ ..=0x7f, ref content @ ..] if usize::from(length) == content.len() => {
             content
         }
         [0x30, digits @ 0x80..=0x84, ref rest @ ..] => rest.get(usize::from(digits & 0x7f)..)?,
-        // A key store of Java.
+        // A Java keystore.
         [0xfe, 0xed, 0xfe, 0xed, ..] => {
             return Some(
                 "keytool -importkeystore -srckeystore FILE -destkeystore FILE.p12 && openssl \

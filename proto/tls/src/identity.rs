@@ -1,5 +1,4 @@
-//! Who somebody is: a certificate with its chain, and its key. A broker shows it to its clients, a
-//! node to other nodes.
+//! The certificate chain and private key that a broker presents to clients and to other nodes.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,28 +9,30 @@ use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SigningKey};
 use rustls::{Error, InconsistentKeys, ServerConfig};
 
-use crate::admission::Asking;
+use crate::admission::AnyClientCertificate;
 use crate::certificate::{Facts, day};
 use crate::file::{self, FileError};
 use crate::provider;
 use crate::refusal::flaw;
 use crate::validity::Lapse;
 
-/// A certificate and its key, which belong together.
+/// A certificate chain and its matching private key.
 #[derive(Debug)]
 pub struct Identity {
     path: PathBuf,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
-    /// What is told of the certificate.
+    /// Details of the leaf certificate, or `None` if they could not be parsed.
     pub facts: Option<Facts>,
 }
 
 impl Identity {
-    /// Reads both from PEM files, which may be one file.
+    /// Loads a certificate chain and private key from PEM files. Both paths may name the same file.
+    /// Requires the `keys` feature.
     ///
     /// # Errors
-    /// When one cannot be read, or they do not belong together.
+    /// Fails if a file is unreadable or malformed, or if the key is unsupported or matches no
+    /// certificate.
     pub fn read(certificate: &Path, key: &Path) -> Result<Identity, FileError> {
         let mut chain = file::certificates(certificate)?;
         let mut keys = file::keys(key)?;
@@ -46,10 +47,10 @@ impl Identity {
                  least 2048 bits",
             ));
         }
-        // The key's own certificate goes first, wherever it stands in the file. A renewal may have
-        // been appended to the old one.
+        // Move the certificate that matches the key to the front. Prefer a valid one, because a
+        // renewed certificate may have been appended to the old one.
         let pairs = (0..chain.len()).filter_map(|own| {
-            Some((own, signing.iter().find(|(_, key)| is_for(&chain[own], key))?.0))
+            Some((own, signing.iter().find(|(_, key)| matches_key(&chain[own], key))?.0))
         });
         let best = pairs.min_by_key(|(own, _)| {
             Lapse::of(&chain[*own], &[], SystemTime::now()).map(|lapse| lapse.severity())
@@ -72,17 +73,19 @@ impl Identity {
         })
     }
 
-    /// How a server shows it, by TLS 1.2 and 1.3. `asks`: it asks those who connect for theirs,
-    /// which [`Admission`](crate::Admission) checks.
+    /// Builds a server configuration for TLS 1.2 and 1.3.
+    ///
+    /// If `asks` is true, the server requests a client certificate but does not verify it. Check it
+    /// after the handshake with [`Admission`](crate::Admission).
     ///
     /// # Errors
-    /// When rustls does not take the certificate.
+    /// Fails if rustls rejects the certificate or key.
     pub fn server(&self, asks: bool) -> Result<Arc<ServerConfig>, FileError> {
         let config =
             ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
         let config = config.map_err(|why| self.unusable(why))?;
         let config = if asks {
-            config.with_client_cert_verifier(Arc::new(Asking))
+            config.with_client_cert_verifier(Arc::new(AnyClientCertificate))
         } else {
             config.with_no_client_auth()
         };
@@ -92,31 +95,31 @@ impl Identity {
             .map_err(|why| self.unusable(why))
     }
 
-    /// The error that it cannot be used, which names its file.
+    /// Creates an error that reports the certificate file as unusable for the given reason.
     #[must_use]
     pub fn unusable(&self, why: impl std::fmt::Display) -> FileError {
         FileError::new(&self.path, format_args!("it cannot be used: {why}"))
     }
 
-    /// The certificate, and those between it and its authority.
+    /// Returns the certificate chain, leaf first.
     #[must_use]
     pub fn chain(&self) -> &[CertificateDer<'static>] {
         &self.chain
     }
 
-    /// The day on which the certificate expires.
+    /// Returns the certificate's expiry date as `YYYY-MM-DD` in UTC, if it could be parsed.
     #[must_use]
     pub fn valid_until(&self) -> Option<String> {
         self.facts.as_ref().map(|facts| day(facts.not_after))
     }
 
-    /// Why clients refuse the certificate for its dates at this moment, if they do.
+    /// Returns a [`Lapse`] if the certificate or an intermediate has expired or is not yet valid.
     #[must_use]
     pub fn lapse(&self) -> Option<Lapse> {
         Lapse::of(&self.chain[0], &self.chain[1..], SystemTime::now())
     }
 
-    /// The private key, to sign with it.
+    /// Returns the private key.
     #[must_use]
     pub fn key(&self) -> &PrivateKeyDer<'static> {
         &self.key
@@ -127,14 +130,14 @@ impl Identity {
     }
 }
 
-/// Whether a certificate is the one of that key. What rustls cannot compare is taken as it is.
-fn is_for(certificate: &CertificateDer<'static>, key: &Arc<dyn SigningKey>) -> bool {
+/// Whether the certificate matches the key. Assumes a match if rustls cannot compare them.
+fn matches_key(certificate: &CertificateDer<'static>, key: &Arc<dyn SigningKey>) -> bool {
     let both = CertifiedKey::new(vec![certificate.clone()], Arc::clone(key)).keys_match();
     matches!(both, Ok(()) | Err(Error::InconsistentKeys(InconsistentKeys::Unknown)))
 }
 
-/// Why rustls cannot compare a certificate with a key, and the remedy. The root of a chain may be
-/// as old as it likes: nobody reads it here.
+/// Returns the reason and remedy if rustls cannot parse a certificate in the chain. The root is
+/// skipped, because it may use an old X.509 version.
 fn unreadable(chain: &[CertificateDer<'static>]) -> Option<(String, String)> {
     let is_root = |one: &&CertificateDer<'static>| {
         chain.len() > 1 && Facts::of(one).is_some_and(|facts| facts.is_self_signed())

@@ -1,9 +1,22 @@
-//! Certificates and keys from files, what rustls is told about them, and sentences for what is
-//! wrong with them.
+//! Builds rustls configurations from certificate and key files, with actionable error messages.
 //!
-//! This crate never sees a socket: brokers and clients bring their own. Read on in `identity.rs`
-//! for those who show a certificate, in `trust.rs` for clients that check one, and in
-//! `admission.rs` for servers that do.
+//! [`Identity`] is a certificate to present, [`Trust`] verifies servers, and [`Admission`] verifies
+//! clients. This crate does no network I/O.
+//!
+//! # Examples
+//!
+//! ```no_run
+//! use std::path::Path;
+//!
+//! use qwerq_tls::{Identity, Trust, server_name};
+//!
+//! let identity = Identity::read(Path::new("broker.pem"), Path::new("broker.key"))?;
+//! let server = rustls::ServerConnection::new(identity.server(false)?)?;
+//!
+//! let config = Trust::file(Path::new("ca.pem"))?.client(None)?;
+//! let client = rustls::ClientConnection::new(config, server_name("localhost:9876")?)?;
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 mod admission;
 mod certificate;
@@ -27,8 +40,8 @@ pub use refusal::{CertificateRefused, explained};
 pub use trust::{Trust, server_name};
 pub use validity::Lapse;
 
-/// The algorithms. There is no choice of a process for us to heed: a program may use another
-/// library's.
+/// Returns a crypto provider based on `ring`. The process-wide default provider is neither used nor
+/// changed.
 #[cfg(feature = "keys")]
 #[expect(
     deprecated,
@@ -40,7 +53,8 @@ pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// The algorithms. Without the feature `keys` they load no private key.
+/// Returns a crypto provider based on `ring`. It cannot load private keys, which requires the
+/// `keys` feature.
 #[cfg(not(feature = "keys"))]
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {

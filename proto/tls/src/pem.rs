@@ -1,22 +1,21 @@
-//! The blocks of a PEM file, in whatever form they have arrived: joined, indented, in one line, or
-//! with `\n` for line ends.
+//! A lenient PEM parser. Blocks may be concatenated, indented, on one line, or use a literal `\n`
+//! for line breaks.
 //!
-//! It knows no file and no kind of block. No error quotes the text, which may be a key. Read on in
-//! `file.rs`.
+//! Errors never quote the input, which may be a private key.
 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
 use crate::certificate::is_one_sequence;
 
-/// Markers have five dashes. Whoever copies one with the mouse can lose some.
+/// Markers have five dashes, but some are easily lost in copying and pasting.
 const BEGIN: &str = "-BEGIN ";
 
 /// One dash is not enough here: the text between blocks can name a `BACK-END CA`.
 const END: &str = "--END ";
 
-/// What JSON and shells make of the characters of PEM. An escaped line end becomes `\r`, which does
-/// not count as a line of the file.
+/// JSON and shell escapes to undo. An escaped line break becomes `\r`, so that it does not affect
+/// line numbers.
 const ESCAPES: [(&str, &str); 8] = [
     ("\\\\", "\\"),
     ("\\n", "\r"),
@@ -28,25 +27,25 @@ const ESCAPES: [(&str, &str); 8] = [
     ("\\u003d", "="),
 ];
 
-/// One block.
+/// A PEM block.
 pub(crate) struct Block {
-    /// What it says that it is, such as `CERTIFICATE`.
+    /// The label in the BEGIN line, such as `CERTIFICATE`.
     pub(crate) label: String,
-    /// The line of the file in which it begins, from 1.
+    /// The 1-based line on which the block starts.
     line: usize,
     body: String,
 }
 
 impl Block {
-    /// Whether it is a key that needs a password, in the form of PKCS #8 or in the older one.
+    /// Whether this is a password-protected key, in PKCS #8 or the legacy format.
     pub(crate) fn is_encrypted(&self) -> bool {
         self.label.starts_with("ENCRYPTED") || self.body.contains("Proc-Type:")
     }
 
-    /// Its bytes; the error is a sentence about the file.
+    /// Decodes the block to DER. The error is a message for the user.
     pub(crate) fn der(&self) -> Result<Vec<u8>, String> {
         let base64: String = self.body.split_ascii_whitespace().collect();
-        // rustls has a decoder of base64, and offers it only for whole blocks.
+        // rustls exposes its base64 decoder only for complete PEM blocks.
         let plain = format!("-----BEGIN CERTIFICATE-----\n{base64}\n-----END CERTIFICATE-----\n");
         let der = CertificateDer::from_pem_slice(plain.as_bytes())
             .ok()
@@ -57,8 +56,8 @@ impl Block {
     }
 }
 
-/// The text of a file. The blocks are ASCII whatever the file was saved as, and only they count.
-/// Lines that begin with `#` are comments.
+/// Normalises a file for parsing. Keeps only ASCII, so that the file's encoding does not matter,
+/// undoes escapes, and removes `#` comment lines.
 pub(crate) fn text(bytes: &[u8]) -> String {
     let ascii: String = bytes
         .iter()
@@ -74,7 +73,7 @@ pub(crate) fn text(bytes: &[u8]) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// All blocks of a [`text`]; the error is a sentence about the file.
+/// Splits the output of [`text`] into blocks. The error is a message for the user.
 pub(crate) fn blocks(text: &str) -> Result<Vec<Block>, String> {
     let lines = |text: &str| text.matches('\n').count();
     let (mut blocks, mut line) = (Vec::new(), 1);

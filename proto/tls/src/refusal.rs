@@ -1,5 +1,4 @@
-//! Why a certificate is not trusted, in sentences that name whose it is, the reason, and what to
-//! do.
+//! Turns certificate errors into messages that name the certificate, the problem and the fix.
 
 use std::io;
 use std::time::SystemTime;
@@ -10,31 +9,31 @@ use rustls::{AlertDescription, CertificateError, Error, OtherError};
 use crate::certificate::Facts;
 use crate::validity::Lapse;
 
-/// Where the file with an authority is named.
+/// The options that set the CA file.
 pub(crate) const SETTINGS: &str = "--tls-ca or QWERQ_TLS_CA; between nodes --tls-cluster-ca";
 
-/// The remedy for a certificate without the names that clients read.
+/// The remedy for a certificate without subject alternative names.
 const WITH_NAMES: &str = "have one signed with `subjectAltName = DNS:NAME, IP:ADDRESS` (in \
     OpenSSL by -extfile), or make one with `qwer-q cert`";
 
-/// A certificate that is not trusted.
+/// A certificate failed verification.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{subject} {reason}; {remedy}")]
 #[non_exhaustive]
 pub struct CertificateRefused {
-    /// Whose certificate it is.
+    /// A description of the certificate, or of the peer if it presented none.
     pub subject: String,
-    /// What is wrong with it.
+    /// Why verification failed, as a phrase that follows `subject`.
     pub reason: String,
-    /// What to do about it.
+    /// A suggested fix.
     pub remedy: String,
 }
 
 impl CertificateRefused {
-    /// The same for any error of rustls.
+    /// Like [`Self::new`], for any rustls error.
     pub(crate) fn because(
         certificate: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         name: &str,
         error: &Error,
     ) -> CertificateRefused {
@@ -42,14 +41,13 @@ impl CertificateRefused {
             Error::InvalidCertificate(error) => error.clone(),
             other => CertificateError::Other(OtherError(std::sync::Arc::new(other.clone()))),
         };
-        CertificateRefused::new(certificate, between, name, &error)
+        CertificateRefused::new(certificate, intermediates, name, &error)
     }
 
-    /// The reason of rustls, told of the certificate that `name` shows, with those `between` it and
-    /// its authority.
+    /// Explains why the certificate presented by the peer `name` was rejected.
     pub(crate) fn new(
         certificate: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         name: &str,
         error: &CertificateError,
     ) -> CertificateRefused {
@@ -65,14 +63,14 @@ impl CertificateRefused {
             | CertificateError::ExpiredContext { .. }
             | CertificateError::NotValidYet
             | CertificateError::NotValidYetContext { .. } => {
-                match Lapse::of(certificate, between, SystemTime::now()) {
+                match Lapse::of(certificate, intermediates, SystemTime::now()) {
                     Some(lapse) => (lapse.to_string(), lapse.remedy().to_owned()),
                     None => flaw(error),
                 }
             }
             _ if is_self_signed
                 && (*error == CertificateError::UnknownIssuer
-                    || is(error, "CaUsedAsEndEntity")) =>
+                    || is_webpki_error(error, "CaUsedAsEndEntity")) =>
             {
                 (
                     "is self-signed, and is not trusted here".to_owned(),
@@ -84,7 +82,7 @@ impl CertificateRefused {
                     .as_ref()
                     .and_then(|facts| facts.issuer.as_deref())
                     .unwrap_or("an authority without a name");
-                let chain = if between.is_empty() {
+                let chain = if intermediates.is_empty() {
                     ". If that is an intermediate one, append it \
                     to the file of --tls-cert"
                 } else {
@@ -149,7 +147,7 @@ impl CertificateRefused {
     }
 }
 
-/// What is wrong with how a certificate was made, and the remedy.
+/// Returns the reason and remedy for a malformed or unsupported certificate.
 pub(crate) fn flaw(error: &CertificateError) -> (String, String) {
     const ANOTHER: &str = "make a new one, such as with `qwer-q cert`";
     let (reason, remedy) = match error {
@@ -161,13 +159,13 @@ pub(crate) fn flaw(error: &CertificateError) -> (String, String) {
             "is signed by an algorithm that is not supported, such as SHA-1 or P-521",
             "have it signed with SHA-256, by a key of RSA, P-256 or P-384",
         ),
-        _ if is(error, "UnsupportedCertVersion") => {
+        _ if is_webpki_error(error, "UnsupportedCertVersion") => {
             ("is of X.509 version 1, or depends on one, and TLS needs version 3", WITH_NAMES)
         }
-        _ if is(error, "CaUsedAsEndEntity") => {
+        _ if is_webpki_error(error, "CaUsedAsEndEntity") => {
             ("is that of an authority (CA:TRUE), not of a server", ANOTHER)
         }
-        _ if is(error, "EndEntityUsedAsCa") => (
+        _ if is_webpki_error(error, "EndEntityUsedAsCa") => (
             "depends on an intermediate certificate that may not sign",
             "have that one signed with `basicConstraints = CA:TRUE`",
         ),
@@ -176,12 +174,12 @@ pub(crate) fn flaw(error: &CertificateError) -> (String, String) {
     (reason.to_owned(), remedy.to_owned())
 }
 
-/// Whether it is this error of webpki, for which rustls has no variant.
-fn is(error: &CertificateError, name: &str) -> bool {
+/// Whether `error` wraps the named webpki error, for which rustls has no variant.
+fn is_webpki_error(error: &CertificateError, name: &str) -> bool {
     matches!(error, CertificateError::Other(OtherError(cause)) if cause.to_string() == name)
 }
 
-/// `DnsName("broker.internal")`, as rustls has it, without its dress.
+/// Extracts `broker.internal` from rustls's `DnsName("broker.internal")`.
 fn plain(name: &str) -> String {
     let inner = name.split_once('(').and_then(|(_, rest)| rest.strip_suffix(')')).unwrap_or(name);
     inner.trim_matches('"').chars().filter(|c| !c.is_control()).collect()
@@ -193,8 +191,10 @@ impl From<CertificateRefused> for Error {
     }
 }
 
-/// The error of a handshake that failed, in the words of this module. A refused certificate is a
-/// [`CertificateRefused`] inside.
+/// Replaces a TLS handshake error with one that explains the likely cause.
+///
+/// If the peer's certificate was rejected, the result wraps a [`CertificateRefused`]. Unrecognised
+/// errors are returned unchanged.
 #[must_use]
 pub fn explained(error: io::Error) -> io::Error {
     let Some(cause) = error.get_ref().and_then(|cause| cause.downcast_ref::<Error>()) else {

@@ -1,4 +1,4 @@
-//! Whom somebody trusts who connects: the authorities of the system, or those of a file.
+//! Client-side verification of server certificates, against the system's CAs or a CA file.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,30 +21,29 @@ use crate::identity::Identity;
 use crate::provider;
 use crate::refusal::{CertificateRefused, SETTINGS};
 
-/// Stands for the file where the system's authorities are used.
+/// Replaces the file name in errors about the system's CAs.
 const SYSTEM: &str = "this system's authorities";
 
-/// Certificates that are trusted.
+/// A set of trusted CA certificates, from which client configurations are built.
 #[derive(Debug, Clone)]
 pub struct Trust {
     authorities: RootCertStore,
-    /// Where they are from.
+    /// The CA file, for error messages.
     source: PathBuf,
-    /// Those of a file as they are. A broker may show one of them itself, although it is no
-    /// authority's.
-    given: Vec<CertificateDer<'static>>,
+    /// The certificates in the CA file. A peer may present one of them directly, even if it is not
+    /// a CA certificate.
+    pinned: Vec<CertificateDer<'static>>,
 }
 
 impl Trust {
-    /// In the authorities that this system trusts. The variables `SSL_CERT_FILE` and `SSL_CERT_DIR`
-    /// name others.
+    /// Loads the system's trusted CAs. `SSL_CERT_FILE` and `SSL_CERT_DIR` override their location.
     ///
     /// # Errors
-    /// When there are none, as in an image without files.
+    /// Fails if none are found, as in a minimal container image.
     pub fn system() -> Result<Trust, FileError> {
         let found = rustls_native_certs::load_native_certs();
         let mut authorities = RootCertStore::empty();
-        // Systems keep some that nobody can read any more.
+        // System stores can contain obsolete certificates that cannot be parsed.
         authorities.add_parsable_certificates(found.certs);
         if authorities.is_empty() {
             let why = found.errors.first().map_or_else(String::new, |error| format!(" ({error})"));
@@ -54,47 +53,48 @@ impl Trust {
             );
             return Err(FileError::new(Path::new(SYSTEM), text));
         }
-        Ok(Trust { authorities, source: SYSTEM.into(), given: Vec::new() })
+        Ok(Trust { authorities, source: SYSTEM.into(), pinned: Vec::new() })
     }
 
-    /// In the certificates of a PEM file, and in nobody else.
+    /// Trusts only the certificates in a PEM file.
     ///
     /// # Errors
-    /// When there are none in it.
+    /// Fails if the file cannot be read or contains no usable certificate.
     pub fn file(path: &Path) -> Result<Trust, FileError> {
-        let given = file::certificates(path)?;
+        let pinned = file::certificates(path)?;
         let mut authorities = RootCertStore::empty();
-        if authorities.add_parsable_certificates(given.iter().cloned()).0 == 0 {
+        if authorities.add_parsable_certificates(pinned.iter().cloned()).0 == 0 {
             return Err(FileError::new(path, "its certificates are damaged"));
         }
-        Ok(Trust { authorities, source: path.to_owned(), given })
+        Ok(Trust { authorities, source: path.to_owned(), pinned })
     }
 
-    /// Which clients a server admits that trusts the same.
+    /// Builds a verifier that checks client certificates against these CAs.
     ///
     /// # Errors
-    /// When rustls does not take one of the authorities.
+    /// Fails if rustls rejects the CAs.
     pub fn admission(&self) -> Result<Admission, FileError> {
         let verifier = WebPkiClientVerifier::builder_with_provider(
             Arc::new(self.authorities.clone()),
             provider(),
         )
         .build();
-        let by_authorities = verifier.map_err(|error| self.unusable(&error))?;
-        Ok(Admission { by_authorities, given: self.given.clone() })
+        let ca_verifier = verifier.map_err(|error| self.unusable(&error))?;
+        Ok(Admission { ca_verifier, pinned: self.pinned.clone() })
     }
 
-    /// Whether clients that trust the same take the certificate that this process shows, whatever
-    /// name they know it by. Whether it is valid at this moment is not looked at: it may be renewed
-    /// at any time, or this machine's clock be wrong.
+    /// Checks that clients who trust these CAs would accept `identity`.
+    ///
+    /// Host names are not checked. Neither is the validity period, because the certificate may be
+    /// renewed at any time and the local clock may be wrong.
     ///
     /// # Errors
-    /// Why they refuse it.
+    /// Returns the reason why clients would reject the certificate.
     pub fn check_own(&self, identity: &Identity) -> Result<(), CertificateRefused> {
-        let (certificate, between) =
+        let (certificate, intermediates) =
             identity.chain().split_first().expect("a file without a certificate is refused");
         let now = UnixTime::now();
-        if self.given.contains(certificate) {
+        if self.pinned.contains(certificate) {
             return Ok(());
         }
         let algorithms = provider().signature_verification_algorithms.all;
@@ -102,7 +102,7 @@ impl Trust {
             verify_server_cert_signed_by_trust_anchor(
                 &parsed,
                 &self.authorities,
-                between,
+                intermediates,
                 now,
                 algorithms,
             )
@@ -116,7 +116,7 @@ impl Trust {
                 | CertificateError::NotValidYetContext { .. },
             )) => Ok(()),
             Err(error) => {
-                Err(CertificateRefused::because(certificate, between, "this node", &error))
+                Err(CertificateRefused::because(certificate, intermediates, "this node", &error))
             }
         }
     }
@@ -125,16 +125,17 @@ impl Trust {
         FileError::new(&self.source, format_args!("they cannot be used: {error}"))
     }
 
-    /// How a client checks who answers. `identity`: what it shows itself, if it is asked.
+    /// Builds a client configuration that verifies the server's certificate and host name.
+    /// `identity` is the optional client certificate for mutual TLS.
     ///
     /// # Errors
-    /// When rustls does not take one of them.
+    /// Fails if rustls rejects the CAs or the identity.
     pub fn client(&self, identity: Option<&Identity>) -> Result<Arc<ClientConfig>, FileError> {
-        self.checking(identity, true)
+        self.verifying_config(identity, true)
     }
 
-    /// The same for a client that takes a trusted certificate whatever names it has, as
-    /// PostgreSQL's `sslmode=verify-ca` does.
+    /// Like [`Trust::client`], but does not verify the host name. This matches PostgreSQL's
+    /// `sslmode=verify-ca`.
     ///
     /// # Errors
     /// See [`Trust::client`].
@@ -142,10 +143,10 @@ impl Trust {
         &self,
         identity: Option<&Identity>,
     ) -> Result<Arc<ClientConfig>, FileError> {
-        self.checking(identity, false)
+        self.verifying_config(identity, false)
     }
 
-    fn checking(
+    fn verifying_config(
         &self,
         identity: Option<&Identity>,
         checks_name: bool,
@@ -155,41 +156,42 @@ impl Trust {
             provider(),
         )
         .build();
-        let by_authorities = verifier.map_err(|error| self.unusable(&error))?;
+        let ca_verifier = verifier.map_err(|error| self.unusable(&error))?;
         let verifier =
-            Arc::new(Explaining { by_authorities, given: self.given.clone(), checks_name });
-        configured(verifier, identity).map_err(|error| self.unusable(&error))
+            Arc::new(ExplainingVerifier { ca_verifier, pinned: self.pinned.clone(), checks_name });
+        client_config(verifier, identity).map_err(|error| self.unusable(&error))
     }
 
-    /// How a client connects that does not care who answers, since it says nothing secret and
-    /// believes nothing important.
+    /// Builds a client configuration that does not authenticate the server. Use it only for
+    /// requests that carry no secrets and whose responses need not be trusted, such as health
+    /// checks.
     ///
     /// # Errors
-    /// None that can be foreseen.
+    /// Passes on configuration errors from rustls. None are expected.
     pub fn anybody() -> Result<Arc<ClientConfig>, Error> {
         Trust::any_certificate(None, false)
     }
 
-    /// How a client connects that encrypts and takes every certificate, as PostgreSQL's
-    /// `sslmode=require` does. With `demands_key` the server must prove that it has the
-    /// certificate's key, on which channel binding depends.
+    /// Builds a client configuration that accepts any server certificate, like PostgreSQL's
+    /// `sslmode=require`. If `demands_key` is true, the server must prove that it holds the
+    /// certificate's private key, which channel binding relies on.
     ///
     /// # Errors
-    /// When rustls does not take the identity.
+    /// Fails if rustls rejects the identity.
     pub fn any_certificate(
         identity: Option<&Identity>,
         demands_key: bool,
     ) -> Result<Arc<ClientConfig>, Error> {
-        configured(Arc::new(Anybody { demands_key }), identity)
+        client_config(Arc::new(AnyServerCertificate { demands_key }), identity)
     }
 }
 
-fn configured(
+fn client_config(
     verifier: Arc<dyn ServerCertVerifier>,
     identity: Option<&Identity>,
 ) -> Result<Arc<ClientConfig>, Error> {
-    // The same in every build, so that the tests of the workspace run what a program with the
-    // client alone runs.
+    // Use the client provider even with the `keys` feature, so that the workspace's tests run the
+    // same code as a program that depends only on the client.
     let algorithms = if identity.is_some() { provider() } else { Arc::new(client_provider()) };
     let config =
         ClientConfig::builder_with_provider(algorithms).with_safe_default_protocol_versions()?;
@@ -200,14 +202,14 @@ fn configured(
     }))
 }
 
-/// The name that is expected of whoever answers at `host:port`.
+/// Returns the TLS server name for a `host:port` address.
 ///
 /// # Errors
-/// When no certificate could have it.
+/// Fails if the host is neither a valid DNS name nor an IP address.
 pub fn server_name(address: &str) -> std::io::Result<ServerName<'static>> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    // The zone of an IPv6 address is this machine's business.
+    // An IPv6 zone ID is local to this machine, and never appears in a certificate.
     let host = host.split_once('%').map_or(host, |(address, _)| address);
     ServerName::try_from(host.to_owned()).map_err(|_| {
         std::io::Error::new(
@@ -217,29 +219,29 @@ pub fn server_name(address: &str) -> std::io::Result<ServerName<'static>> {
     })
 }
 
-/// Has rustls decide, and tells people why not.
+/// Wraps rustls's verifier and turns its errors into [`CertificateRefused`].
 #[derive(Debug)]
-struct Explaining {
-    by_authorities: Arc<WebPkiServerVerifier>,
-    given: Vec<CertificateDer<'static>>,
+struct ExplainingVerifier {
+    ca_verifier: Arc<WebPkiServerVerifier>,
+    pinned: Vec<CertificateDer<'static>>,
     checks_name: bool,
 }
 
-impl Explaining {
-    /// A certificate that was given is trusted for its names only.
-    fn is_given(
+impl ExplainingVerifier {
+    /// Whether the certificate is pinned. A pinned certificate must still match the host name.
+    fn is_pinned(
         &self,
-        shown: &CertificateDer<'_>,
+        presented: &CertificateDer<'_>,
         name: &ServerName<'_>,
         now: UnixTime,
     ) -> Result<bool, CertificateError> {
-        if !is_given(&self.given, shown, now)? {
+        if !is_pinned(&self.pinned, presented, now)? {
             return Ok(false);
         }
         if !self.checks_name {
             return Ok(true);
         }
-        match ParsedCertificate::try_from(shown)
+        match ParsedCertificate::try_from(presented)
             .and_then(|parsed| verify_server_name(&parsed, name))
         {
             Ok(()) => Ok(true),
@@ -249,17 +251,17 @@ impl Explaining {
     }
 }
 
-/// Whether a certificate is one of those that were given, and valid at that time. Such a one is
-/// trusted as it is: `openssl req -x509` makes some that no authority has signed.
-pub(crate) fn is_given(
-    given: &[CertificateDer<'_>],
-    shown: &CertificateDer<'_>,
+/// Whether the certificate is one of `pinned`. Fails if it is, but is not valid at `now`. Pinned
+/// certificates need no CA, which allows the self-signed ones from `openssl req -x509`.
+pub(crate) fn is_pinned(
+    pinned: &[CertificateDer<'_>],
+    presented: &CertificateDer<'_>,
     now: UnixTime,
 ) -> Result<bool, CertificateError> {
-    if !given.iter().any(|given| given.as_ref() == shown.as_ref()) {
+    if !pinned.iter().any(|pinned| pinned.as_ref() == presented.as_ref()) {
         return Ok(false);
     }
-    let Some(facts) = Facts::of(shown) else { return Ok(false) };
+    let Some(facts) = Facts::of(presented) else { return Ok(false) };
     let now = std::time::SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(now.as_secs());
     if now > facts.not_after {
         return Err(CertificateError::Expired);
@@ -270,7 +272,7 @@ pub(crate) fn is_given(
     Ok(true)
 }
 
-impl ServerCertVerifier for Explaining {
+impl ServerCertVerifier for ExplainingVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -279,7 +281,7 @@ impl ServerCertVerifier for Explaining {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let told = |error: &CertificateError| {
+        let explain = |error: &CertificateError| {
             Error::from(CertificateRefused::new(
                 end_entity,
                 intermediates,
@@ -287,12 +289,12 @@ impl ServerCertVerifier for Explaining {
                 error,
             ))
         };
-        match self.is_given(end_entity, server_name, now) {
+        match self.is_pinned(end_entity, server_name, now) {
             Ok(true) => return Ok(ServerCertVerified::assertion()),
             Ok(false) => {}
-            Err(error) => return Err(told(&error)),
+            Err(error) => return Err(explain(&error)),
         }
-        let verified = self.by_authorities.verify_server_cert(
+        let verified = self.ca_verifier.verify_server_cert(
             end_entity,
             intermediates,
             server_name,
@@ -300,11 +302,11 @@ impl ServerCertVerifier for Explaining {
             now,
         );
         match verified {
-            // rustls looks at the name after the chain.
+            // rustls checks the name last, so the chain has been verified.
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) if !self.checks_name => Ok(ServerCertVerified::assertion()),
-            Err(Error::InvalidCertificate(error)) => Err(told(&error)),
+            Err(Error::InvalidCertificate(error)) => Err(explain(&error)),
             other => other,
         }
     }
@@ -315,7 +317,7 @@ impl ServerCertVerifier for Explaining {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.by_authorities.verify_tls12_signature(message, cert, dss)
+        self.ca_verifier.verify_tls12_signature(message, cert, dss)
     }
 
     fn verify_tls13_signature(
@@ -324,21 +326,21 @@ impl ServerCertVerifier for Explaining {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.by_authorities.verify_tls13_signature(message, cert, dss)
+        self.ca_verifier.verify_tls13_signature(message, cert, dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.by_authorities.supported_verify_schemes()
+        self.ca_verifier.supported_verify_schemes()
     }
 }
 
-/// Takes every certificate.
+/// Accepts any server certificate.
 #[derive(Debug)]
-struct Anybody {
+struct AnyServerCertificate {
     demands_key: bool,
 }
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for AnyServerCertificate {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

@@ -1,7 +1,6 @@
-//! Whether a certificate and those between it and its authority are valid at a moment, and which of
-//! them is not.
+//! Finds the certificate in a chain that has expired or is not yet valid.
 //!
-//! It looks at dates only. Whether a certificate is trusted is decided in `trust.rs`.
+//! Only dates are checked here. See `trust.rs` for verification.
 
 use std::fmt;
 use std::time::SystemTime;
@@ -10,40 +9,42 @@ use rustls::pki_types::CertificateDer;
 
 use crate::certificate::{Facts, day};
 
-/// Why clients refuse a certificate for its dates. `Display` completes a sentence that begins with
-/// the certificate.
+/// A certificate, or one of its intermediates, has expired or is not yet valid.
+///
+/// It displays as a phrase that completes "the certificate ...".
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Lapse {
-    /// The name of the intermediate certificate that is not valid; `None`: the certificate itself
-    /// is not.
+    /// The name of the invalid intermediate, or `None` if the leaf certificate is invalid.
     intermediate: Option<String>,
-    /// It has expired; otherwise it is not valid yet.
-    is_over: bool,
-    /// When it has ended, or when it begins.
+    /// True if expired, false if not yet valid.
+    is_expired: bool,
+    /// When the certificate expired, or when it becomes valid.
     at: SystemTime,
 }
 
 impl Lapse {
-    /// What is wrong with the dates of a certificate at that moment, or else with those of an
-    /// issuer among `between`.
+    /// Checks the validity period of `certificate` at `now`, then those of its issuers.
     pub(crate) fn of(
         certificate: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         now: SystemTime,
     ) -> Option<Lapse> {
         let lapse = |facts: &Facts, intermediate| {
-            let is_over = facts.not_after < now;
-            let at = if is_over { facts.not_after } else { facts.not_before };
-            (is_over || facts.not_before > now).then_some(Lapse { intermediate, is_over, at })
+            let is_expired = facts.not_after < now;
+            let at = if is_expired { facts.not_after } else { facts.not_before };
+            (is_expired || facts.not_before > now).then_some(Lapse { intermediate, is_expired, at })
         };
         let mut signed = Facts::of(certificate)?;
         if let Some(own) = lapse(&signed, None) {
             return Some(own);
         }
-        // Clients have the root themselves. Files also have certificates that nothing needs, and
-        // the old one beside its renewal.
-        let mut others: Vec<Facts> =
-            between.iter().filter_map(Facts::of).filter(|facts| !facts.is_self_signed()).collect();
+        // Clients have their own copy of the root. The file may also contain unrelated
+        // certificates, or an expired one next to its replacement.
+        let mut others: Vec<Facts> = intermediates
+            .iter()
+            .filter_map(Facts::of)
+            .filter(|facts| !facts.is_self_signed())
+            .collect();
         loop {
             let issuers =
                 others.iter().enumerate().filter(|(_, issuer)| signed.is_issued_by(issuer));
@@ -56,21 +57,21 @@ impl Lapse {
         }
     }
 
-    /// How bad it is, from 1. Some clients find a way around an intermediate, and a certificate
-    /// that is not valid yet will be.
+    /// Ranks the problem: 1 for an invalid intermediate, which some clients can work around, 2 for
+    /// a certificate that is not yet valid, and 3 for an expired one.
     #[must_use]
     pub fn severity(&self) -> u8 {
-        match (&self.intermediate, self.is_over) {
+        match (&self.intermediate, self.is_expired) {
             (Some(_), _) => 1,
             (None, false) => 2,
             (None, true) => 3,
         }
     }
 
-    /// What to do about it.
+    /// Returns a suggested fix, for use in error messages.
     #[must_use]
     pub fn remedy(&self) -> &'static str {
-        match (&self.intermediate, self.is_over) {
+        match (&self.intermediate, self.is_expired) {
             (_, false) => "correct the clock of this machine, or wait",
             (None, true) => "renew it where the broker runs, or correct the clock of this machine",
             (Some(_), true) => {
@@ -89,7 +90,7 @@ impl fmt::Display for Lapse {
         write!(
             f,
             "{} on {}",
-            if self.is_over { "has expired" } else { "is not valid yet; it begins" },
+            if self.is_expired { "has expired" } else { "is not valid yet; it begins" },
             day(self.at)
         )
     }

@@ -1,7 +1,7 @@
-//! The group of a consumer, and its check against the groups that the lock declares.
+//! Parses a consumer's group and checks it against the groups declared in the lock file.
 //!
-//! A queue for which the lock has no groups takes every name. A consumer of raw messages needs no
-//! lock, and is checked only if it has one.
+//! If the queue has no declared groups, any name is accepted. A `Raw` consumer needs no lock file,
+//! and is checked only if there is one.
 
 use proc_macro2::{Literal, Span, TokenStream};
 use quote::{ToTokens, quote, quote_spanned};
@@ -9,11 +9,11 @@ use syn::spanned::Spanned;
 use syn::{LitStr, Path};
 
 use crate::arguments::Arguments;
+use crate::diagnostics::Diagnostics;
 use crate::lock::Lock;
-use crate::mistakes::Mistakes;
 use crate::{name, suggestion};
 
-/// What `group = ..` says.
+/// The value of the `group` option.
 pub(crate) enum Group {
     /// `"billing"`
     Text(LitStr),
@@ -22,31 +22,31 @@ pub(crate) enum Group {
 }
 
 impl Group {
-    /// `None`: there is none, or it is wrong.
-    pub(crate) fn read(arguments: &Arguments, mistakes: &mut Mistakes) -> Option<Group> {
+    /// Returns `None` if the option is absent or invalid.
+    pub(crate) fn read(arguments: &Arguments, errors: &mut Diagnostics) -> Option<Group> {
         if let Some(text) = arguments.text("group") {
-            return mistakes.keep(name::check(text)).map(|()| Group::Text(text.clone()));
+            return errors.keep(name::check(text)).map(|()| Group::Text(text.clone()));
         }
         let path = arguments.path("group")?;
         if let Some(word) =
             path.get_ident().filter(|word| word.to_string().starts_with(char::is_lowercase))
         {
-            mistakes
+            errors
                 .on(word, format!("`group` is text in quotes or a constant: `group = \"{word}\"`"));
             return None;
         }
         Some(Group::Constant(path.clone()))
     }
 
-    /// Checks a text now. Gives the items that have the compiler check a constant, and run the
-    /// macro again when the lock changes.
+    /// Checks a string literal immediately. Returns items that make the compiler check a constant,
+    /// and expand the macro again when the lock file changes.
     pub(crate) fn check(
         &self,
         queue: &str,
         schema: Option<&LitStr>,
-        mistakes: &mut Mistakes,
+        errors: &mut Diagnostics,
     ) -> TokenStream {
-        // A consumer that needs the lock has reported its error.
+        // If the consumer needs the lock file, this error has already been reported.
         let Ok(lock) = Lock::load(Span::call_site(), schema) else { return TokenStream::new() };
         let (declared, tracked) = (lock.groups(queue), lock.tracked());
         match self {
@@ -57,7 +57,7 @@ impl Group {
                     let hint = suggestion::hint(&group, declared.iter().copied());
                     let new = "if the group is new, add its `[[queue.group]]` to qwerq.toml, and \
                         run `qwer-q apply` and `qwer-q gen`";
-                    mistakes.on(
+                    errors.on(
                         text,
                         format!(
                             "no group `{group}` of queue `{queue}` in {}; {hint}\n{new}",

@@ -1,9 +1,8 @@
-//! `#[qwerq::consumer]`: an async function becomes a worker and stays a function.
+//! Expands `#[qwerq::consumer]`, which turns an async function into a worker.
 //!
-//! The function's future gets a type that names a hidden one, and that one knows the worker; so
-//! `App::worker` finds everything by the function's name. The function itself is kept as it was,
-//! inside. Read on in `options`, `group` and `signature`; what a worker does with it all is the
-//! crate `qwerq`'s.
+//! The original function is nested, unchanged, in a wrapper of the same name. The wrapper's future
+//! carries a marker type that implements `Consumer`, so `App::worker` needs only the function's
+//! name. The worker runtime is in the `qwerq` crate.
 
 mod group;
 mod options;
@@ -16,8 +15,8 @@ use syn::spanned::Spanned;
 use syn::{Attribute, Ident, ItemFn, LitStr};
 
 use crate::binding;
+use crate::diagnostics::Diagnostics;
 use crate::lock::Lock;
-use crate::mistakes::Mistakes;
 
 use options::Options;
 use signature::Signature;
@@ -26,41 +25,42 @@ use signature::Signature;
 const DLQ_SUFFIX: &str = ".dlq";
 
 pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
-    let mut mistakes = Mistakes::default();
+    let mut errors = Diagnostics::default();
     let Some(function) =
-        mistakes.item::<ItemFn>(&item, "`#[qwerq::consumer]` stands above an async function")
+        errors.item::<ItemFn>(&item, "`#[qwerq::consumer]` stands above an async function")
     else {
-        return quote!(#mistakes #item);
+        return quote!(#errors #item);
     };
-    let options = Options::read(arguments, &mut mistakes);
-    let Some(signature) = Signature::read(&function, &mut mistakes) else {
-        return quote!(#mistakes #item);
+    let options = Options::read(arguments, &mut errors);
+    let Some(signature) = Signature::read(&function, &mut errors) else {
+        return quote!(#errors #item);
     };
     let locked = match &options.queue {
         Some(queue) if !signature.is_raw() => {
-            contract(queue, options.schema.as_ref(), &signature, &mut mistakes)
+            contract(queue, options.schema.as_ref(), &signature, &mut errors)
         }
-        _ => Locked {
+        _ => ContractTokens {
             returns_results: signature.returns_raw().then(|| quote!(true)),
-            ..Locked::default()
+            ..ContractTokens::default()
         },
     };
     let (worker, assertions) =
         (worker(&function, &options, &signature, &locked), &locked.assertions);
     let named = options.group.as_ref().zip(options.queue.as_ref());
     let group = named
-        .map(|(group, queue)| group.check(&queue.value(), options.schema.as_ref(), &mut mistakes));
-    quote!(#mistakes #worker #assertions #group)
+        .map(|(group, queue)| group.check(&queue.value(), options.schema.as_ref(), &mut errors));
+    quote!(#errors #worker #assertions #group)
 }
 
-/// What the lock says.
+/// The generated code that depends on the queue's contract.
 #[derive(Default)]
-struct Locked {
+struct ContractTokens {
     /// `.contract(..)`
     call: TokenStream,
-    /// Has the compiler compare the message with the contract.
+    /// Assertions that the message type matches the contract.
     assertions: TokenStream,
-    /// Whether its acks have what it returns, as a constant; `None`: it returns `Result<(), E>`.
+    /// A constant that is true if acks carry the return value. `None` if the function must return
+    /// `Result<(), E>`.
     returns_results: Option<TokenStream>,
 }
 
@@ -68,18 +68,18 @@ fn contract(
     queue: &LitStr,
     schema: Option<&LitStr>,
     signature: &Signature,
-    mistakes: &mut Mistakes,
-) -> Locked {
-    let Some(lock) = mistakes.keep(Lock::load(proc_macro2::Span::call_site(), schema)) else {
-        return Locked::default();
+    errors: &mut Diagnostics,
+) -> ContractTokens {
+    let Some(lock) = errors.keep(Lock::load(proc_macro2::Span::call_site(), schema)) else {
+        return ContractTokens::default();
     };
     let tracked = lock.tracked();
-    // Dead letters are of their queue's type, each under the version that it was accepted under.
+    // Dead letters have the source queue's type, at whichever version they were published with.
     let name = queue.value();
     let source = name.strip_suffix(DLQ_SUFFIX);
     let typed = source.map_or_else(|| queue.clone(), |source| LitStr::new(source, queue.span()));
-    let Some(contract) = mistakes.keep(lock.contract(&typed)) else {
-        return Locked { assertions: tracked, ..Locked::default() };
+    let Some(contract) = errors.keep(lock.contract(&typed)) else {
+        return ContractTokens { assertions: tracked, ..ContractTokens::default() };
     };
     let message = &signature.message;
     let queue_assertion = binding::assert_queue(message, &contract.queue);
@@ -90,20 +90,24 @@ fn contract(
     let result_type = contract.result_type.as_ref().filter(|_| source.is_none());
     let returns_results = result_type
         .map(|result_type| binding::returns_results(&signature.output, contract, result_type));
-    Locked { call, assertions: quote!(#tracked #queue_assertion #type_assertion), returns_results }
+    ContractTokens {
+        call,
+        assertions: quote!(#tracked #queue_assertion #type_assertion),
+        returns_results,
+    }
 }
 
 fn worker(
     function: &ItemFn,
     options: &Options,
     signature: &Signature,
-    locked: &Locked,
+    locked: &ContractTokens,
 ) -> TokenStream {
     let name = &function.sig.ident;
     let vis = &function.vis;
     let consumer = format_ident!("__qwerq_consumer_{}", name.unraw());
     let (outer, inner): (Vec<&Attribute>, Vec<&Attribute>) =
-        function.attrs.iter().partition(|attribute| stays_outside(attribute));
+        function.attrs.iter().partition(|attribute| belongs_on_wrapper(attribute));
     let cfgs: Vec<&Attribute> =
         outer.iter().copied().filter(|attribute| attribute.path().is_ident("cfg")).collect();
 
@@ -127,7 +131,7 @@ fn worker(
         .iter()
         .map(|other| quote_spanned!(other.span()=> <#other as ::qwerq::FromCtx>::check))
         .collect();
-    // With the span of the parameter, which code at the user's span may not see.
+    // Use the parameter's span, because hygiene could hide `ctx` from code with the user's span.
     let ctx = quote!(ctx);
     let returned = match locked.returns_results {
         Some(_) => {
@@ -138,7 +142,7 @@ fn worker(
         }
     };
     let results = locked.returns_results.as_ref().map(|returns| quote!(.returns_results(#returns)));
-    // On the type that is returned, since it is its error that must have a text.
+    // Point at the return type if its error cannot be converted to a failure.
     let failure = quote_spanned!(output.span()=> (&error).failure_kind());
 
     quote! {
@@ -189,8 +193,8 @@ fn worker(
     }
 }
 
-/// Whether an attribute speaks of the function that others see. The rest, such as lints and
-/// `#[instrument]`, is for the user's own.
-fn stays_outside(attribute: &Attribute) -> bool {
+/// Whether an attribute belongs on the wrapper. All others, such as lints and `#[instrument]`, stay
+/// on the original function.
+fn belongs_on_wrapper(attribute: &Attribute) -> bool {
     ["doc", "cfg", "deprecated", "must_use"].iter().any(|name| attribute.path().is_ident(name))
 }

@@ -1,5 +1,4 @@
-//! What the attribute of a consumer says about how it consumes, as calls on the worker that is
-//! made.
+//! Translates the options of `#[qwerq::consumer]` into builder calls on `Worker`.
 
 use proc_macro2::TokenStream;
 use quote::quote;
@@ -7,8 +6,8 @@ use syn::LitStr;
 
 use super::group::Group;
 use crate::arguments::Arguments;
+use crate::diagnostics::Diagnostics;
 use crate::duration;
-use crate::mistakes::Mistakes;
 use crate::name;
 use crate::suggestion;
 
@@ -24,51 +23,50 @@ pub(crate) struct Options {
     /// The queue, unless its name is missing or wrong.
     pub(crate) queue: Option<LitStr>,
     pub(crate) group: Option<Group>,
-    /// Where the lock is.
+    /// The path to the lock file.
     pub(crate) schema: Option<LitStr>,
     /// `.group("billing").concurrency(8)`
     pub(crate) calls: TokenStream,
 }
 
 impl Options {
-    pub(crate) fn read(tokens: TokenStream, mistakes: &mut Mistakes) -> Options {
+    pub(crate) fn read(tokens: TokenStream, errors: &mut Diagnostics) -> Options {
         let arguments =
-            Arguments::read_with_numbers(tokens, (TEXTS, &["group"], &[]), NUMBERS, mistakes);
+            Arguments::read_with_numbers(tokens, (TEXTS, &["group"], &[]), NUMBERS, errors);
         let usage =
             "say which queue: `#[qwerq::consumer(\"orders.created\", group = \"billing\")]`";
-        let queue = arguments.required_name(usage, mistakes).cloned();
-        let queue = queue.and_then(|queue| mistakes.keep(name::check(&queue).map(|()| queue)));
+        let queue = arguments.required_name(usage, errors).cloned();
+        let queue = queue.and_then(|queue| errors.keep(name::check(&queue).map(|()| queue)));
 
         let mut calls = TokenStream::new();
-        let group = Group::read(&arguments, mistakes);
+        let group = Group::read(&arguments, errors);
         if let Some(group) = &group {
             calls.extend(quote!(.group(#group)));
         }
-        if let Some(messages) = arguments.positive("concurrency", mistakes) {
+        if let Some(messages) = arguments.positive("concurrency", errors) {
             calls.extend(quote!(.concurrency(#messages)));
         }
-        if let Some(messages) = arguments.positive("prefetch", mistakes) {
+        if let Some(messages) = arguments.positive("prefetch", errors) {
             calls.extend(quote!(.prefetch(#messages)));
         }
         let timeout = arguments.text("visibility_timeout").map(visibility_timeout_ms);
-        if let Some(ms) = timeout.and_then(|ms| mistakes.keep(ms)) {
+        if let Some(ms) = timeout.and_then(|ms| errors.keep(ms)) {
             calls.extend(quote!(.visibility_timeout_ms(#ms)));
         }
         if let Some(ms) =
-            arguments.text("timeout").and_then(|timeout| mistakes.keep(timeout_ms(timeout)))
+            arguments.text("timeout").and_then(|timeout| errors.keep(timeout_ms(timeout)))
         {
             calls.extend(quote!(.timeout_ms(#ms)));
         }
         let starts = [("beginning", quote!(Beginning)), ("end", quote!(End))];
         if let Some(start) =
-            arguments.text("start_at").and_then(|start| mistakes.keep(one_of(start, &starts)))
+            arguments.text("start_at").and_then(|start| errors.keep(one_of(start, &starts)))
         {
             calls.extend(quote!(.start_at(::qwerq::StartAt::#start)));
         }
         let policies = [("reject", quote!(Reject)), ("nack", quote!(Nack))];
-        if let Some(policy) = arguments
-            .text("undecodable")
-            .and_then(|policy| mistakes.keep(one_of(policy, &policies)))
+        if let Some(policy) =
+            arguments.text("undecodable").and_then(|policy| errors.keep(one_of(policy, &policies)))
         {
             calls.extend(quote!(.on_undecodable(::qwerq::worker::OnUndecodable::#policy)));
         }

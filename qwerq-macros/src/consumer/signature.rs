@@ -1,16 +1,14 @@
-//! What the function of a consumer looks like: which argument is the message, which are made from
-//! the delivery, what it returns. Checks the form; whether the types will do is asked of the
-//! compiler, on the user's own tokens.
+//! Parses and checks the signature of a consumer function. The compiler checks the types later.
 
 use syn::{FnArg, ItemFn, ReturnType, Safety, Type};
 
-use crate::mistakes::{Mistakes, code};
+use crate::diagnostics::{Diagnostics, code};
 use crate::service::ok_type;
 
-/// Arguments at most; as many as `ConsumerFn` of the crate `qwerq` is implemented for.
+/// The maximum number of arguments for which `qwerq` implements `ConsumerFn`.
 const ARGUMENTS_MAX: usize = 8;
 
-/// Types that stand after the message, as they are usually called.
+/// Types that must follow the message argument.
 const AFTER_THE_MESSAGE: &[&str] = &["Ctx", "State", "Headers"];
 
 pub(crate) struct Signature {
@@ -18,14 +16,14 @@ pub(crate) struct Signature {
     pub(crate) message: Type,
     /// The types of the other arguments.
     pub(crate) others: Vec<Type>,
-    /// The type that it returns.
+    /// The return type.
     pub(crate) output: Type,
 }
 
 impl Signature {
-    /// Reads a function's signature; `None` after a mistake.
-    pub(crate) fn read(function: &ItemFn, mistakes: &mut Mistakes) -> Option<Signature> {
-        let mut found = Mistakes::default();
+    /// Parses the signature. Reports errors and returns `None` if it is invalid.
+    pub(crate) fn read(function: &ItemFn, errors: &mut Diagnostics) -> Option<Signature> {
+        let mut found = Diagnostics::default();
         let signature = &function.sig;
         if signature.asyncness.is_none() {
             found.on(&signature.fn_token, "a consumer is an async function: write `async fn`");
@@ -103,12 +101,12 @@ impl Signature {
             }
         };
         let (valid, mut types) = (found.is_empty(), types.into_iter());
-        mistakes.extend(found);
+        errors.extend(found);
         let message = types.next().filter(|_| valid)?;
         Some(Signature { message, others: types.collect(), output: output? })
     }
 
-    /// Whether the message is taken as bytes, so that no contract speaks of its type.
+    /// Whether the message is `Raw` bytes, which need no contract.
     pub(crate) fn is_raw(&self) -> bool {
         last_segment(&self.message).is_some_and(|name| name == "Raw")
     }
@@ -121,7 +119,7 @@ impl Signature {
     }
 }
 
-/// `State` of `qwerq::State<Ledger>`.
+/// Returns the last path segment, such as `State` for `qwerq::State<Ledger>`.
 fn last_segment(argument: &Type) -> Option<String> {
     match argument {
         Type::Path(path) => path.path.segments.last().map(|segment| segment.ident.to_string()),

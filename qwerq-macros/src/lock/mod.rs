@@ -1,10 +1,7 @@
-//! `qwerq.lock` and its descriptor file, as macros see them: the contracts that a crate is held to
-//! at compile time.
+//! Loads the contracts that a crate is checked against from `qwerq.lock` and its descriptor file.
 //!
-//! Found from CARGO_MANIFEST_DIR upwards, or where `schema = ".."` says. No network and no .proto
-//! compiler; the reader is our own, because everybody who uses a macro compiles it. Who writes
-//! these files: `codegen/src/lock/mod.rs`; why so: docs/adr/0012. Read on in [`schema`] for what a
-//! contract says of its types.
+//! The lock file is searched for from `CARGO_MANIFEST_DIR` upwards, unless `schema = ".."` gives
+//! its path. `codegen/src/lock/mod.rs` writes both files, and docs/adr/0012 explains the format.
 
 mod descriptor;
 mod descriptor_proto;
@@ -26,27 +23,28 @@ use syn::LitStr;
 use self::schema::{Enum, File, Message};
 use crate::suggestion;
 
-/// The name of the lock.
+/// The name of the lock file.
 const LOCK: &str = "qwerq.lock";
 
-/// The name of the descriptor file that lies beside it.
+/// The name of the descriptor file in the same directory.
 const DESCRIPTORS: &str = "qwerq.descriptors.binpb";
 
-/// What is to be done when there is no lock.
-const MAKE: &str = "`qwer-q gen` writes it, in the folder of qwerq.toml (an empty qwerq.toml \
-    takes all contracts of the broker); commit it together with qwerq.descriptors.binpb";
+/// The hint for a missing lock file.
+const CREATE_HINT: &str = "`qwer-q gen` writes it, in the folder of qwerq.toml (an empty \
+    qwerq.toml takes all contracts of the broker); commit it together with \
+    qwerq.descriptors.binpb";
 
-/// What is to be done when the lock is no good.
-const RESTORE: &str =
+/// The hint for a damaged lock file.
+const RESTORE_HINT: &str =
     "restore both files from version control, or make them anew with `qwer-q gen`";
 
 /// The contracts of a lock with their types.
 #[derive(Debug)]
 pub(crate) struct Lock {
-    place: Place,
+    location: Location,
     contracts: Vec<LockedContract>,
     files: Vec<File>,
-    /// The declared groups, each behind its queue.
+    /// The declared groups, as `(queue, group)` pairs.
     groups: Vec<(String, String)>,
 }
 
@@ -59,13 +57,13 @@ pub(crate) struct LockedContract {
     pub(crate) reply_type: Option<String>,
     pub(crate) result_type: Option<String>,
     pub(crate) fingerprint: [u8; 32],
-    /// Where its files lie in `Lock::files`.
+    /// Indices into `Lock::files`.
     files: Vec<usize>,
 }
 
 impl LockedContract {
-    /// How errors name a version of a type: `shop.v1.Order v4`. Contracts that no broker has
-    /// numbered have no version to show.
+    /// Formats a type name for errors, such as `shop.v1.Order v4`. Omits the version if no broker
+    /// has assigned one.
     pub(crate) fn versioned(&self, type_name: &str) -> String {
         match self.version {
             0 => type_name.to_owned(),
@@ -75,26 +73,26 @@ impl LockedContract {
 }
 
 impl Lock {
-    /// The lock of the crate that is being compiled, or the one that `schema` names: a lock, or its
-    /// folder, relative to the crate's folder.
+    /// Loads the current crate's lock file, or the one at `schema`, which is a file or directory
+    /// relative to the crate.
     ///
     /// # Errors
-    /// On `schema` if there is one, else on `attribute`: there is no lock, or none that can be
-    /// used, and what to do then.
+    /// Fails if the lock file is missing or invalid. The error points at `schema` if present, and
+    /// otherwise at `attribute`.
     pub(crate) fn load(attribute: Span, schema: Option<&LitStr>) -> syn::Result<Arc<Lock>> {
         let span = schema.map_or(attribute, LitStr::span);
         let root = env::var_os("CARGO_MANIFEST_DIR").map_or_else(PathBuf::new, PathBuf::from);
-        let place = match schema {
-            Some(schema) => Place::named(&root, &schema.value()),
-            None => Place::found(&root),
+        let location = match schema {
+            Some(schema) => Location::named(&root, &schema.value()),
+            None => Location::found(&root),
         };
-        place.and_then(cached).map_err(|what| syn::Error::new(span, what))
+        location.and_then(cached).map_err(|what| syn::Error::new(span, what))
     }
 
-    /// The contract of a queue.
+    /// Looks up a queue's contract.
     ///
     /// # Errors
-    /// On the name: there is none, with the name that was probably meant.
+    /// Fails if there is none, and suggests a similar queue name.
     pub(crate) fn contract(&self, queue: &LitStr) -> syn::Result<&LockedContract> {
         let name = queue.value();
         self.contracts.iter().find(|contract| contract.queue == name).ok_or_else(|| {
@@ -120,7 +118,7 @@ impl Lock {
         self.groups.iter().filter(|(of, _)| of == queue).map(|(_, group)| group.as_str()).collect()
     }
 
-    /// A message type as a contract has it.
+    /// Looks up a message type in a contract.
     pub(crate) fn message<'l>(
         &'l self,
         contract: &'l LockedContract,
@@ -137,7 +135,7 @@ impl Lock {
         contract.files.iter().flat_map(|at| &self.files[*at].messages)
     }
 
-    /// An enum type as a contract has it.
+    /// Looks up an enum in a contract.
     pub(crate) fn enumeration<'l>(
         &'l self,
         contract: &'l LockedContract,
@@ -156,29 +154,29 @@ impl Lock {
 
     /// The lock's path, for messages.
     pub(crate) fn shown(&self) -> &str {
-        &self.place.shown
+        &self.location.shown
     }
 
-    /// Items that have the compiler run the macro again when the contracts change. The lock is
-    /// enough: it holds the descriptors' hash, and reading the descriptors once more for every
-    /// attribute of a crate would be paid for in memory.
+    /// Generates an item that triggers recompilation when the lock file changes. The lock file
+    /// contains the descriptors' hash, and including those for every attribute would waste memory.
     pub(crate) fn tracked(&self) -> TokenStream {
-        tracked(&self.place.path)
+        tracked(&self.location.path)
     }
 
-    /// The same, of both files; for a macro that stands in a crate once.
+    /// Like [`Self::tracked`], but for both files. Meant for macros that are used once per crate.
     pub(crate) fn tracked_with_descriptors(&self) -> TokenStream {
-        let (lock, descriptors) = (tracked(&self.place.path), tracked(&self.place.descriptors()));
+        let (lock, descriptors) =
+            (tracked(&self.location.path), tracked(&self.location.descriptors()));
         quote!(#lock #descriptors)
     }
 
     /// Reads a lock and the descriptor file beside it.
-    fn read(place: Place) -> Result<Lock, String> {
-        let broken = |what: String| format!("{}: {what}\n{RESTORE}", place.shown);
+    fn read(location: Location) -> Result<Lock, String> {
+        let broken = |what: String| format!("{}: {what}\n{RESTORE_HINT}", location.shown);
         let unreadable = |error: io::Error| {
-            format!("{} or the descriptors beside it cannot be read: {error}", place.shown)
+            format!("{} or the descriptors beside it cannot be read: {error}", location.shown)
         };
-        let bytes = fs::read(&place.path).map_err(unreadable)?;
+        let bytes = fs::read(&location.path).map_err(unreadable)?;
         let text = String::from_utf8(bytes).map_err(|_| broken("is not UTF-8".to_owned()))?;
         let text = text::read(&text).map_err(broken)?;
         if text.descriptors != DESCRIPTORS {
@@ -187,7 +185,7 @@ impl Lock {
                 text.descriptors
             )));
         }
-        let bytes = match fs::read(place.descriptors()) {
+        let bytes = match fs::read(location.descriptors()) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Err(broken(format!(
@@ -207,7 +205,7 @@ impl Lock {
         let mut keys: Vec<String> = Vec::with_capacity(decoded.len());
         let mut files = Vec::with_capacity(decoded.len());
         for (name, file) in decoded {
-            // The second content of one name is `name~2`.
+            // The second file with the same name has the key `name~2`.
             let mut numbered =
                 std::iter::once(name.clone()).chain((2..).map(|number| format!("{name}~{number}")));
             keys.push(
@@ -236,44 +234,45 @@ impl Lock {
         });
         Ok(Lock {
             contracts: contracts.collect::<Result<_, String>>()?,
-            place,
+            location,
             files,
             groups: text.groups,
         })
     }
 }
 
-/// Where a lock lies.
+/// The location of a lock file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Place {
+struct Location {
     path: PathBuf,
-    /// The same relative to the crate, for people.
+    /// The path relative to the crate, for error messages.
     shown: String,
 }
 
-impl Place {
-    /// The nearest lock in a folder and those above it.
-    fn found(folder: &Path) -> Result<Place, String> {
+impl Location {
+    /// Finds the nearest lock file in `folder` or its ancestors.
+    fn found(folder: &Path) -> Result<Location, String> {
         let mut candidates = folder.ancestors().map(|folder| folder.join(LOCK)).enumerate();
         let found = candidates
             .find(|(_, path)| path.is_file())
-            .map(|(up, path)| Place { path, shown: "../".repeat(up) + LOCK });
+            .map(|(up, path)| Location { path, shown: "../".repeat(up) + LOCK });
         found.ok_or_else(|| {
             let nowhere =
                 format!("there is no {LOCK} in {} or a folder above it", folder.display());
-            format!("{nowhere}\n{MAKE}\nif it lies elsewhere: `schema = \"path/to/{LOCK}\"`")
+            format!("{nowhere}\n{CREATE_HINT}\nif it lies elsewhere: `schema = \"path/to/{LOCK}\"`")
         })
     }
 
-    /// The lock at a path, or in the folder there.
-    fn named(root: &Path, shown: &str) -> Result<Place, String> {
+    /// Resolves an explicit path to a lock file or its directory.
+    fn named(root: &Path, shown: &str) -> Result<Location, String> {
         let path = root.join(shown);
         let path = if path.is_dir() { path.join(LOCK) } else { path };
         if path.is_file() {
-            return Ok(Place { path, shown: shown.to_owned() });
+            return Ok(Location { path, shown: shown.to_owned() });
         }
         Err(format!(
-            "there is no lock at {shown}; the path is relative to the folder of Cargo.toml\n{MAKE}"
+            "there is no lock at {shown}; the path is relative to the folder of \
+             Cargo.toml\n{CREATE_HINT}"
         ))
     }
 
@@ -293,24 +292,24 @@ fn tracked(path: &Path) -> TokenStream {
     )
 }
 
-/// By what a file is known to be the same as before.
+/// A file's size and modification time, used to detect changes.
 type Stamp = Option<(u64, SystemTime)>;
 
-/// The lock that was read last, with the stamps that both files had before. A crate has one lock
-/// and many attributes, and the server of an IDE lives on while files change.
+/// The last lock file read, with the stamps of both files from before the read. A crate's
+/// attributes share one lock file, but it can change while an IDE's macro server is running.
 static LAST: Mutex<Option<([Stamp; 2], Arc<Lock>)>> = Mutex::new(None);
 
-fn cached(place: Place) -> Result<Arc<Lock>, String> {
-    let stamps = [stamp(&place.path), stamp(&place.descriptors())];
-    // Whoever panicked while holding it left a value that is whole.
+fn cached(location: Location) -> Result<Arc<Lock>, String> {
+    let stamps = [stamp(&location.path), stamp(&location.descriptors())];
+    // A panic cannot leave the cache half updated.
     let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some((known, lock)) = &*last
-        && lock.place == place
+        && lock.location == location
         && *known == stamps
     {
         return Ok(Arc::clone(lock));
     }
-    let lock = Arc::new(Lock::read(place)?);
+    let lock = Arc::new(Lock::read(location)?);
     *last = Some((stamps, Arc::clone(&lock)));
     Ok(lock)
 }

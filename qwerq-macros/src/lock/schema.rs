@@ -1,8 +1,5 @@
-//! Messages, fields and enums as a contract says them, with every type resolved and editions told
-//! in the words of proto2 and proto3.
-//!
-//! These words are also the words of errors. Where they come from is in `descriptor`; what Rust
-//! they ask for is not known here.
+//! The resolved messages, fields and enums of a contract. Edition features are expressed in proto2
+//! and proto3 terms, which error messages also use.
 
 use std::fmt;
 
@@ -18,9 +15,9 @@ pub(crate) struct File {
 /// A message.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Message {
-    /// The full name, without a dot in front.
+    /// The fully qualified name, without a leading dot.
     pub(crate) name: String,
-    /// In the order of the text.
+    /// The fields in declaration order.
     pub(crate) fields: Vec<Field>,
     /// The names of its oneofs; those that proto3's `optional` implies are left out.
     pub(crate) oneofs: Vec<String>,
@@ -43,26 +40,26 @@ pub(crate) struct Field {
     pub(crate) kind: FieldType,
     /// The oneof that it is a member of.
     pub(crate) oneof: Option<String>,
-    /// Whether its elements share one length; only where it is repeated.
+    /// Whether this is a repeated field with packed encoding.
     pub(crate) packed: bool,
-    /// A default that proto2 says, in its own spelling.
+    /// The explicit default value, as written in the descriptor.
     pub(crate) default: Option<String>,
 }
 
-/// How often a field stands in a message, and whether its absence can be told.
+/// Whether a field is repeated, and whether it tracks presence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cardinality {
-    /// Once; absence is the default value (proto3 without a label).
+    /// Singular without presence tracking (proto3 without a label).
     Implicit,
-    /// At most once, and absence can be told: `optional`, messages, members of oneofs.
+    /// Singular with presence tracking: `optional` fields, messages and oneof members.
     Optional,
     /// Exactly once (proto2).
     Required,
-    /// Any number; a map as well.
+    /// A repeated field or a map.
     Repeated,
 }
 
-/// What a field holds.
+/// The type of a field.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum FieldType {
     Scalar(Scalar),
@@ -97,7 +94,7 @@ pub(crate) enum Scalar {
 }
 
 impl Scalar {
-    /// All of them.
+    /// Every scalar type.
     pub(crate) const ALL: [Scalar; 15] = [
         Scalar::Double,
         Scalar::Float,
@@ -154,7 +151,7 @@ impl fmt::Display for Scalar {
     }
 }
 
-/// As .proto text says it.
+/// Formats the type in .proto syntax.
 impl fmt::Display for FieldType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -185,8 +182,8 @@ impl fmt::Display for Field {
 /// An enum.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Enum {
-    /// The full name, without a dot in front.
+    /// The fully qualified name, without a leading dot.
     pub(crate) name: String,
-    /// Names and numbers in the order of the text.
+    /// Names and numbers in declaration order.
     pub(crate) values: Vec<(String, i32)>,
 }

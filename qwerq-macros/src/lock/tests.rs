@@ -12,8 +12,8 @@ fn fixture() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../sdk-templates/rust/runtime/tests/contracts")
 }
 
-fn fixture_place() -> Place {
-    Place::found(&fixture()).unwrap()
+fn fixture_place() -> Location {
+    Location::found(&fixture()).unwrap()
 }
 
 fn lit(text: &str) -> LitStr {
@@ -131,18 +131,21 @@ fn the_lock_is_looked_for_from_the_crate_upwards() {
     let folder = fixture();
     let below = folder.join("proto/shop/v1");
     assert_eq!(
-        Place::found(&below).unwrap(),
-        Place { path: folder.join(LOCK), shown: "../../../qwerq.lock".to_owned() }
+        Location::found(&below).unwrap(),
+        Location { path: folder.join(LOCK), shown: "../../../qwerq.lock".to_owned() }
     );
-    assert_eq!(Place::named(&below, "../../..").unwrap().path, below.join("../../..").join(LOCK));
-    let error = Place::found(Path::new("/nowhere/at/all")).unwrap_err();
+    assert_eq!(
+        Location::named(&below, "../../..").unwrap().path,
+        below.join("../../..").join(LOCK)
+    );
+    let error = Location::found(Path::new("/nowhere/at/all")).unwrap_err();
     assert!(
         error.contains(
             "no qwerq.lock in /nowhere/at/all or a folder above it\n`qwer-q gen` writes it"
         ),
         "{error}"
     );
-    let error = Place::named(&folder, "other.lock").unwrap_err();
+    let error = Location::named(&folder, "other.lock").unwrap_err();
     assert!(
         error.contains(
             "no lock at other.lock; the path is relative to the folder of \
@@ -175,7 +178,7 @@ fn a_lock_that_does_not_fit_its_descriptors_is_refused() {
             Some(bytes) => fs::write(&descriptors, bytes).unwrap(),
             None => fs::remove_file(&descriptors).unwrap(),
         }
-        Lock::read(Place::found(folder.path()).unwrap()).unwrap_err()
+        Lock::read(Location::found(folder.path()).unwrap()).unwrap_err()
     };
     let damaged = bytes.len() / 2;
     for (error, expected) in [
@@ -200,7 +203,7 @@ fn a_lock_that_does_not_fit_its_descriptors_is_refused() {
         ),
         (refused(&text, None), "qwerq.descriptors.binpb is missing beside it"),
     ] {
-        assert!(error.contains(expected) && error.ends_with(RESTORE), "{error}");
+        assert!(error.contains(expected) && error.ends_with(RESTORE_HINT), "{error}");
     }
 }
 
@@ -219,12 +222,12 @@ fn a_lock_is_read_again_when_it_has_changed() {
     fs::copy(fixture().join(DESCRIPTORS), folder.path().join(DESCRIPTORS)).unwrap();
     let text = fs::read_to_string(fixture().join(LOCK)).unwrap();
     fs::write(&path, &text).unwrap();
-    let place = Place::found(folder.path()).unwrap();
-    let first = cached(place.clone()).unwrap();
+    let location = Location::found(folder.path()).unwrap();
+    let first = cached(location.clone()).unwrap();
     assert_eq!(first.contract(&lit("orders.created")).unwrap().version, 4);
     fs::write(&path, text.replace("version = 4", "version = 12")).unwrap();
     assert_eq!(
-        cached(place.clone()).unwrap().contract(&lit("orders.created")).unwrap().version,
+        cached(location.clone()).unwrap().contract(&lit("orders.created")).unwrap().version,
         12
     );
     assert!(first.tracked().to_string().contains("include_bytes"));
@@ -249,7 +252,7 @@ fn two_texts_of_one_file_are_told_apart() {
         .unwrap();
     fs::write(folder.path().join(DESCRIPTORS), set).unwrap();
 
-    let lock = Lock::read(Place::found(folder.path()).unwrap()).unwrap();
+    let lock = Lock::read(Location::found(folder.path()).unwrap()).unwrap();
     let named = |name: &str, queue: Option<&LitStr>| match Definition::<Message>::named(
         &lock,
         &lit(name),

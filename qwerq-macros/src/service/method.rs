@@ -7,7 +7,7 @@ use syn::{
     TraitItemFn, Type,
 };
 
-use crate::mistakes::Mistakes;
+use crate::diagnostics::Diagnostics;
 
 pub(crate) struct Method {
     pub(crate) attributes: Vec<Attribute>,
@@ -17,14 +17,14 @@ pub(crate) struct Method {
     /// The pattern and type of an argument `CallInfo`.
     pub(crate) info: Option<(Pat, Type)>,
     pub(crate) reply: Type,
-    /// The type that it returns, as the user wrote it.
+    /// The return type as written.
     pub(crate) output: Type,
 }
 
 impl Method {
-    /// Reads a method; `None` after a mistake.
-    pub(crate) fn read(method: &TraitItemFn, mistakes: &mut Mistakes) -> Option<Method> {
-        let mut found = Mistakes::default();
+    /// Parses a method. Reports errors and returns `None` if it is invalid.
+    pub(crate) fn read(method: &TraitItemFn, errors: &mut Diagnostics) -> Option<Method> {
+        let mut found = Diagnostics::default();
         let signature = &method.sig;
         let name = &signature.ident;
         if signature.asyncness.is_none() {
@@ -89,7 +89,7 @@ impl Method {
             _ => {}
         }
         let valid = found.is_empty();
-        mistakes.extend(found);
+        errors.extend(found);
         let (request, reply, output) = (request.filter(|_| valid)?, reply?, output?);
         Some(Method {
             attributes: method.attrs.clone(),
@@ -101,7 +101,7 @@ impl Method {
         })
     }
 
-    /// The queue of its calls.
+    /// The queue that carries this method's calls.
     pub(crate) fn queue(&self, service: &str) -> String {
         format!("{service}.{}", self.name.unraw())
     }
@@ -114,7 +114,7 @@ fn argument(input: &FnArg) -> Option<(Pat, Type)> {
     }
 }
 
-/// `Quote` of `Result<Quote, Status>`.
+/// Returns the `Ok` type, such as `Quote` for `Result<Quote, Status>`.
 pub(crate) fn ok_type(output: &Type) -> Option<Type> {
     let Type::Path(path) = output else { return None };
     let PathArguments::AngleBracketed(arguments) = &path.path.segments.last()?.arguments else {

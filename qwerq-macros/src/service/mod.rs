@@ -1,8 +1,7 @@
-//! `#[qwerq::service]`: a trait becomes a service, with a client that calls its methods and a
-//! server that answers them.
+//! Expands `#[qwerq::service]` to a trait, a client and a server.
 //!
-//! Each method is a contract of its own, on the queue `<service>.<method>`. How calls travel is the
-//! crate `qwerq`'s; read on in `method`.
+//! Each method has its own contract, on the queue `<service>.<method>`. The RPC runtime is in the
+//! `qwerq` crate.
 
 mod method;
 
@@ -13,32 +12,31 @@ use syn::{Attribute, ItemTrait, LitStr, TraitItem};
 
 use crate::arguments::Arguments;
 use crate::binding;
+use crate::diagnostics::Diagnostics;
 use crate::lock::Lock;
-use crate::mistakes::Mistakes;
 use crate::name;
 
 use method::Method;
 pub(crate) use method::ok_type;
 
 pub(crate) fn expand(tokens: TokenStream, item: TokenStream) -> TokenStream {
-    let mut mistakes = Mistakes::default();
-    let Some(service) =
-        mistakes.item::<ItemTrait>(&item, "`#[qwerq::service]` stands above a trait")
+    let mut errors = Diagnostics::default();
+    let Some(service) = errors.item::<ItemTrait>(&item, "`#[qwerq::service]` stands above a trait")
     else {
-        return quote!(#mistakes #item);
+        return quote!(#errors #item);
     };
-    let arguments = Arguments::read(tokens, (&["schema"], &[], &[]), &mut mistakes);
-    let methods = methods(&service, &mut mistakes);
-    let name = arguments
-        .required_name("say which service: `#[qwerq::service(\"pricing\")]`", &mut mistakes);
-    let name = name.filter(|name| mistakes.keep(name::check(name)).is_some());
-    // Without a name no queue is known, and every method would be an error that says no more.
+    let arguments = Arguments::read(tokens, (&["schema"], &[], &[]), &mut errors);
+    let methods = methods(&service, &mut errors);
+    let name =
+        arguments.required_name("say which service: `#[qwerq::service(\"pricing\")]`", &mut errors);
+    let name = name.filter(|name| errors.keep(name::check(name)).is_some());
+    // Without a service name, every method would report a redundant error about its queue.
     let lock =
-        name.and_then(|_| mistakes.keep(Lock::load(Span::call_site(), arguments.text("schema"))));
+        name.and_then(|_| errors.keep(Lock::load(Span::call_site(), arguments.text("schema"))));
     let name = name.map(LitStr::value).unwrap_or_default();
     let rpcs: Vec<Rpc> = methods
         .into_iter()
-        .map(|method| Rpc::bind(method, &name, lock.as_deref(), &mut mistakes))
+        .map(|method| Rpc::bind(method, &name, lock.as_deref(), &mut errors))
         .collect();
 
     let tracked = lock.map(|lock| lock.tracked());
@@ -48,16 +46,16 @@ pub(crate) fn expand(tokens: TokenStream, item: TokenStream) -> TokenStream {
         client(&service, &name, &rpcs),
         server(&service, &name, &rpcs),
     );
-    quote!(#mistakes #interface #client #server #tracked #(#assertions)*)
+    quote!(#errors #interface #client #server #tracked #(#assertions)*)
 }
 
-fn methods(service: &ItemTrait, mistakes: &mut Mistakes) -> Vec<Method> {
+fn methods(service: &ItemTrait, errors: &mut Diagnostics) -> Vec<Method> {
     if !service.generics.params.is_empty() || service.generics.where_clause.is_some() {
-        mistakes
+        errors
             .on(&service.generics, "a service cannot be generic: its contracts have one type each");
     }
     if service.items.is_empty() {
-        mistakes.on(
+        errors.on(
             &service.ident,
             "a service has methods: `async fn quote(&self, request: \
             QuoteRequest) -> Result<Quote, Status>;`",
@@ -66,8 +64,8 @@ fn methods(service: &ItemTrait, mistakes: &mut Mistakes) -> Vec<Method> {
     let mut methods = Vec::new();
     for item in &service.items {
         match item {
-            TraitItem::Fn(method) => methods.extend(Method::read(method, mistakes)),
-            other => mistakes.on(other, "a service has methods and nothing else"),
+            TraitItem::Fn(method) => methods.extend(Method::read(method, errors)),
+            other => errors.on(other, "a service has methods and nothing else"),
         }
     }
     methods
@@ -79,12 +77,12 @@ struct Rpc {
     /// `ContractInfo`
     info: TokenStream,
     reply_type: String,
-    /// Has the compiler compare request and reply with the contract.
+    /// Assertions that the request and reply types match the contract.
     assertions: TokenStream,
 }
 
 impl Rpc {
-    fn bind(method: Method, service: &str, lock: Option<&Lock>, mistakes: &mut Mistakes) -> Rpc {
+    fn bind(method: Method, service: &str, lock: Option<&Lock>, errors: &mut Diagnostics) -> Rpc {
         let queue = method.queue(service);
         let unbound = |method| Rpc {
             method,
@@ -93,7 +91,7 @@ impl Rpc {
             assertions: TokenStream::new(),
         };
         let Some(lock) = lock else { return unbound(method) };
-        let Some(contract) = mistakes.keep(lock.contract(&LitStr::new(&queue, method.name.span())))
+        let Some(contract) = errors.keep(lock.contract(&LitStr::new(&queue, method.name.span())))
         else {
             return unbound(method);
         };
@@ -102,7 +100,7 @@ impl Rpc {
                 "the contract of queue `{queue}` has no reply type; register it as a service's, \
                  or with `--reply`"
             );
-            mistakes.on(&method.name, what);
+            errors.on(&method.name, what);
             return unbound(method);
         };
         let request = binding::assert_message_type(
@@ -122,7 +120,7 @@ impl Rpc {
     }
 }
 
-/// The trait, with futures that a server can send between threads.
+/// Generates the trait, with methods that return `Send` futures.
 fn interface(service: &ItemTrait, rpcs: &[Rpc]) -> TokenStream {
     let ItemTrait { attrs, vis, ident, supertraits, .. } = service;
     let supertraits = supertraits.iter();
@@ -176,13 +174,13 @@ fn client(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
         #(#cfgs)*
         #[allow(dead_code)]
         impl #client {
-            /// Calls by that client; a call waits 30 s at most.
+            /// Creates a service client that uses `client`. Calls time out after 30 seconds.
             #[must_use]
             pub fn new(client: &::qwerq::Client) -> Self {
                 Self { client: ::core::clone::Clone::clone(client), timeout: ::core::time::Duration::from_secs(30) }
             }
 
-            /// The same, with calls that wait at most so long.
+            /// Returns a copy of this client whose calls time out after `timeout`.
             #[must_use]
             pub fn within(&self, timeout: ::core::time::Duration) -> Self {
                 Self { client: ::core::clone::Clone::clone(&self.client), timeout }
@@ -222,7 +220,7 @@ fn server(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
         #(#cfgs)*
         #[allow(dead_code)]
         impl<S: #ident> #server<S> {
-            /// Has `service` answer.
+            /// Creates a server that handles calls with `service`.
             #[must_use]
             pub fn new(service: S) -> Self {
                 Self { service }
@@ -245,7 +243,7 @@ fn cfgs(service: &ItemTrait) -> Vec<&Attribute> {
     service.attrs.iter().filter(|attribute| attribute.path().is_ident("cfg")).collect()
 }
 
-/// Whether an attribute of a method is for its callers as well.
+/// Whether a trait method's attribute is also copied to the client's method.
 fn is_shared(attribute: &Attribute) -> bool {
     ["doc", "cfg", "deprecated"].iter().any(|name| attribute.path().is_ident(name))
 }

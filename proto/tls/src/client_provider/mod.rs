@@ -1,9 +1,9 @@
-//! The algorithms of a client that shows no certificate. They are all `ring`'s; this module only
-//! hands them to rustls.
+//! A rustls crypto provider for clients without a certificate. It only adapts `ring`, which
+//! implements all the algorithms.
 //!
-//! rustls can do that itself, with its feature `ring`. But cargo would switch that feature on for a
-//! whole program, and a program whose rustls has two providers panics when it builds a
-//! configuration. Read on in `records` for the encryption of records.
+//! The `ring` feature of rustls does the same, but Cargo would enable it for the whole program. If
+//! the program also enables `aws_lc_rs`, its calls to `ClientConfig::builder()` then panic.
+//! `tests/openssl.rs` tests every cipher suite against OpenSSL.
 
 mod records;
 
@@ -28,7 +28,8 @@ use webpki::ring as signatures;
 
 use records::Cipher;
 
-/// The same suites, groups and signatures as rustls has with `ring`. It loads no private key.
+/// Returns a provider with the same cipher suites, groups and signature algorithms as rustls's
+/// `ring` provider. It cannot load private keys.
 pub(crate) fn client_provider() -> CryptoProvider {
     let suites = TLS13
         .iter()
@@ -46,19 +47,19 @@ pub(crate) fn client_provider() -> CryptoProvider {
 static SHA256: Sha = Sha { hmac: &ring::hmac::HMAC_SHA256, name: hash::HashAlgorithm::SHA256 };
 static SHA384: Sha = Sha { hmac: &ring::hmac::HMAC_SHA384, name: hash::HashAlgorithm::SHA384 };
 
-static AES_128: Parts = Parts {
+static AES_128: SuiteAlgorithms = SuiteAlgorithms {
     cipher: Cipher { algorithm: &aead::AES_128_GCM, is_gcm: true },
     sha: &SHA256,
     hkdf: HkdfUsingHmac(&SHA256),
     prf: PrfUsingHmac(&SHA256),
 };
-static AES_256: Parts = Parts {
+static AES_256: SuiteAlgorithms = SuiteAlgorithms {
     cipher: Cipher { algorithm: &aead::AES_256_GCM, is_gcm: true },
     sha: &SHA384,
     hkdf: HkdfUsingHmac(&SHA384),
     prf: PrfUsingHmac(&SHA384),
 };
-static CHACHA20: Parts = Parts {
+static CHACHA20: SuiteAlgorithms = SuiteAlgorithms {
     cipher: Cipher { algorithm: &aead::CHACHA20_POLY1305, is_gcm: false },
     sha: &SHA256,
     hkdf: HkdfUsingHmac(&SHA256),
@@ -138,17 +139,17 @@ static SIGNATURES: WebPkiSupportedAlgorithms = WebPkiSupportedAlgorithms {
     ],
 };
 
-/// A cipher, and the hash that all its suites have.
-struct Parts {
+/// A cipher and the hash function that its suites use.
+struct SuiteAlgorithms {
     cipher: Cipher,
     sha: &'static Sha,
     hkdf: HkdfUsingHmac<'static>,
     prf: PrfUsingHmac<'static>,
 }
 
-impl Parts {
+impl SuiteAlgorithms {
     const fn common(&'static self, suite: CipherSuite) -> CipherSuiteCommon {
-        // The records that one key may encrypt: RFC 8446, 5.5.
+        // The maximum number of records per key (RFC 8446, section 5.5).
         let confidentiality_limit = if self.cipher.is_gcm { 1 << 24 } else { u64::MAX };
         CipherSuiteCommon { suite, hash_provider: self.sha, confidentiality_limit }
     }

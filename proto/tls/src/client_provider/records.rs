@@ -1,5 +1,5 @@
-//! Where nonce, payload and tag stand in an encrypted record: RFC 8446 for TLS 1.3, RFC 5288
-//! (AES-GCM) and RFC 7905 (ChaCha20) for TLS 1.2.
+//! Record encryption: RFC 8446 for TLS 1.3, and RFC 5288 (AES-GCM) and RFC 7905 (ChaCha20) for TLS
+//! 1.2.
 
 use ring::aead::{self, Aad, LessSafeKey, UnboundKey};
 use rustls::crypto::cipher::{
@@ -10,10 +10,10 @@ use rustls::crypto::cipher::{
 };
 use rustls::{ConnectionTrafficSecrets, ContentType, Error, ProtocolVersion};
 
-/// In TLS 1.2 a record of AES-GCM begins with the last bytes of its nonce.
+/// The length of the explicit nonce that starts a TLS 1.2 AES-GCM record.
 const GCM_SENT_NONCE_BYTES: usize = 8;
 
-/// The most that a record carries.
+/// The maximum plaintext length of a record.
 const PLAIN_BYTES_MAX: usize = 16 * 1024;
 
 pub(super) struct Cipher {
@@ -90,8 +90,7 @@ impl Tls12AeadAlgorithm for Cipher {
     }
 }
 
-/// One direction of a connection. rustls gives each record another `seq`, so no nonce is used
-/// twice.
+/// One direction of a TLS 1.3 connection. Each record has a unique `seq`, so no nonce is reused.
 struct Tls13 {
     key: LessSafeKey,
     iv: Iv,
@@ -141,7 +140,7 @@ impl MessageDecrypter for Tls13 {
     }
 }
 
-/// The same for TLS 1.2.
+/// One direction of a TLS 1.2 connection.
 struct Tls12 {
     key: LessSafeKey,
     iv: Iv,
@@ -186,7 +185,7 @@ impl MessageDecrypter for Tls12 {
             .len()
             .checked_sub(sent + self.key.algorithm().tag_len())
             .ok_or(Error::DecryptError)?;
-        // `seq` changes only the last 8 bytes, which a record of AES-GCM replaces.
+        // `seq` affects only the last 8 bytes, which AES-GCM replaces with the explicit nonce.
         let mut nonce = Nonce::new(&self.iv, seq).0;
         nonce[NONCE_LEN - sent..].copy_from_slice(&message.payload[..sent]);
         let header = Aad::from(make_tls12_aad(seq, message.typ, message.version, plain_bytes));

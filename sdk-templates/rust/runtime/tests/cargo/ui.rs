@@ -25,4 +25,24 @@ fn drift_does_not_compile() {
     let cases = trybuild::TestCases::new();
     cases.compile_fail("tests/ui/*.rs");
     cases.compile_fail("tests/ui-worker/*.rs");
+    add_macro_examples(&cases);
+}
+
+/// Adds the examples in the macros' documentation as cases that must compile. They cannot be
+/// doctests, because `qwerq-macros` has neither a lock file nor a dependency on `qwerq`.
+fn add_macro_examples(cases: &trybuild::TestCases) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../qwerq-macros/src/lib.rs");
+    let source = fs::read_to_string(path).expect("the macros' source is readable");
+    let examples: Vec<&str> = source.split("/// ```\n").skip(1).step_by(2).collect();
+    assert_eq!(examples.len(), source.matches("#[proc_macro").count(), "one example per macro");
+
+    let mut program = "#![allow(dead_code)]\nfn main() {}\n".to_owned();
+    for (index, example) in examples.iter().enumerate() {
+        let code = example.replace("/// # ", "").replace("///", "");
+        program += &format!("mod example_{index} {{\n{code}}}\n");
+    }
+
+    let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("macro_examples.rs");
+    fs::write(&file, program).expect("the examples can be written");
+    cases.pass(file);
 }

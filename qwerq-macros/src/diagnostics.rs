@@ -1,33 +1,32 @@
-//! Everything that is wrong with an item, collected so that all of it is told at once.
+//! Collects an item's errors so that they are all reported at once.
 //!
-//! Errors are written beside the item, never instead of it: whoever names the item must still find
-//! it.
+//! Errors are emitted in addition to the item, so that references to it still resolve.
 
 use proc_macro2::{Span, TokenStream};
 use quote::ToTokens;
 use syn::parse::Parse;
 
-/// The mistakes found so far, in their order.
+/// The errors found so far, in order.
 #[derive(Debug, Default)]
-pub(crate) struct Mistakes(Vec<syn::Error>);
+pub(crate) struct Diagnostics(Vec<syn::Error>);
 
-impl Mistakes {
-    /// A mistake at `span`.
+impl Diagnostics {
+    /// Records an error at `span`.
     pub(crate) fn at(&mut self, span: Span, what: impl Into<String>) {
         self.0.push(syn::Error::new(span, what.into()));
     }
 
-    /// A mistake at all of `tokens`.
+    /// Records an error that spans `tokens`.
     pub(crate) fn on(&mut self, tokens: &impl ToTokens, what: impl Into<String>) {
         self.0.push(syn::Error::new_spanned(tokens, what.into()));
     }
 
-    /// The value, or a mistake.
+    /// Returns the `Ok` value, or records the error.
     pub(crate) fn keep<T>(&mut self, result: syn::Result<T>) -> Option<T> {
         result.map_err(|error| self.0.push(error)).ok()
     }
 
-    /// The item that an attribute stands on, or a mistake on the attribute.
+    /// Parses the annotated item, or records the error `otherwise` at the attribute.
     pub(crate) fn item<T: Parse>(&mut self, tokens: &TokenStream, otherwise: &str) -> Option<T> {
         let item = syn::parse2(tokens.clone()).ok();
         if item.is_none() {
@@ -36,25 +35,25 @@ impl Mistakes {
         item
     }
 
-    /// What was found wrong elsewhere.
-    pub(crate) fn extend(&mut self, others: Mistakes) {
+    /// Appends the errors in `others`.
+    pub(crate) fn extend(&mut self, others: Diagnostics) {
         self.0.extend(others.0);
     }
 
-    /// Whether there is none.
+    /// Whether no error has been recorded.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
-/// A `compile_error!` for each.
-impl ToTokens for Mistakes {
+/// Emits a `compile_error!` for each error.
+impl ToTokens for Diagnostics {
     fn to_tokens(&self, tokens: &mut TokenStream) {
         tokens.extend(self.0.iter().map(syn::Error::to_compile_error));
     }
 }
 
-/// Tokens as somebody would have written them.
+/// Formats tokens with conventional spacing, for error messages.
 pub(crate) fn code(tokens: &impl ToTokens) -> String {
     let text = tokens.to_token_stream().to_string();
     let text = text
@@ -68,7 +67,7 @@ pub(crate) fn code(tokens: &impl ToTokens) -> String {
 }
 
 #[cfg(test)]
-impl Mistakes {
+impl Diagnostics {
     /// What they say.
     pub(crate) fn texts(&self) -> Vec<String> {
         self.0.iter().map(ToString::to_string).collect()

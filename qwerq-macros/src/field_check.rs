@@ -1,31 +1,31 @@
-//! A member whose `#[prost(..)]` says everything, compared with its field of the contract.
+//! Checks a member with a complete `#[prost(..)]` attribute against its field in the contract.
 //!
-//! The attribute decides what is on the wire; that attribute and Rust type fit is prost's own
-//! business. What a macro cannot see becomes an [`assertion`](crate::assertion).
+//! The attribute determines the wire format, and prost checks that the Rust type matches it. Checks
+//! that need type information become an [`assertion`](crate::assertion).
 
 use proc_macro2::{Span, TokenStream};
 use syn::Type;
 
 use crate::assertion;
+use crate::diagnostics::{Diagnostics, code};
 use crate::lock::schema::{Cardinality, Field, FieldType, Scalar};
 use crate::member::Member;
-use crate::mistakes::{Mistakes, code};
-use crate::prost_attribute::Written;
+use crate::prost_attribute::ProstType;
 use crate::rust_type::{RustType, Wrapper};
 
-/// Compares them; gives the assertions that remain.
+/// Reports mismatches between `member` and `field`, and returns assertions for the compiler.
 pub(crate) fn check(
     member: &Member<'_>,
     field: &Field,
     shown: &str,
-    mistakes: &mut Mistakes,
+    errors: &mut Diagnostics,
 ) -> TokenStream {
     let prost = &member.prost;
-    let said = format!("field {} `{}` is {field} in {shown}", field.number, field.name);
+    let expectation = format!("field {} `{}` is {field} in {shown}", field.number, field.name);
     let Some((kind_span, kind)) = &prost.kind else {
-        mistakes.at(
+        errors.at(
             prost.span.unwrap_or_else(|| member.span()),
-            format!("{said}; `#[prost(..)]` says no type"),
+            format!("{expectation}; `#[prost(..)]` says no type"),
         );
         return TokenStream::new();
     };
@@ -36,7 +36,7 @@ pub(crate) fn check(
         } else {
             *kind_span
         };
-        mistakes.at(span, format!("{said}; the {} has {prost}", member.owner()));
+        errors.at(span, format!("{expectation}; the {} has {prost}", member.owner()));
         return TokenStream::new();
     }
     if prost.is_packed() != field.packed {
@@ -46,7 +46,7 @@ pub(crate) fn check(
         } else {
             ("not packed", "no `packed = \"false\"`")
         };
-        mistakes.at(
+        errors.at(
             span,
             format!(
                 "field {} `{}` is {is} in {shown}; the {} has {has}",
@@ -56,12 +56,11 @@ pub(crate) fn check(
             ),
         );
     }
-    check_default(member, field, *kind_span, shown, mistakes);
-    inside(member, field, &field.kind, kind, shown, mistakes)
+    check_default(member, field, *kind_span, shown, errors);
+    nested_assertions(member, field, &field.kind, kind, shown, errors)
 }
 
-/// Whether the field stands there as often as the contract says. A member of a oneof is optional
-/// where it is read without its oneof, and has no label in its enum.
+/// Whether the member's label matches the contract. Variants of a oneof have no label.
 fn has_cardinality(member: &Member<'_>, field: &Field) -> bool {
     member.is_variant() || member.prost.cardinality() == field.cardinality
 }
@@ -71,7 +70,7 @@ fn check_default(
     field: &Field,
     kind_span: Span,
     shown: &str,
-    mistakes: &mut Mistakes,
+    errors: &mut Diagnostics,
 ) {
     let (what, span) = match (&field.default, &member.prost.default) {
         (None, None) => return,
@@ -92,44 +91,44 @@ fn check_default(
             (format!("has no default in {shown}; the struct has {own}"), *span)
         }
     };
-    mistakes.at(span, format!("field {} `{}` {what}", field.number, field.name));
+    errors.at(span, format!("field {} `{}` {what}", field.number, field.name));
 }
 
-/// `1`, `1.0` and `1e0` are one value.
+/// Compares default values, treating `1`, `1.0` and `1e0` as equal.
 fn is_same_value(one: &str, other: &str) -> bool {
     one == other
         || matches!((one.parse::<f64>(), other.parse::<f64>()), (Ok(one), Ok(other)) if one.to_bits() == other.to_bits())
 }
 
-/// The assertions on the types that are named inside of a member.
-pub(crate) fn inside(
+/// Returns assertions on the message and enum types that a member refers to.
+pub(crate) fn nested_assertions(
     member: &Member<'_>,
     field: &Field,
     kind: &FieldType,
-    written: &Written,
+    written: &ProstType,
     shown: &str,
-    mistakes: &mut Mistakes,
+    errors: &mut Diagnostics,
 ) -> TokenStream {
     if member.unchecked {
         return TokenStream::new();
     }
-    let said = format!("field {} `{}` is {field} in {shown}", field.number, field.name);
+    let expectation = format!("field {} `{}` is {field} in {shown}", field.number, field.name);
     match (kind, written) {
-        (FieldType::Map(_, value), Written::Map(_, written)) => {
-            inside(member, field, value, written, shown, mistakes)
+        (FieldType::Map(_, value), ProstType::Map(_, written)) => {
+            nested_assertions(member, field, value, written, shown, errors)
         }
-        (FieldType::Enum(name), Written::Enumeration(path)) => {
-            assertion::is_enum(path, name, &said)
+        (FieldType::Enum(name), ProstType::Enumeration(path)) => {
+            assertion::is_enum(path, name, &expectation)
         }
         (FieldType::Message(name) | FieldType::Group(name), _) => match value_type(member, field) {
-            Some(ty) => assertion::is_message(ty, name, &said),
+            Some(ty) => assertion::is_message(ty, name, &expectation),
             None => {
                 let what = format!(
-                    "{said}; what is in `{}` cannot be seen: write the type out, or \
+                    "{expectation}; what is in `{}` cannot be seen: write the type out, or \
                      `#[qwerq(unchecked)]`",
                     code(member.ty)
                 );
-                mistakes.on(member.ty, what);
+                errors.on(member.ty, what);
                 TokenStream::new()
             }
         },
@@ -137,7 +136,7 @@ pub(crate) fn inside(
     }
 }
 
-/// The type of one value; `None`: an alias hides it.
+/// Returns the type inside the member's `Option`, `Vec` or map, or `None` if an alias hides it.
 fn value_type<'i>(member: &Member<'i>, field: &Field) -> Option<&'i Type> {
     let ty = RustType::of(member.ty);
     let wrapper = match (&field.kind, field.cardinality) {

@@ -1,55 +1,54 @@
-//! A member without a number: its Rust type is compared with the contract, and what prost must know
-//! is filled in.
+//! Infers the `#[prost(..)]` attribute of an untagged member from the contract, and checks its Rust
+//! type.
 //!
-//! What the user wrote in `#[prost(..)]`, such as `enumeration = "Status"`, stays and is compared
-//! as well.
+//! Arguments that the user wrote, such as `enumeration = "Status"`, are kept and checked too.
 
 use proc_macro2::{Ident, Literal, Span, TokenStream};
 use quote::quote;
 use syn::Type;
 
-use crate::agreement;
 use crate::assertion;
 use crate::casing;
 use crate::definition::Definition;
+use crate::diagnostics::{Diagnostics, code};
+use crate::field_check;
 use crate::lock::schema::{Cardinality, Field, FieldType, Message, Scalar};
 use crate::member::Member;
-use crate::mistakes::{Mistakes, code};
-use crate::prost_attribute::Written;
+use crate::prost_attribute::ProstType;
 use crate::rust_type::{RustType, Wrapper, is_builtin, is_byte_vec, name_of};
 
-/// What is added to a member: an attribute, and assertions beside the item.
+/// The attribute and assertions generated for a member.
 #[derive(Debug, Default)]
-pub(crate) struct Filled {
+pub(crate) struct Inferred {
     pub(crate) attribute: TokenStream,
     pub(crate) assertions: TokenStream,
 }
 
-/// Fills one member in. `None`: there is a mistake.
-pub(crate) fn fill(
+/// Infers one member's attribute. Reports an error and returns `None` on a mismatch.
+pub(crate) fn infer(
     member: &Member<'_>,
     field: &Field,
     definition: &Definition<'_, Message>,
-    mistakes: &mut Mistakes,
-) -> Option<Filled> {
-    let said =
+    errors: &mut Diagnostics,
+) -> Option<Inferred> {
+    let expectation =
         format!("field {} `{}` is {field} in {}", field.number, field.name, definition.shown);
     if let Some((span, written)) = &member.prost.kind
         && !written.is(&field.kind)
     {
-        mistakes.at(*span, format!("{said}; the {} has {written}", member.owner()));
+        errors.at(*span, format!("{expectation}; the {} has {written}", member.owner()));
         return None;
     }
     let ty = RustType::of(member.ty);
     let Some(aliases) = fits(member, &ty, field) else {
         let what = format!(
-            "{said}; the {} has {}: write `{}`",
+            "{expectation}; the {} has {}: write `{}`",
             member.owner(),
             code(member.ty),
             expected(member, &ty, field)
         );
         let of_enum = matches!(field.kind, FieldType::Enum(_)) && member.prost.kind.is_none();
-        mistakes.on(
+        errors.on(
             member.ty,
             what + if of_enum {
                 ", and `#[prost(enumeration = \"Type\")]` for its names"
@@ -59,7 +58,7 @@ pub(crate) fn fill(
         );
         return None;
     };
-    let mut filled = Filled { attribute: TokenStream::new(), assertions: aliases };
+    let mut inferred = Inferred { attribute: TokenStream::new(), assertions: aliases };
     let own = member.prost.kind.as_ref().map(|(_, written)| written);
     let mut parts: Vec<TokenStream> = Vec::new();
     if own.is_none() {
@@ -82,36 +81,36 @@ pub(crate) fn fill(
         parts.push(quote!(packed = "false"));
     }
     if member.prost.default.is_none()
-        && let Some(default) = default(member, field, definition, mistakes)
+        && let Some(default) = default(member, field, definition, errors)
     {
         parts.push(quote!(default = #default));
     }
     let tag = Literal::string(&field.number.to_string());
-    filled.attribute = quote!(#[prost(#(#parts,)* tag = #tag)]);
+    inferred.attribute = quote!(#[prost(#(#parts,)* tag = #tag)]);
     let implied = match &field.kind {
-        FieldType::Map(key, value) => Written::Map(*key, Box::new(implied(value))),
+        FieldType::Map(key, value) => ProstType::Map(*key, Box::new(implied(value))),
         kind => implied(kind),
     };
     let written = own.unwrap_or(&implied);
-    filled.assertions.extend(agreement::inside(
+    inferred.assertions.extend(field_check::nested_assertions(
         member,
         field,
         &field.kind,
         written,
         &definition.shown,
-        mistakes,
+        errors,
     ));
-    Some(filled)
+    Some(inferred)
 }
 
-/// What `#[prost(..)]` would say, without the names of types.
-fn implied(kind: &FieldType) -> Written {
+/// Returns the prost type that applies if the user specified none.
+fn implied(kind: &FieldType) -> ProstType {
     match kind {
-        FieldType::Message(_) => Written::Message,
-        FieldType::Group(_) => Written::Group,
-        FieldType::Scalar(scalar) => Written::Scalar(*scalar),
-        // Held as its number, as long as nobody says which enum it is.
-        FieldType::Enum(_) | FieldType::Map(..) => Written::Scalar(Scalar::Int32),
+        FieldType::Message(_) => ProstType::Message,
+        FieldType::Group(_) => ProstType::Group,
+        FieldType::Scalar(scalar) => ProstType::Scalar(*scalar),
+        // An enum is stored as `i32` unless the user names its Rust type.
+        FieldType::Enum(_) | FieldType::Map(..) => ProstType::Scalar(Scalar::Int32),
     }
 }
 
@@ -120,7 +119,7 @@ fn is_packable(kind: &FieldType) -> bool {
         || matches!(kind, FieldType::Scalar(scalar) if scalar.is_numeric())
 }
 
-/// The type in the words of prost: `int64`, `message`, `map = "string, int32"`.
+/// Generates prost's type argument, such as `int64`, `message` or `map = "string, int32"`.
 fn kind_part(kind: &FieldType, ty: &RustType<'_>) -> TokenStream {
     let scalar = |scalar: Scalar| Ident::new(scalar.name(), Span::call_site());
     match kind {
@@ -147,7 +146,8 @@ fn kind_part(kind: &FieldType, ty: &RustType<'_>) -> TokenStream {
     }
 }
 
-/// Whether the Rust type is one for the field; the assertions that aliases ask for.
+/// Returns `None` if the Rust type does not match the field, and otherwise the assertions needed to
+/// check type aliases.
 fn fits(member: &Member<'_>, ty: &RustType<'_>, field: &Field) -> Option<TokenStream> {
     if ty.wrapper != wrapper(member, field) || is_btree(member.ty) {
         return None;
@@ -162,8 +162,7 @@ fn fits(member: &Member<'_>, ty: &RustType<'_>, field: &Field) -> Option<TokenSt
     }
 }
 
-/// prost's support for `BTreeMap` names the crate prost, which users of this attribute need not
-/// have.
+/// prost's generated code for `BTreeMap` needs a direct dependency on prost, which users may lack.
 fn is_btree(ty: &Type) -> bool {
     code(ty).contains("BTreeMap")
 }
@@ -181,7 +180,7 @@ fn wrapper(member: &Member<'_>, field: &Field) -> Wrapper {
 fn value_fits(ty: &Type, kind: &FieldType) -> Option<TokenStream> {
     match kind {
         FieldType::Scalar(scalar) => scalar_fits(ty, *scalar),
-        // Not an alias: whoever writes the enum here means it.
+        // Any other name is probably the enum itself, not an alias of `i32`.
         FieldType::Enum(_) => (name_of(ty).as_deref() == Some("i32")).then(TokenStream::new),
         FieldType::Message(name) if name.starts_with("google.protobuf.") => {
             Some(TokenStream::new())
@@ -217,13 +216,13 @@ fn rust_scalar(scalar: Scalar) -> &'static str {
     }
 }
 
-/// The type that would fit.
+/// Returns the Rust type to suggest in an error.
 fn expected(member: &Member<'_>, ty: &RustType<'_>, field: &Field) -> String {
     let value = |kind: &FieldType| match kind {
         FieldType::Scalar(scalar) => rust_scalar(*scalar).to_owned(),
         FieldType::Enum(_) => "i32".to_owned(),
         FieldType::Message(_) | FieldType::Group(_) if !is_builtin(ty.inner) => code(ty.inner),
-        FieldType::Message(name) | FieldType::Group(name) => well_known(name),
+        FieldType::Message(name) | FieldType::Group(name) => rust_message_name(name),
         FieldType::Map(..) => String::new(),
     };
     match (&field.kind, wrapper(member, field)) {
@@ -237,8 +236,8 @@ fn expected(member: &Member<'_>, ty: &RustType<'_>, field: &Field) -> String {
     }
 }
 
-/// The Rust type of a message by its schema's name.
-fn well_known(name: &str) -> String {
+/// Returns the usual Rust type name for a protobuf message.
+fn rust_message_name(name: &str) -> String {
     let last = name.rsplit('.').next().unwrap_or(name);
     if name.starts_with("google.protobuf.") {
         format!("qwerq::prost_types::{last}")
@@ -247,13 +246,13 @@ fn well_known(name: &str) -> String {
     }
 }
 
-/// The default that prost must know: what proto2 says, or the first value of an enum that is not
-/// zero.
+/// Returns prost's `default` argument: the field's explicit default, or else an enum's first value
+/// if that is not zero.
 fn default(
     member: &Member<'_>,
     field: &Field,
     definition: &Definition<'_, Message>,
-    mistakes: &mut Mistakes,
+    errors: &mut Diagnostics,
 ) -> Option<Literal> {
     if matches!(field.cardinality, Cardinality::Repeated) || member.is_variant() {
         return None;
@@ -264,7 +263,7 @@ fn default(
                 "field {} `{}` has a default of bytes in {}",
                 field.number, field.name, definition.shown
             );
-            mistakes.on(member.ty, format!("{what}: say it by hand in `#[prost(bytes = \"vec\", .., default = \"b\\\"..\\\"\")]`"));
+            errors.on(member.ty, format!("{what}: say it by hand in `#[prost(bytes = \"vec\", .., default = \"b\\\"..\\\"\")]`"));
             None
         }
         (FieldType::Scalar(_), Some(default)) => Some(Literal::string(default)),
@@ -277,7 +276,7 @@ fn default(
             let (value, number) = value?;
             let last = name.rsplit('.').next().unwrap_or(name);
             Some(match &member.prost.kind {
-                Some((_, Written::Enumeration(_))) => {
+                Some((_, ProstType::Enumeration(_))) => {
                     Literal::string(&casing::variant(last, value))
                 }
                 _ => Literal::string(&number.to_string()),
