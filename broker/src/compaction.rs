@@ -16,13 +16,13 @@ use std::path::{Path, PathBuf};
 use qwerq_core::Format;
 use serde::Serialize;
 
+use crate::clock::logical_now;
 use crate::cluster::{self, AppliedState};
 use crate::files::DiskFiles;
 use crate::journal::{self, Journal, JournalError, Record, ReplayError};
-use crate::shard::{
-    CLUSTER_KINDS, JournalPayloads, Locations, checkpoint_of, load, logical_now,
-    refuse_lone_journal, replay,
-};
+use crate::replay::checkpoint::{JournalPayloads, checkpoint_of};
+use crate::replay::locations::Locations;
+use crate::replay::{CLUSTER_KINDS, load, refuse_lone_journal, replay};
 use crate::store::{
     Checkpoint, FILE, NoJournal, Replacement, RowChange, Store, StoreError, StoreOptions,
     has_nothing,

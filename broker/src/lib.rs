@@ -10,11 +10,14 @@ extern crate self as qwerq_broker;
 
 mod accept;
 pub mod backup;
+mod calendar;
 pub mod calls;
 mod checksum;
+mod clock;
 mod cluster;
 pub mod compaction;
 pub mod config;
+mod dead_letter;
 pub mod doctor;
 pub mod files;
 pub mod front_end;
@@ -25,6 +28,7 @@ mod net;
 pub mod policies;
 pub mod quantity;
 pub mod queue_options;
+mod replay;
 pub mod restore;
 #[cfg_attr(test, path = "cluster/simulation/system.rs")]
 mod runtime;
@@ -37,6 +41,7 @@ mod system;
 pub mod timestamp;
 mod tls;
 pub mod token;
+mod token_mark;
 pub mod traces;
 pub mod troubles;
 

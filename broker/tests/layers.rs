@@ -10,17 +10,18 @@ use std::path::{Path, PathBuf};
 
 /// The layers, topmost first. A module imports from the layers below its own, and nothing from its
 /// own layer.
-const LAYERS: [&[&str]; 11] = [
-    &["compaction", "doctor", "restore", "serve"],
+const LAYERS: [&[&str]; 12] = [
+    &["serve"],
     &["front_end"],
     &["net"],
-    &["shard"],
+    &["compaction", "doctor", "restore", "shard"],
+&["replay"],
     &["backup", "config", "troubles"],
     &["cluster"],
     &["calls", "store"],
     &["policies", "traces", "journal", "tls"],
-    &["metrics", "session", "files", "accept", "start_at"],
-    &["quantity", "queue_options", "runtime", "timestamp", "token"],
+    &["metrics", "session", "files", "accept", "start_at", "calendar", "clock", "dead_letter"],
+    &["quantity", "queue_options", "runtime", "timestamp", "token", "token_mark"],
     &["checksum", "limits", "system"],
 ];
 
@@ -68,26 +69,40 @@ fn imports_run_one_way() {
     );
 }
 
-/// Rust lets every module below `shard` reach the private fields of `Shard`, so the compiler cannot
-/// keep this rule.
+// Rust lets every module below `shard` reach the private fields of `Shard`, so the compiler cannot
+// enforce the boundaries that the next three tests check.
 #[test]
-fn administration_sees_the_shard_only_through_its_view() {
+fn administration_reaches_the_shard_only_through_the_committer() {
+    assert_eq!(files_naming("admin", &["Shard", "Leader"]), ["admin/committer.rs"]);
+}
+
+#[test]
+fn inspection_cannot_change_the_shard_or_schedule_work() {
+    let forbidden = ["Shard", "Leader", "Log", "AuditLog", "FormatGate", "Job", "Command"];
+    let files = files_naming("inspect", &forbidden);
+    assert!(files.is_empty(), "{files:?} must not use any of {forbidden:?}");
+}
+
+#[test]
+fn delivery_and_inspection_do_not_depend_on_administration() {
+    for folder in ["audit", "clients", "commit", "connections", "delivery", "inspect", "records"] {
+        let files = files_naming(folder, &["admin", "committer", "planner"]);
+        assert!(files.is_empty(), "{files:?} must not depend on shard/admin");
+    }
+}
+
+/// Returns the files in a folder of the shard that use one of `names` outside their test module.
+fn files_naming(folder: &str, names: &[&str]) -> Vec<String> {
+    let shard = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/shard");
     let mut files = Vec::new();
-    rust_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/shard/admin"), &mut files);
+    rust_files(&shard.join(folder), &mut files);
+
     files.retain(|path| {
         let source = fs::read_to_string(path).expect("a source is text");
-        let lines = source
-            .lines()
-            .take_while(|line| *line != "mod tests {")
-            .filter(|line| !line.trim_start().starts_with("//"));
-        lines
-            .flat_map(|line| line.split(|c: char| !c.is_alphanumeric()))
-            .any(|word| word == "Shard")
+        let code = source.split("\nmod tests {").next().unwrap_or_default();
+        tokens(code).iter().any(|(_, token)| names.contains(token))
     });
-    assert!(
-        matches!(&files[..], [only] if only.ends_with("view.rs")),
-        "only view.rs may name `Shard`, but these do: {files:?}"
-    );
+    files.iter().map(|path| path.strip_prefix(&shard).expect("it was found there").display().to_string()).collect()
 }
 
 #[test]

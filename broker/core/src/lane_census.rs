@@ -2,7 +2,7 @@
 //!
 //! These counts are not maintained, so it reads the columns of all stored messages. It works in
 //! steps, and messages may be added or removed in between. It knows lanes by their hashes only. The
-//! broker's `shard/admin/queues/lanes.rs` reads their names.
+//! broker's `shard/inspect/lanes.rs` reads their names.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

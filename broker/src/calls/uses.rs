@@ -1,7 +1,7 @@
 //! Tracks the callers and responders of each queue by connection, with the contract that each was
 //! generated from.
 //!
-//! SCHEMA_CLIENTS reports it. The shard (`shard/admin/clients/seen.rs`) has the clients' names, and
+//! SCHEMA_CLIENTS reports it. The shard (`shard/clients/seen.rs`) has the clients' names, and
 //! takes a connection's entries over when it closes.
 
 use qwerq_core::SessionId;

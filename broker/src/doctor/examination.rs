@@ -15,7 +15,9 @@ use super::{DoctorError, on};
 use crate::cluster::AppliedState;
 use crate::files::DiskFiles;
 use crate::journal::Salvage;
-use crate::shard::{Damage, Locations, apply_entry};
+use crate::replay::apply::apply_entry;
+use crate::replay::damage::Damage;
+use crate::replay::locations::Locations;
 use crate::store::{Applied, Commit, FILE, Location, StoreSalvage};
 
 /// A data directory as it was found.

@@ -14,8 +14,9 @@ use super::examination::Examination;
 use super::report::Finding;
 use super::stored::{ID_BYTES, Index, Stored, numbering};
 use crate::journal::Position;
-use crate::shard::{Damage, HOW_TO_GET_IN, LOCK_TOKEN, TokenMark};
+use crate::replay::damage::Damage;
 use crate::store::About;
+use crate::token_mark::{HOW_TO_GET_IN, LOCK_TOKEN, TokenMark};
 
 /// What is said to be lost with a message.
 const THE_MESSAGE: &str = "the message; it becomes a dead letter with the reason `damaged`";

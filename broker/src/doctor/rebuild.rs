@@ -17,7 +17,9 @@ use super::{DoctorError, on};
 use crate::cluster;
 use crate::files::DiskFiles;
 use crate::journal::{Position, Salvage};
-use crate::shard::{DamageEntry, Lost, apply_entry, checkpoint_of, replacing_entries};
+use crate::replay::apply::apply_entry;
+use crate::replay::checkpoint::checkpoint_of;
+use crate::replay::damage::{DamageEntry, Lost, replacing_entries};
 use crate::store::{Applied, Builder, Location, Payloads, Piece, Purpose, Replacement, Store};
 
 /// The number of the virtual segment that holds the new dead letters.

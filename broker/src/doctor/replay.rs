@@ -18,7 +18,8 @@ use crate::files::DiskFiles;
 use crate::journal::{
     Applied, Flaw, JournalError, Options, Position, Salvage, Salvaged, has_segments, refusal,
 };
-use crate::shard::{CLUSTER_KINDS, apply_entry};
+use crate::replay::CLUSTER_KINDS;
+use crate::replay::apply::apply_entry;
 use crate::store::Location;
 
 /// How the replay has gone so far.

@@ -8,7 +8,8 @@ use qwerq_proto::{excerpt, wire};
 use serde::Serialize;
 
 use crate::backup::Manifest;
-use crate::shard::{logical_now, times_of};
+use crate::calendar::times_of;
+use crate::clock::logical_now;
 use crate::timestamp::format_ms;
 
 /// What becomes of the times of schedules since the backup. The old broker may have published them.

@@ -13,12 +13,12 @@ use qwerq_core::{DecodeError, Queue, State};
 use serde::Serialize;
 
 use crate::backup::{Backup, Manifest, ReadError};
+use crate::clock::logical_now;
 use crate::cluster;
 use crate::journal::has_segments;
 use crate::limits::SEGMENT_BYTES;
 use crate::metrics::now_ms;
 use crate::quantity::bytes;
-use crate::shard::logical_now;
 use crate::store::{
     self, Applied, Builder, Checkpoint, Footprint, MessageKey, NoJournal, Piece, Purpose,
     Replacement, StoreError,

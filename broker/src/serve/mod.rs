@@ -236,7 +236,6 @@ async fn serve_until_stopped(
         tracer: tracer.clone(),
         back: commands.clone(),
         reserve: Arc::clone(&reserve),
-        checked_format: Arc::default(),
         node,
         cluster: cluster.clone(),
     };

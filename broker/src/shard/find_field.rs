@@ -1,6 +1,6 @@
 //! [`FindField`]: the value by which a queue's messages are found. It is in the field that `find_by` names, or else it is the ordering key.
 //!
-//! Whoever stores a message takes its hashes from here, and `admin/find/` verifies a candidate with
+//! Whoever stores a message takes its hashes from here, and `inspect/find/` verifies a candidate with
 //! the same code. A message without the field is never refused.
 
 use std::borrow::Cow;

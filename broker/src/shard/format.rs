@@ -5,12 +5,14 @@
 //! need to hear from every node.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::thread::{self, JoinHandle};
 
 use qwerq_core::{Format, QueueOptions, State};
 use qwerq_proto::wire;
 
+use super::connections::sessions::Sessions;
+use super::context::RequestContext;
+use super::inspect::View;
 use super::{Command, Parts, Shard};
 use crate::store::Store;
 
@@ -34,7 +36,6 @@ impl Shard {
         if self.store.format().is_ok_and(|noted| noted >= format) {
             return self.sessions.format_noted(format);
         }
-        self.note_first_use();
         self.sessions.await_format(format);
         #[cfg(test)]
         if self.checkpoints.are_simulated() {
@@ -51,20 +52,6 @@ impl Shard {
             Err(_) => {
                 write_note(&self.store, format);
                 self.format_noted(format);
-            }
-        }
-    }
-
-    /// Remembers which format the connection whose command is carried out has asked for. Only such
-    /// connections wait for a note.
-    pub(super) fn note_first_use(&mut self) {
-        let format = Format(self.parts.checked_format.load(Ordering::Relaxed));
-        if format > Format::FIRST {
-            self.parts.checked_format.store(0, Ordering::Relaxed);
-            if let Some(session) =
-                self.leader.admin.asking.and_then(|session| self.sessions.get_mut(session))
-            {
-                session.format = session.format.max(format);
             }
         }
     }
@@ -112,34 +99,43 @@ fn write_note(store: &Store, format: Format) {
     }
 }
 
-/// Refuses a feature of flow control that a node cannot read. `what` names it for the user.
-pub(super) fn check_flow_control(
-    parts: &Parts,
-    state: &State,
-    what: &str,
-) -> Result<(), wire::Error> {
-    check(parts, state, Format::FLOW_CONTROL, what)
+/// Decides whether a request may store data in a given format.
+#[derive(Clone, Copy)]
+pub(super) struct FormatGate<'a> {
+    parts: &'a Parts,
+    state: &'a State,
+    sessions: &'a Sessions,
+    context: RequestContext,
 }
 
-/// Refuses options that a node cannot read.
-pub(super) fn check_options(
-    parts: &Parts,
-    state: &State,
-    options: &QueueOptions,
-) -> Result<(), wire::Error> {
-    check(parts, state, options.format(), "one of these options")
-}
+impl<'a> FormatGate<'a> {
+    #[inline]
+    pub(super) fn new(view: View<'a>, context: RequestContext) -> Self {
+        FormatGate { parts: view.parts, state: view.state, sessions: view.sessions, context }
+    }
 
-/// Refuses a format that a node cannot read. `what` names the feature for the user.
-pub(super) fn check(
-    parts: &Parts,
-    state: &State,
-    format: Format,
-    what: &str,
-) -> Result<(), wire::Error> {
-    parts.checked_format.fetch_max(format.0, Ordering::Relaxed);
-    match &parts.cluster {
-        Some(cluster) if format > state.format() => cluster.status().check_format(format.0, what),
-        _ => Ok(()),
+    /// Rejects a flow control feature that some node cannot read.
+    pub(super) fn check_flow_control(self, feature: &str) -> Result<(), wire::Error> {
+        self.check(Format::FLOW_CONTROL, feature)
+    }
+
+    /// Rejects options that some node cannot read.
+    pub(super) fn check_options(self, options: &QueueOptions) -> Result<(), wire::Error> {
+        self.check(options.format(), "one of these options")
+    }
+
+    /// Rejects a format that some node cannot read. `feature` is named in the error.
+    ///
+    /// Also marks the requesting session as a user of the format, so that its replies wait while the store records the format's first use.
+    pub(super) fn check(self, format: Format, feature: &str) -> Result<(), wire::Error> {
+        if let Some(session) = self.context.session.and_then(|id| self.sessions.get(id)) {
+            session.format.set(session.format.get().max(format));
+        }
+        match &self.parts.cluster {
+            Some(cluster) if format > self.state.format() => {
+                cluster.status().check_format(format.0, feature)
+            }
+            _ => Ok(()),
+        }
     }
 }

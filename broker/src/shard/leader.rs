@@ -4,23 +4,28 @@
 //! Nothing here is durable. A follower has an empty one, and a single broker leads until it stops.
 //! Read on in `replication/mod.rs`.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use qwerq_core::schedule::Agenda;
-use qwerq_core::{Dispatch, Pending, SetRetries, State, StuckSets};
+use qwerq_core::{Dispatch, Pending, QueueId, SetRetries, State, StuckSets};
 
-use super::admin::AdminState;
-use super::admin::clients::seen::Clients;
+use super::admin::dead_letters::redrive_cursors::RedriveCursors;
+use super::audit::backups::LastBackup;
+use super::clients::holders::Holders;
+use super::clients::seen::Clients;
 use super::commit::pipeline::Pipeline;
 use super::connections::large_replies::LargeReplies;
 use super::connections::reply::Reply;
 use super::dead_letters::postponed::Postponed;
 use super::delivery::DeliverFrames;
+use super::delivery::failed_attempts::FailedAttempts;
 use super::delivery::fetch::Fetches;
+use super::delivery::progress::Reports;
 use super::delivery::transit::Transits;
 use super::filters::Filters;
+use super::inspect::Cursors;
 use super::jobs::Jobs;
-use super::listing::dump::Dumps;
 use super::publish::rules::RuleTime;
 use super::publish::ties::Unique;
 use super::records::eviction::Eviction;
@@ -54,10 +59,18 @@ pub(super) struct Leader {
     /// More delayed messages are due than the last turn moved.
     pub(super) more_due: bool,
     pub(super) rule_time: RuleTime,
-    pub(super) dumps: Dumps,
+    pub(super) cursors: Cursors,
     pub(super) backups: Backups,
     pub(super) eviction: Eviction,
-    pub(super) admin: AdminState,
+    pub(super) clients: Clients,
+    pub(super) holders: Holders,
+    pub(super) failed_attempts: FailedAttempts,
+    pub(super) progress: Reports,
+    pub(super) last_backup: LastBackup,
+    pub(super) redrive_cursors: RedriveCursors,
+    /// The queues for which a warning about dropped results has been logged.
+    pub(super) losing_results: BTreeSet<QueueId>,
+    pub(super) replies_sent: usize,
 }
 
 impl Leader {
@@ -84,10 +97,17 @@ impl Leader {
             postponed: Postponed::default(),
             more_due: false,
             rule_time: RuleTime::default(),
-            dumps: Dumps::default(),
+            cursors: Cursors::default(),
             backups: Backups::default(),
             eviction: Eviction::default(),
-            admin: AdminState::default(),
+            clients: Clients::default(),
+            holders: Holders::default(),
+            failed_attempts: FailedAttempts::default(),
+            progress: Reports::default(),
+            last_backup: LastBackup::default(),
+            redrive_cursors: RedriveCursors::default(),
+            losing_results: BTreeSet::default(),
+            replies_sent: 0,
         }
     }
 
@@ -96,6 +116,6 @@ impl Leader {
         self.dispatch = dispatch;
         self.agenda = Agenda::new(state);
         self.stuck_sets = StuckSets::new(state);
-        self.admin.clients = Clients::known(state);
+        self.clients = Clients::known(state);
     }
 }

@@ -7,7 +7,7 @@ use qwerq_core::{GroupId, Queue, Seq, State};
 use qwerq_proto::wire::start_at::At;
 use qwerq_proto::{ErrorCode, excerpt, name, wire};
 
-use super::clock::Clock;
+use crate::clock::Clock;
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 
 /// A queue by name, or the error that its requester gets.

@@ -11,10 +11,12 @@
 //! docs/architecture.md lists all folders.
 
 mod admin;
-mod clock;
+mod audit;
+mod clients;
 mod command;
 mod commit;
 mod connections;
+mod context;
 mod dead_letters;
 mod delivery;
 mod fault;
@@ -22,9 +24,9 @@ mod filters;
 mod find_field;
 mod format;
 mod history;
+mod inspect;
 mod jobs;
 mod leader;
-mod listing;
 mod lookup;
 mod monitoring;
 mod operations;
@@ -39,6 +41,7 @@ mod task_thread;
 #[cfg(test)]
 mod tests;
 mod timers;
+mod views;
 mod waiting;
 
 use std::sync::Arc;
@@ -47,43 +50,16 @@ use std::time::Duration;
 
 use qwerq_core::{MessageIds, State};
 
+use crate::clock::Clock;
 use crate::limits::BATCH_BYTES_SOFT_MAX;
 use crate::runtime;
 use crate::store::Store;
-
-pub(crate) use admin::access::audit::denied_to;
-pub use admin::contracts::compatibility::compare;
-pub use admin::schedules::preview;
-pub(crate) use clock::logical_now;
-pub use command::{
-    ActivateCommand, Check, Command, Compare, ConsumerInfo, FieldLanes, FilterErrors, Protected,
-    PublishCommand, RegisterCommand, RulesChecked, Traced, WithReceipts,
-};
-pub(crate) use commit::apply::apply_entry;
-pub(crate) use connections::reply::for_each_item;
-pub(crate) use dead_letters::damage::{Damage, DamageEntry, Lost, replacing_entries};
-pub(crate) use dead_letters::{ATTEMPTS, CONTRACT_QUEUE, FIRST_FAILED_AT, SOURCE_QUEUE};
-pub(crate) use delivery::receipts::REDEEMED;
-pub use fault::Fault;
-pub(crate) use filters::matcher::version_for;
-pub(crate) use history::Unsaved;
-pub(crate) use lookup::queue_not_found;
-pub use queries::Query;
-#[cfg(test)]
-pub(crate) use replication::simulated::Member;
-pub(crate) use schedules::times_of;
-pub use start::StartError;
-pub(crate) use start::{CLUSTER_KINDS, Parts, Started, load, refuse_lone_journal, replay};
-pub(crate) use storage::checkpoint::{JournalPayloads, checkpoint_of};
-pub(crate) use storage::payloads::Locations;
-pub(crate) use storage::token_mark::{HOW_TO_GET_IN, LOCK_TOKEN, TokenMark};
-
-use admin::access::audit;
-use clock::Clock;
+use crate::token_mark::TokenMark;
 use commit::log::Log;
 use commit::pipeline::Pipeline;
 use connections::reply::Reply;
 use connections::sessions::Sessions;
+use context::RequestContext;
 use history::Recorder;
 use jobs::pages;
 use leader::Leader;
@@ -96,6 +72,26 @@ use storage::free_space::FreeSpace;
 use storage::payloads::Payloads;
 use timers::{Stage, Timeout};
 use waiting::Reason;
+
+pub(crate) use crate::dead_letter::{ATTEMPTS, CONTRACT_QUEUE, FIRST_FAILED_AT, SOURCE_QUEUE};
+pub use admin::contracts::compatibility::compare;
+pub use admin::schedules::preview;
+pub(crate) use audit::denials::denied_to;
+pub use command::{
+    ActivateCommand, Check, Command, Compare, ConsumerInfo, FieldLanes, FilterErrors, Protected,
+    PublishCommand, RegisterCommand, RulesChecked, Traced, WithReceipts,
+};
+pub(crate) use connections::reply::for_each_item;
+pub(crate) use delivery::receipts::REDEEMED;
+pub use fault::Fault;
+pub(crate) use filters::matcher::version_for;
+pub(crate) use history::Unsaved;
+pub(crate) use lookup::queue_not_found;
+pub use queries::Query;
+#[cfg(test)]
+pub(crate) use replication::simulated::Member;
+pub use start::StartError;
+pub(crate) use start::{Parts, Started};
 
 /// Commands taken in one turn at most, so that replies and deliveries are not put off for long.
 const COMMANDS_PER_TURN: usize = 4_096;
@@ -195,8 +191,6 @@ impl Shard {
             self.handle(first)?;
             self.leader.pipeline.was_cut_short = self.collect()?;
         }
-        // From here on the broker acts by itself.
-        self.leader.admin.asking = None;
         self.run_timers(Stage::Batch(self.clock.now()))?;
         self.end_batch()?;
         self.serve_new_queues()?;
@@ -274,34 +268,36 @@ impl Shard {
     }
 
     fn handle(&mut self, command: Command) -> Result<(), Fault> {
-        self.leader.admin.asking = command.session();
-        if let Some(session) = self.leader.admin.asking {
+        self.handle_with(RequestContext::of(&command), command)
+    }
+
+    fn handle_with(&mut self, context: RequestContext, command: Command) -> Result<(), Fault> {
+        if let Some(session) = context.session {
             if self.in_cluster.is_some() && !self.is_served(session, &command) {
                 return Ok(());
             }
             self.heard(session);
         }
         if let Some(reason) = self.reason_to_wait(&command) {
-            self.leader.waiting.push(reason, command);
+            self.leader.waiting.push(reason, context, command);
             return Ok(());
         }
         let meter = pages::is_page(&command).then(|| self.leader.jobs.budget.meter());
-        let (audit_action, replies) = (audit::audit_action(&command), self.admin().replies_made());
+        let (audit_action, replies) = (audit::denials::audit_action(&command), self.replies_made());
         match self.refusal_for_room(&command) {
             Some(refusal) => self.leader.replies.push(refusal),
-            None => self.carry_out(command)?,
+            None => self.carry_out(context, command)?,
         }
         if let Some(meter) = meter {
             self.leader.jobs.budget.charge(&meter);
         }
-        self.note_first_use();
         if let Some(audit_action) = audit_action {
-            self.admin().note_refusal(audit_action, replies);
+            self.note_refusal(audit_action, replies);
         }
         Ok(())
     }
 
-    fn carry_out(&mut self, command: Command) -> Result<(), Fault> {
+    fn carry_out(&mut self, context: RequestContext, command: Command) -> Result<(), Fault> {
         match command {
             Command::Opened {
                 session,
@@ -314,7 +310,7 @@ impl Shard {
             } => {
                 // The audit trail and the known clients store the name.
                 let client = qwerq_proto::excerpt(&qwerq_proto::secret::hidden(&client));
-                self.leader.admin.clients.opened(session, &client, &client_version);
+                self.leader.clients.opened(session, &client, &client_version);
                 self.sessions.open(session, outbox, caller, client, schema_events);
             }
             Command::Closed { session, graceful } => self.closed(session, graceful),
@@ -328,7 +324,7 @@ impl Shard {
                 self.leader.replies.push(Reply::Frames { session, bytes: frames })
             }
             Command::Publish(command) => self.publish(*command)?,
-            Command::Consume(requester, consume) => self.consume(requester, &consume)?,
+            Command::Consume(requester, consume) => self.consume(context, requester, &consume)?,
             Command::Fetch(requester, fetch) => self.fetch(requester, &fetch, None),
             Command::Receive(requester, fetch, with) => {
                 self.receive_with_receipts(requester, &fetch, with)?
@@ -341,16 +337,18 @@ impl Shard {
             }
             Command::Settle(requester, opcode, settle) => self.settle(requester, opcode, &settle),
             Command::Progress(requester, progress) => self.progress(requester, &progress),
-            Command::Operation(requester, operation) => self.operate(requester, &operation)?,
+            Command::Operation(requester, operation) => {
+                self.operate(context, requester, &operation)?
+            }
             Command::Audited(caller, record) => {
-                self.admin().record_outside_change(&caller, *record)
+                self.audit_log(context).record_outside_change(&caller, *record)
             }
             Command::Register(command) => self.change_contract(command.requester, |shard| {
-                shard.admin().schema_register(*command)
+                shard.committer(context).schema_register(*command)
             })?,
             Command::SchemaActivate(command) => self
                 .change_contract(command.requester, |shard| {
-                    shard.admin().schema_activate(*command)
+                    shard.committer(context).schema_activate(*command)
                 })?,
             Command::Query(query) => query.answer(self)?,
             Command::Spare(outcome) => {

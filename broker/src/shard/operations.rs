@@ -10,11 +10,11 @@ use qwerq_core::dispatch::Intervention;
 use qwerq_proto::op::{self, Operation as _};
 use qwerq_proto::{Opcode, wire};
 
+use super::connections::reply::{self, Handled, NoReply, deferred};
+use super::context::RequestContext;
+use super::{Fault, Shard};
 use crate::session::local::LocalRequest;
 use crate::session::{Operation, Requester};
-
-use super::connections::reply::{self, Handled, NoReply, deferred};
-use super::{Fault, Shard};
 
 /// A `match` over all operations. Each arm must give the type of reply that the table names.
 macro_rules! handle {
@@ -33,69 +33,80 @@ impl Shard {
     /// must change nothing.
     pub(super) fn operate(
         &mut self,
+        context: RequestContext,
         requester: Requester,
         operation: &Operation,
     ) -> Result<(), Fault> {
         let succeeded = handle!(self, requester, operation, {
-            QueueCreate(create) => self.admin().queue_create(requester, create),
-            QueueUpdate(update) => self.admin().queue_update(update),
-            QueueDelete(queue) => self.admin().queue_delete(requester, &queue.name),
-            QueueInfo(queue) => self.admin().queue_info(&queue.name),
-            QueuePurge(queue) => self.admin().queue_purge(requester, &queue.name),
-            RecordList(list) => self.record_list(list),
-            RecordGet(name) => self.record_get(name),
-            RecordsPurge(queue) => self.admin().records_purge(requester, &queue.name),
-            QueueList(list) => self.admin().queue_list(requester, list),
-            GroupCreate(group) => {
-                let is_made = self.leader.waiting.has_made_group;
-                self.admin().group_create(group, is_made)
+            QueueCreate(create) => self.committer(context).queue_create(requester, create),
+            QueueUpdate(update) => self.committer(context).queue_update(update),
+            QueueDelete(queue) => self.committer(context).queue_delete(requester, &queue.name),
+            QueueInfo(queue) => self.view().queue_info(&queue.name),
+            QueuePurge(queue) => self.committer(context).queue_purge(requester, &queue.name),
+            RecordList(list) => self.reader().record_list(list),
+            RecordGet(name) => self.reader().record_get(name),
+            RecordsPurge(queue) => self.committer(context).records_purge(requester, &queue.name),
+            QueueList(list) => self.view().queue_list(requester, list),
+            GroupCreate(group) => self.planner(context).group_create(group, context.created_group),
+            Control(control) => self.committer(context).control(control),
+            ControlsGet(queue) => self.view().controls_get(&queue.name),
+            LaneList(list) => {
+                let (reader, cursors) = self.reader_with_cursors();
+                let job = reader.lane_list(cursors, requester, list);
+                self.start_read(requester, job.map_err(NoReply::from))
             },
-            Control(control) => self.admin().control(control),
-            ControlsGet(queue) => self.admin().controls_get(&queue.name),
-            LaneList(list) => deferred(self.admin().lane_list(requester, list)),
-            GroupDelete(group) => self.admin().group_delete(group),
-            Seek(group) => self.admin().seek(group),
-            GroupPreview(group) => self.admin().group_preview(group),
+            GroupDelete(group) => self.committer(context).group_delete(group),
+            Seek(group) => self.committer(context).seek(group),
+            GroupPreview(group) => self.committer(context).group_preview(group),
             ChangePreview(change) => self.preview_change(change),
-            CommitOffset(commit) => self.admin().commit_offset(commit),
-            SchemaGet(get) => self.admin().schema_get(get),
-            SchemaList(list) => self.admin().schema_list(requester, list),
-            SchemaRetire(select) => self.admin().schema_retire(select),
-            SchemaClients(queue) => self.admin().schema_clients(&queue.name),
-            SchemaDelete(queue) => self.admin().schema_delete(&queue.name),
+            CommitOffset(commit) => self.committer(context).commit_offset(commit),
+            SchemaGet(get) => self.view().schema_get(get),
+            SchemaList(list) => self.view().schema_list(requester, list),
+            SchemaRetire(select) => self.committer(context).schema_retire(select),
+            SchemaClients(queue) => self.view().schema_clients(&queue.name),
+            SchemaDelete(queue) => self.committer(context).schema_delete(&queue.name),
             Peek(peek) => deferred(if peek.filter.is_empty() { self.peek(requester, peek) } else { self.search(requester, peek) }),
-            PeekDelayed(peek) => self.peek_delayed(peek),
-            Dump(dump) => self.dump(requester.session, dump),
+            PeekDelayed(peek) => self.reader().peek_delayed(peek),
+            Dump(dump) => {
+                let (mut reader, cursors) = self.reader_with_cursors();
+                reader.dump(&mut cursors.dumps, requester.session, dump)
+            },
             CancelDelayed(cancel) => deferred(self.cancel_delayed(requester, cancel)),
-            Explain(explain) => deferred(self.admin().explain(requester, explain.clone())),
-            Find(find) => self.admin().find(requester, find),
-            MessageStatus(status) => self.admin().message_status(requester, status),
-            MessageList(list) => self.admin().message_list(list),
-            MessageGet(name) => self.admin().message_get(name),
-            MessageRetry(name) => self.admin().intervene(name, Intervention::Retry),
-            MessageReject(name) => self.admin().intervene(name, Intervention::Reject(&name.reason)),
-            SetRelease(request) => self.admin().release_set(request),
-            MessageDrop(name) => self.admin().intervene(name, Intervention::Drop),
-            DeadLettersByError(dead_letters) => self.admin().dead_letters_by_error(dead_letters),
+            Explain(explain) => {
+                self.start_read(requester, self.view().explain(requester, explain.clone()))
+            },
+            Find(find) => {
+                self.start_read(requester, self.view().find(requester, find))
+            },
+            MessageStatus(status) => {
+                self.start_read(requester, self.view().message_status(requester, status))
+            },
+            MessageList(list) => self.reader().message_list(list),
+            MessageGet(name) => self.reader().message_get(name),
+            MessageRetry(name) => self.committer(context).intervene(name, Intervention::Retry),
+            MessageReject(name) => self.committer(context).intervene(name, Intervention::Reject(&name.reason)),
+            SetRelease(request) => self.committer(context).release_set(request),
+            MessageDrop(name) => self.committer(context).intervene(name, Intervention::Drop),
+            DeadLettersByError(dead_letters) => self.admin(context).dead_letters_by_error(dead_letters),
             History(history) => self.history_get(requester, history),
             RefusalsGet(queue) => self.refusals_get(&queue.name),
-            DeadLetters(dead_letters) => self.admin().dead_letters(dead_letters),
-            Redrive(redrive) => self.admin().redrive(requester, redrive),
-            MessagesPurge(purge) => self.admin().messages_purge(purge),
-            DeadLettersPurge(dead_letters) => self.admin().dead_letters_purge(requester, dead_letters),
-            ScheduleCreate(set) => self.admin().schedule_create(set),
-            ScheduleUpdate(set) => self.admin().schedule_update(set),
-            SchedulePause(schedule) => self.admin().schedule_pause(schedule),
-            ScheduleResume(schedule) => self.admin().schedule_resume(schedule),
-            ScheduleRun(schedule) => self.admin().schedule_run(schedule),
-            ScheduleDelete(schedule) => self.admin().schedule_delete(schedule),
-            ScheduleInfo(schedule) => self.admin().schedule_info(schedule),
-            ScheduleList(list) => self.admin().schedule_list(requester, list),
-            Audit(audit) => Ok(self.admin().audit(audit)),
-            TokenCreate(create) => self.admin().token_create(requester, create),
-            TokenRotate(rotate) => self.admin().token_rotate(rotate),
-            TokenRevoke(revoke) => self.admin().token_revoke(&revoke.name),
-            TokenList(_) => Ok(self.admin().token_list()),
+            DeadLetters(dead_letters) => self.admin(context).dead_letters(dead_letters),
+            Redrive(redrive) => self.committer(context).redrive(requester, redrive),
+            MessagesPurge(purge) => self.committer(context).messages_purge(purge),
+            DeadLettersPurge(dead_letters) => self.committer(context).dead_letters_purge(requester, dead_letters),
+            ScheduleCreate(set) => self.committer(context).schedule_create(set),
+            ScheduleUpdate(set) => self.committer(context).schedule_update(set),
+            SchedulePause(schedule) => self.committer(context).schedule_pause(schedule),
+            ScheduleResume(schedule) => self.committer(context).schedule_resume(schedule),
+            ScheduleRun(schedule) => self.committer(context).schedule_run(schedule),
+            ScheduleDelete(schedule) => self.committer(context).schedule_delete(schedule),
+            ScheduleInfo(schedule) => self.view().schedule_info(schedule),
+            ScheduleList(list) => self.view().schedule_list(requester, list),
+            Audit(audit) => Ok(self.view().audit(audit)),
+            TokenCreate(create) => self.committer(context).token_create(requester, create),
+            TokenRotate(rotate) => self.committer(context).token_rotate(rotate),
+            TokenRevoke(revoke) => self.committer(context).token_revoke(&revoke.name),
+            TokenList(_) => Ok(self.view().token_list()),
             Backup(backup) => deferred(self.backup(requester, backup)),
         });
         // After the reply, because it may close the requester's own connection.
@@ -104,7 +115,7 @@ impl Shard {
             | Operation::TokenRotate(wire::TokenRotate { name, .. })
             | Operation::TokenRevoke(wire::TokenRevoke { name }) = operation
         {
-            self.admin().follow_tokens(std::slice::from_ref(name));
+            self.admin(context).follow_tokens(std::slice::from_ref(name));
         }
         Ok(())
     }
@@ -115,12 +126,13 @@ impl Shard {
         requester: Requester,
         request: &LocalRequest,
     ) -> Result<(), Fault> {
+        let context = RequestContext::from(requester);
         let handled = match request {
-            LocalRequest::Create(change) => self.admin().create_with_labels(change),
-            LocalRequest::Update(change) => self.admin().update_with_labels(change),
+            LocalRequest::Create(change) => self.committer(context).create_with_labels(change),
+            LocalRequest::Update(change) => self.committer(context).update_with_labels(change),
             LocalRequest::Redeem(redeem) => deferred(self.redeem(requester, redeem)),
             LocalRequest::Move(step) => {
-                let moved = self.admin().move_messages(requester, step);
+                let moved = self.committer(context).move_messages(requester, step);
                 return self.respond(requester, Opcode::Redriven, moved).map(drop);
             }
         };

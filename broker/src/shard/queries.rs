@@ -8,6 +8,7 @@ use qwerq_core::LeaseId;
 use qwerq_proto::wire;
 use tokio::sync::oneshot;
 
+use super::context::RequestContext;
 use super::{Command, Fault, Shard};
 use crate::metrics::QueueStats;
 use crate::policies::QueueView;
@@ -56,23 +57,23 @@ impl Query {
     }
 }
 
-/// What a query may call, besides [`Shard::stats`], [`Shard::consumers`] and
+/// What a query may call, besides [`Shard::stats`] and
 /// [`Shard::backlog_trends`].
 impl Shard {
     /// The figures of one queue.
     pub(crate) fn stats_of(&self, queue: &str) -> Option<QueueStats> {
-        self.state.queue_named(queue).map(|queue| self.figures(queue, false))
+        self.state.queue_named(queue).map(|queue| self.view().figures(queue, false))
     }
 
     /// The options and labels of one queue.
-    pub(crate) fn view_of(&mut self, queue: &str) -> Option<Arc<QueueView>> {
+    pub(crate) fn view_of(&self, queue: &str) -> Option<Arc<QueueView>> {
         let leads = !self.follows();
-        self.admin().view_of(queue, leads)
+        self.view().view_of(queue, leads)
     }
 
     /// One page of names of queues.
-    pub(crate) fn queue_names(&mut self, wanted: &QueueNames) -> Vec<Arc<str>> {
-        self.admin().names(wanted)
+    pub(crate) fn queue_names(&self, wanted: &QueueNames) -> Vec<Arc<str>> {
+        self.view().names(wanted)
     }
 
     /// The causes and remedies of troubles. Each trouble comes with the name of its queue.
@@ -80,12 +81,17 @@ impl Shard {
         &mut self,
         troubles: &[(Arc<str>, Trouble)],
     ) -> Result<Vec<wire::Trouble>, Fault> {
-        self.admin().causes(troubles)
+        self.reader().causes(troubles)
+    }
+
+    /// Lists all consumers, or those of one queue.
+    pub(crate) fn consumers(&self, queue: Option<&str>) -> Vec<super::ConsumerInfo> {
+        self.view().consumers(queue)
     }
 
     /// The filters of the groups that use the contract of a queue.
-    pub(crate) fn filters_of(&mut self, queue: &str) -> Vec<Arc<str>> {
-        self.admin().filters_of(queue)
+    pub(crate) fn filters_of(&self, queue: &str) -> Vec<Arc<str>> {
+        self.planner(RequestContext::BROKER).filters_of(queue)
     }
 
     /// The name of the queue of a lease. `None`: the lease is stale.

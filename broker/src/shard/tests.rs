@@ -16,6 +16,7 @@ use tokio::sync::oneshot;
 
 use super::*;
 use crate::calls::Calls;
+use crate::clock::wall_clock;
 use crate::config::{Config, Durability};
 use crate::limits::{MESSAGE_BYTES_MAX, PUBLISH_ITEMS_MAX};
 use crate::metrics::{GroupsOf, Metrics, Stats};
@@ -58,7 +59,6 @@ fn shard_with(config: Config) -> (Shard, Sender<Command>) {
         tracer: None,
         back: commands.clone(),
         reserve: Arc::default(),
-        checked_format: Arc::default(),
         node: None,
         cluster: None,
     };
@@ -535,4 +535,48 @@ async fn a_turn_delivers_only_so_much_however_many_consumers_wait_for_it() {
         messages += delivered.len();
         assert!(goes_on || messages == 40, "the next turn comes at once");
     }
+}
+
+#[tokio::test]
+async fn a_wall_clock_that_is_set_back_ends_no_lease_and_changes_no_delay() {
+    const HOUR: u64 = 3_600_000;
+    let data = tempfile::tempdir().expect("a folder");
+    let mut stepped = Stepped::start(data.path());
+    // Up to now the wall clock was an hour ahead of what it shows.
+    stepped.shard.clock.set_offset(HOUR.cast_signed());
+    let message = |delay_ms| wire::PublishItem { delay_ms, ..wire::PublishItem::default() };
+    stepped.publish(1, "orders", message(None));
+    stepped.publish(2, "orders", message(Some(HOUR)));
+    let consume = wire::Consume { queue: "orders".to_owned(), ..wire::Consume::default() };
+    stepped.send(Command::Consume(CLIENT, Box::new(consume)));
+    let steps = stepped.shard.state.wall_clock().len();
+    while stepped.turn() {}
+    assert_eq!(stepped.shard.state.wall_clock().len(), steps + 1, "it was set once");
+    stepped.publish(3, "orders", message(None));
+    while stepped.turn() {}
+    let frames =
+        stepped.frames().await.into_iter().filter(|frame| frame.opcode == Opcode::Message as u8);
+    let delivered: Vec<_> = frames
+        .flat_map(|frame| wire::Deliver::decode(frame.payload).expect("a MESSAGE").messages)
+        .collect();
+    assert!(
+        delivered.iter().map(|message| (message.seq, message.attempt)).eq([(0, 1), (1, 1)]),
+        "{delivered:?}"
+    );
+    let wall = wall_clock();
+    assert!(
+        delivered.iter().all(|message| wall.abs_diff(message.published_at_ms) < HOUR / 2),
+        "{delivered:?}"
+    );
+    let now = stepped.shard.clock.now();
+    let due = stepped.shard.state.next_due().expect("one is delayed");
+    assert!(due > now + HOUR / 2 && due <= now + HOUR, "due in {} ms", due - now);
+    drop(stepped);
+    // The next run goes on from there.
+    let shard = Stepped::start(data.path()).shard;
+    assert!(
+        shard.clock.now() > now
+            && shard.state.next_due() == Some(due)
+            && shard.clock.wall().abs_diff(wall) < HOUR / 2
+    );
 }

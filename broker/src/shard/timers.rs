@@ -7,16 +7,18 @@
 
 use std::time::Duration;
 
-use qwerq_core::Millis;
+use qwerq_core::{Body, Millis};
 
-use crate::cluster::LEASE_POLL_INTERVAL;
-use crate::limits::LEADER_HEARTBEAT;
-use crate::store::Write;
-
-use super::admin::access::audit::until_denials_due;
+use super::audit::denials::until_denials_due;
+use super::context::RequestContext;
 use super::records::Remarks;
 use super::waiting::Reason;
 use super::{Fault, Shard};
+use crate::clock::wall_clock;
+use crate::cluster::LEASE_POLL_INTERVAL;
+use crate::limits::LEADER_HEARTBEAT;
+use crate::store::Write;
+use crate::system::past;
 
 /// When a timer is due.
 enum Due {
@@ -114,7 +116,7 @@ const TIMERS: &[Timer] = &[
         due: |shard| shard.leader.dispatch.next_deadline().map(Due::At),
         action: Action::Batch(|shard, now| {
             for proposal in shard.leader.dispatch.tick(&shard.state, now) {
-                shard.admin().note_failure(&proposal, "");
+                shard.note_failure(&proposal, "");
                 shard.propose_with(now, proposal, Remarks::error("the lease ran out"));
             }
             Ok(())
@@ -132,13 +134,13 @@ const TIMERS: &[Timer] = &[
     },
     // Newly seen clients are to be stored.
     Timer {
-        due: |shard| shard.leader.admin.clients.noted.until_due().map(Due::In),
-        action: Action::Batch(|shard, now| Ok(shard.admin().note_clients(now))),
+        due: |shard| shard.leader.clients.noted.until_due().map(Due::In),
+        action: Action::Batch(|shard, now| Ok(shard.note_clients(now))),
     },
     // The sums of refusals are to be written to the audit trail.
     Timer {
         due: |shard| until_denials_due(&shard.parts, &shard.clock).map(Due::In),
-        action: Action::Batch(|shard, _| Ok(shard.admin().write_denials())),
+        action: Action::Batch(|shard, _| Ok(shard.write_denials())),
     },
     // A delayed message is due.
     Timer {
@@ -185,7 +187,7 @@ const TIMERS: &[Timer] = &[
     // A token expires.
     Timer {
         due: |shard| shard.parts.tokens.until_next_end().map(Due::In),
-        action: Action::End(|shard| Ok(shard.admin().expire_tokens())),
+        action: Action::End(|shard| Ok(shard.admin(RequestContext::BROKER).expire_tokens())),
     },
     // The first token was created, or the last one revoked, and the data directory is to say so.
     Timer {
@@ -257,6 +259,21 @@ impl Shard {
 
 fn earlier<T: Ord + Copy>(known: Option<T>, time: T) -> Option<T> {
     Some(known.map_or(time, |known| known.min(time)))
+}
+
+impl Shard {
+    /// Records a wall clock that was set.
+    pub(super) fn follow_wall_clock(&mut self) {
+        // A skip between the readings of the two clocks would look like a step.
+        if !past::behind().is_zero() {
+            return;
+        }
+        let now = self.clock.now();
+        if let Some(ahead_ms) = self.clock.follow(now, wall_clock()) {
+            tracing::info!(ahead_ms, "the wall clock was set; leases and delays are not affected");
+            self.log.push(now, Body::WallClock { ahead_ms });
+        }
+    }
 }
 
 #[cfg(test)]

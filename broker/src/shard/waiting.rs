@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use qwerq_core::{QueueId, SessionId};
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use super::context::RequestContext;
 use super::jobs::pages;
 use super::{Command, Fault, Shard};
 
@@ -33,8 +34,7 @@ pub(super) enum Reason {
 /// A command that waits.
 pub(super) struct Queued {
     pub(super) command: Command,
-    /// See [`Waiting::has_made_group`].
-    pub(super) has_made_group: bool,
+    pub(super) context: RequestContext,
     reason: Reason,
     /// Its position among the commands of all sessions.
     arrival: u64,
@@ -55,8 +55,6 @@ pub(super) struct Waiting {
     arrivals: u64,
     /// The names of the queues that the batch creates.
     pub(super) new_queues: FxHashSet<String>,
-    /// The command that is being handled has created its group while it waited.
-    pub(super) has_made_group: bool,
 }
 
 impl Waiting {
@@ -76,7 +74,7 @@ impl Waiting {
     }
 
     /// Adds a command to the queue of its session.
-    pub(super) fn push(&mut self, reason: Reason, command: Command) {
+    pub(super) fn push(&mut self, reason: Reason, context: RequestContext, command: Command) {
         let session = command.session().expect("only commands of sessions wait");
         let queue = self.sessions.entry(session).or_default();
         if !queue.reasons.contains(&reason) {
@@ -91,12 +89,7 @@ impl Waiting {
                 .for_each(|queued| pages::cancel(&mut queued.command));
         }
         self.arrivals += 1;
-        queue.commands.push(Queued {
-            command,
-            has_made_group: self.has_made_group,
-            reason,
-            arrival: self.arrivals,
-        });
+        queue.commands.push(Queued { command, context, reason, arrival: self.arrivals });
     }
 
     /// Removes the commands that wait for this reason, and returns them in the order of their
@@ -143,9 +136,6 @@ impl Shard {
     }
 
     pub(super) fn handle_again(&mut self, queued: Queued) -> Result<(), Fault> {
-        self.leader.waiting.has_made_group = queued.has_made_group;
-        self.handle(queued.command)?;
-        self.leader.waiting.has_made_group = false;
-        Ok(())
+        self.handle_with(queued.context, queued.command)
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! It has two steps (docs/adr/0047-troubles-are-found-on-request.md). [`check`] finds the problems
 //! of all queues from their statistics, which is cheap. Then the shard looks for the causes of the
-//! worst few, in `shard/admin/diagnosis/causes/`. See `trouble.rs`.
+//! worst few, in `shard/inspect/diagnosis/causes/`. See `trouble.rs`.
 
 mod broker;
 mod check;

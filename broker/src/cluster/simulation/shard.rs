@@ -23,14 +23,14 @@ use super::runtime::now as world_time;
 use super::thread::Thread;
 use crate::calls::Calls;
 use crate::cluster::link::NodeFlags;
-use crate::cluster::raft::applied_state;
-use crate::cluster::raft::snapshot;
 use crate::cluster::raft::types::SnapshotData;
+use crate::cluster::raft::{applied_state, snapshot};
 use crate::cluster::status::{Cluster, ClusterStatus, Role};
 use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::policies::Policies;
-use crate::shard::{Command, Fault, JournalPayloads, Member, Parts};
+use crate::replay::checkpoint::JournalPayloads;
+use crate::shard::{Command, Fault, Member, Parts};
 use crate::store::{self, Checkpoint, Checkpointed, NoJournal, Store, StoreError};
 use crate::token::Tokens;
 
@@ -82,7 +82,6 @@ pub(super) fn parts(node: u64, dir: &Path, back: Sender<Command>, has_limits: bo
         tracer: None,
         back,
         reserve: Arc::default(),
-        checked_format: Arc::default(),
         node: None,
         cluster: Some(Cluster::new(move || status(node), changes)),
     }

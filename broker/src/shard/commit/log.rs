@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use qwerq_core::dispatch::{DeadLetter, GroupKey};
 use qwerq_core::entry::{
-    AttemptEnded, Cancelled, Ended, Endings, EntryKind, Finished, ItemHead, ItemWriter,
+    AttemptEnded, Cancelled, Ended, Endings, EntryKind, Finished, ItemWriter,
     MESSAGES_PER_ENTRY_MAX, MOVED_KIND, Moved, Origin, PUBLISH_KIND, Publish, Settle,
 };
 use qwerq_core::{Body, Entry, Millis, Proposal, QueueId, Seq};
@@ -14,6 +14,7 @@ use crate::cluster::turn::{self, Draft};
 use crate::files::{DiskFiles, Files};
 use crate::journal::{Appended, Batch, Journal, JournalError, PipelinedSync};
 use crate::limits::{BATCH_BYTES_SOFT_MAX, BATCH_SLACK_BYTES};
+use crate::replay::MovedMessage;
 use crate::shard::publish::ties::UniqueItem;
 use crate::shard::records::{Drafts, Finishing};
 
@@ -76,12 +77,6 @@ pub(in crate::shard) struct Log {
     /// The same for other endings whose outcome matters, and about their bytes.
     finishing: Vec<Finishing>,
     finishing_bytes: usize,
-}
-
-/// A message that moves, in the form in which it arrives.
-pub(crate) struct MovedMessage {
-    pub(crate) head: ItemHead,
-    pub(crate) stored: Vec<u8>,
 }
 
 impl Log {

@@ -4,8 +4,6 @@
 //! It does not know which requests filled the batch. `log.rs` collects the batch, `pipeline.rs`
 //! overlaps commits that take long, and `apply.rs` applies one entry.
 
-pub(super) mod apply;
-mod deleted_queues;
 mod held_acks;
 pub(super) mod log;
 pub(super) mod pipeline;
@@ -16,12 +14,12 @@ use qwerq_core::dispatch::{Ending, Reason};
 use qwerq_core::entry::Origin;
 use qwerq_core::{Applied, Body, Proposal};
 
-use crate::runtime;
-use crate::store::Location;
-
+use super::context::RequestContext;
 use super::records::Remarks;
 use super::{Fault, Shard};
-use apply::apply_entry;
+use crate::replay::apply::apply_entry;
+use crate::runtime;
+use crate::store::Location;
 use log::Committed;
 
 impl Shard {
@@ -68,7 +66,9 @@ impl Shard {
             Proposal::Reroute(rerouted) => {
                 self.parts.metrics.filtered.add(rerouted.from.seqs.len() as u64)
             }
-            Proposal::DeleteGroup { group } => return self.admin().expire_group(*group),
+            Proposal::DeleteGroup { group } => {
+                return self.audit_log(RequestContext::BROKER).expire_group(*group);
+            }
             _ => {}
         }
         match proposal {
@@ -196,7 +196,7 @@ impl Shard {
                 Applied::Moved { origin, to, first, moved, .. } => {
                     self.leader.unique.stored(&self.state, *to, *first, &logged.unique_keys);
                     self.count_moved(origin, moved.len() as u64);
-                    self.leader.dumps.moved(origin, *first, moved);
+                    self.leader.cursors.dumps.moved(origin, *first, moved);
                     0
                 }
                 _ => 0,
@@ -205,7 +205,7 @@ impl Shard {
             self.leader.dispatch.applied(&self.state, now, &applied);
             self.leader.stuck_sets.applied(&self.state, &applied);
             self.leader.agenda.applied(&self.state, &applied);
-            self.leader.admin.failed_attempts.applied(&self.state, &applied);
+            self.leader.failed_attempts.applied(&self.state, &applied);
             self.leader.filters.groups.applied(&self.state, &applied);
         }
         self.leader.unique.keys.tidy(&self.state);

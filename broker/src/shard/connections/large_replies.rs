@@ -8,11 +8,10 @@ use std::time::{Duration, Instant};
 use qwerq_proto::wire;
 use tokio::sync::oneshot;
 
+use super::reply::Reply;
 use crate::limits::{ALLOWANCE_BYTES, ANSWER_BYTES_MAX};
 use crate::runtime;
 use crate::session::{Operation, Requester};
-
-use super::reply::Reply;
 use crate::shard::jobs::budget::Meter;
 use crate::shard::jobs::{Job, Rest};
 use crate::shard::lookup::peeked;
@@ -143,7 +142,7 @@ impl Shard {
     /// is.
     fn make(&mut self, mut request: Request) -> Result<(), Fault> {
         let before = self.leader.replies.len();
-        self.operate(request.requester, &request.operation)?;
+        self.operate(request.requester.into(), request.requester, &request.operation)?;
         let bytes = self.leader.replies[before..].iter().map(Reply::bytes).sum();
         self.leader.large_replies.made(bytes);
         request.bytes = bytes as u64;

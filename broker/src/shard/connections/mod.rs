@@ -11,11 +11,10 @@ pub(super) mod sessions;
 use qwerq_core::SessionId;
 use qwerq_proto::wire;
 
-use crate::config::Durability;
-use crate::runtime;
-
 use super::records::Remarks;
 use super::{Fault, Shard};
+use crate::config::Durability;
+use crate::runtime;
 use reply::{ItemReply, PublishReply, Reply, ResultFlag};
 
 impl Shard {
@@ -23,7 +22,7 @@ impl Shard {
     pub(super) fn answer(&mut self) -> Result<(), Fault> {
         self.note_format();
         let mut replies = std::mem::take(&mut self.leader.replies);
-        self.leader.admin.answered += replies.len();
+        self.leader.replies_sent += replies.len();
         let now = runtime::now();
         for reply in replies.drain(..) {
             match reply {
@@ -147,17 +146,17 @@ impl Shard {
 
     pub(super) fn closed(&mut self, session: SessionId, graceful: bool) {
         let now = self.clock.now();
-        self.admin().client_gone(session, now);
+        self.client_gone(session, now);
         self.forget_fetches(session);
         self.leader.jobs.end(session);
         self.leader.backups.closed(session);
-        self.leader.dumps.closed(session);
+        self.leader.cursors.dumps.closed(session);
         if !graceful {
             self.mark_lost_consumers(session);
         }
         self.leader.filters.tails.closed(session);
         for proposal in self.leader.dispatch.disconnect(&self.state, now, session, graceful) {
-            self.admin().note_failure(&proposal, "");
+            self.note_failure(&proposal, "");
             self.propose_with(now, proposal, Remarks::error("the consumer's connection ended"));
         }
         // The outbox is closed behind the replies that still wait for the commit.

@@ -2,6 +2,7 @@
 //! held until the leader's lease is checked again, because another node may lead by the end of the
 //! turn.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use qwerq_core::{Format, SessionId};
@@ -28,7 +29,7 @@ pub(in crate::shard) struct Session {
     pub(in crate::shard) awaited: usize,
     pub(in crate::shard) transit: Transit,
     /// The newest format that it has asked to store.
-    pub(in crate::shard) format: Format,
+    pub(in crate::shard) format: Cell<Format>,
     /// Its frames are held until the store has noted that format.
     awaits_note: bool,
 }
@@ -76,7 +77,7 @@ impl Sessions {
                 touched: false,
                 awaited: 0,
                 transit,
-                format: Format::FIRST,
+                format: Cell::new(Format::FIRST),
                 awaits_note: false,
             },
         );
@@ -107,7 +108,7 @@ impl Sessions {
         write: impl FnOnce(&mut Vec<u8>),
     ) -> u64 {
         let Some(session) = self.all.get_mut(&id) else { return 0 };
-        session.awaits_note |= self.noted < self.noting.min(session.format);
+        session.awaits_note |= self.noted < self.noting.min(session.format.get());
         let unread = if self.holds_frames || session.awaits_note {
             session.outbox.hold(write)
         } else {
@@ -126,7 +127,7 @@ impl Sessions {
         for id in self.touched.drain(..) {
             if let Some(session) = self.all.get_mut(&id) {
                 session.touched = false;
-                if session.awaits_note && self.noted < self.noting.min(session.format) {
+                if session.awaits_note && self.noted < self.noting.min(session.format.get()) {
                     continue;
                 }
                 if std::mem::take(&mut session.awaits_note) || self.holds_frames {

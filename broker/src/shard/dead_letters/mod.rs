@@ -10,84 +10,15 @@ use std::collections::BTreeMap;
 use qwerq_core::dispatch::{DeadLetter, Reason};
 use qwerq_core::entry::{Endings, ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::record::Outcome;
-use qwerq_core::stored::header;
 use qwerq_core::{DelayedMessage, GroupId, Millis, Properties, Queue, QueueId, Set};
 
-use crate::limits::{DEAD_LETTER_TEXT_BYTES_MAX, MOVED_BYTES};
-use crate::timestamp;
-
-use super::commit::log::MovedMessage;
 use super::records::Finishing;
 use super::{Fault, Shard};
+use crate::dead_letter::Cause;
+use crate::limits::{DEAD_LETTER_TEXT_BYTES_MAX, MOVED_BYTES};
+use crate::replay::MovedMessage;
+
 pub(super) use named::{arriving_in, contract_queue, is_kept, version_in};
-
-/// Why the message is a dead letter.
-pub(super) const REASON: &str = "qwerq-reason";
-/// The error text of the consumer or of the broker.
-pub(super) const ERROR: &str = "qwerq-error";
-/// Where the handler failed; absent: its client has not said.
-const STACK: &str = "qwerq-stack";
-/// The message's position in its queue; absent: it had none.
-pub(super) const SOURCE_SEQ: &str = "qwerq-source-seq";
-/// The queue that it comes from.
-pub(crate) const SOURCE_QUEUE: &str = "qwerq-source-queue";
-/// Its deliveries that have ended, in that queue and in those whose dead letter it was before.
-pub(crate) const ATTEMPTS: &str = "qwerq-attempts";
-/// When the first of those in that queue ended.
-pub(crate) const FIRST_FAILED_AT: &str = "qwerq-first-failed-at";
-/// The queue whose contract the payload has, if that is neither the queue that holds it nor its
-/// source.
-pub(crate) const CONTRACT_QUEUE: &str = "qwerq-contract-queue";
-/// The group that a redrive returns it to. Absent: all groups. Empty: none, because all groups had
-/// settled the message.
-pub(super) const GROUP: &str = "qwerq-group";
-
-/// When it became a dead letter.
-pub(super) const FAILED_AT: &str = "qwerq-failed-at";
-
-/// What a dead letter's headers say; times are those of the wall clock.
-pub(super) struct Cause<'a> {
-    pub(super) reason: &'a str,
-    pub(super) error: &'a str,
-    pub(super) stack: &'a str,
-    pub(super) queue: &'a str,
-    pub(super) seq: Option<u64>,
-    pub(super) group: Option<&'a str>,
-    pub(super) attempts: u32,
-    pub(super) first_at: Millis,
-    pub(super) now: Millis,
-}
-
-impl Cause<'_> {
-    /// Appends the headers to a stored form. Returns how many bytes they add to the message's size.
-    pub(super) fn append(&self, stored: &mut Vec<u8>) -> usize {
-        let mut size = 0;
-        let mut put = |name: &str, value: &str| {
-            header(stored, name, value);
-            size += name.len() + value.len();
-        };
-        put(REASON, self.reason);
-        put(ERROR, truncated(self.error));
-        put(SOURCE_QUEUE, self.queue);
-        if let Some(seq) = self.seq {
-            put(SOURCE_SEQ, &seq.to_string());
-        }
-        if let Some(group) = self.group {
-            put(GROUP, group);
-        }
-        put(ATTEMPTS, &self.attempts.to_string());
-        put(FIRST_FAILED_AT, &timestamp::format_ms(self.first_at));
-        put(FAILED_AT, &timestamp::format_ms(self.now));
-        if !self.stack.is_empty() {
-            put(STACK, truncated(self.stack));
-        }
-        size
-    }
-}
-
-pub(super) fn truncated(text: &str) -> &str {
-    &text[..text.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)]
-}
 
 impl Shard {
     /// Writes the dead letters that dispatch has proposed into the batch. Nothing was committed

@@ -9,12 +9,11 @@ use qwerq_core::stored::{self, Content, Fields, split_attachment};
 use qwerq_core::{MessageId, Millis, Properties, Queue};
 use qwerq_proto::wire;
 
+use crate::dead_letter::{ATTEMPTS, CONTRACT_QUEUE, REASON, SOURCE_QUEUE};
 use crate::session::RESERVED_HEADER;
 use crate::shard::publish::priority_of;
 use crate::shard::publish::scheduled::SCHEDULE_HEADERS;
 use crate::shard::publish::ties::PARTS_HEADERS;
-
-use super::{ATTEMPTS, CONTRACT_QUEUE, REASON, SOURCE_QUEUE};
 
 /// What a message had from being a dead letter before.
 #[derive(Default)]

@@ -15,13 +15,13 @@ use crate::limits::{
     VISIBILITY_TIMEOUT_MS_MAX,
 };
 use crate::session::{Requester, wire_number};
-use crate::token::Right;
-
-use crate::shard::admin::clients::seen::MadeFor;
+use crate::shard::clients::seen::MadeFor;
 use crate::shard::connections::reply;
+use crate::shard::context::RequestContext;
 use crate::shard::lookup::{check_name, group_of, queue_of};
 use crate::shard::records::Remarks;
 use crate::shard::{Fault, Shard};
+use crate::token::Right;
 
 pub(super) const PREFETCH_DEFAULT: u32 = 32;
 
@@ -31,13 +31,14 @@ const GROUPS_NAMED_MAX: usize = 20;
 impl Shard {
     pub(in crate::shard) fn consume(
         &mut self,
+        context: RequestContext,
         requester: Requester,
         consume: &wire::Consume,
     ) -> Result<(), Fault> {
         if consume.role() == Role::Serve {
             return self.serve_calls(requester, consume);
         }
-        match self.open_subscription(requester, consume)? {
+        match self.open_subscription(context, requester, consume)? {
             Ok(ack) => {
                 self.leader
                     .frames
@@ -100,6 +101,7 @@ impl Shard {
 
     fn open_subscription(
         &mut self,
+        context: RequestContext,
         requester: Requester,
         consume: &wire::Consume,
     ) -> Result<Result<wire::ConsumeAck, wire::Error>, Fault> {
@@ -116,7 +118,7 @@ impl Shard {
         if consume.role() == Role::Tail {
             return self.open_tail(key, consume);
         }
-        let queue = match self.queue_to_consume(&consume.queue) {
+        let queue = match self.queue_to_consume(requester, &consume.queue) {
             Ok(queue) => queue,
             Err(error) => return Ok(Err(error)),
         };
@@ -146,14 +148,14 @@ impl Shard {
         };
         let group = queue.groups()[&group.group].name.clone();
         let made_for = MadeFor { contract: &consume.contract, reads: consume.reads.as_ref() };
-        self.leader.admin.clients.consumed(
+        self.leader.clients.consumed(
             requester.session,
             queue.id,
             &group,
             made_for,
             self.clock.now(),
         );
-        let group_existed = !self.leader.waiting.has_made_group;
+        let group_existed = !context.created_group;
         let ack = wire::ConsumeAck {
             subscription: consume.subscription,
             group,
@@ -173,10 +175,14 @@ impl Shard {
 
     /// The queue that somebody consumes. If it is new, the request has waited for it
     /// (`publish/new_queues.rs`).
-    pub(super) fn queue_to_consume(&self, name: &str) -> Result<QueueId, wire::Error> {
+    pub(super) fn queue_to_consume(
+        &self,
+        requester: Requester,
+        name: &str,
+    ) -> Result<QueueId, wire::Error> {
         queue_of(&self.state, name)
             .map(|queue| queue.id)
-            .map_err(|missing| self.may_create(name).err().unwrap_or(missing))
+            .map_err(|missing| self.may_create(requester.into(), name).err().unwrap_or(missing))
     }
 
     pub(in crate::shard) fn is_stream(&self, queue: QueueId) -> bool {
@@ -350,7 +356,7 @@ impl Shard {
                     stack.clone_into(&mut dead_letter.stack);
                 }
                 let waiting = self.leader.postponed.len();
-                self.admin().note_failure(&proposal, reason);
+                self.note_failure(&proposal, reason);
                 self.propose_with(now, proposal, Remarks::error(reason));
                 if self.leader.postponed.len() > waiting {
                     Err(crate::shard::dead_letters::postponed::not_written_yet())

@@ -11,13 +11,12 @@ use qwerq_core::{Delivery, Millis, Seq, SessionId, SubscriptionKey};
 use qwerq_proto::name::DEFAULT_GROUP;
 use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, encode_frame, encode_payload_frame, wire};
 
-use crate::limits::ALLOWANCE_BYTES;
-use crate::session::Requester;
-
 use super::consume::{check_group_and_timeout, or_default};
 use super::receipts::LeasedAnswers;
 use super::{Deliveries, put_delivered};
-use crate::shard::admin::clients::seen::MadeFor;
+use crate::limits::ALLOWANCE_BYTES;
+use crate::session::Requester;
+use crate::shard::clients::seen::MadeFor;
 use crate::shard::connections::reply::{self, Reply};
 use crate::shard::{Command, Fault, Shard, WithReceipts};
 
@@ -196,7 +195,7 @@ impl Shard {
         receipts: Option<WithReceipts>,
     ) {
         if fetch.detached {
-            self.admin().note_detached(requester.session);
+            self.note_detached(requester.session);
         }
         let reply = match self.plan_fetch(requester, fetch, receipts) {
             Ok(fetch) => Reply::Fetch(fetch),
@@ -212,7 +211,7 @@ impl Shard {
         receipts: Option<WithReceipts>,
     ) -> Result<Fetch, wire::Error> {
         self.check_fetch(requester, fetch)?;
-        let queue = self.queue_to_consume(&fetch.queue)?;
+        let queue = self.queue_to_consume(requester, &fetch.queue)?;
         if fetch.group.is_empty() && self.is_stream(queue) {
             let text = format!(
                 "`{}` is a stream; choose the group for which you fetch, or consume it without a \
@@ -224,7 +223,7 @@ impl Shard {
         let group = self.consumer_group(requester.session, queue, &fetch.group)?;
         let found = self.state.queue(queue).expect("just found or created");
         let made_for = MadeFor { contract: &fetch.contract, reads: fetch.reads.as_ref() };
-        self.leader.admin.clients.consumed(
+        self.leader.clients.consumed(
             requester.session,
             queue,
             &found.groups()[&group.group].name,

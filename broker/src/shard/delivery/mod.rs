@@ -7,10 +7,11 @@
 //! leases alive until their messages arrive, and `recalls.rs` takes messages back.
 
 pub(super) mod consume;
+pub(super) mod failed_attempts;
 pub(super) mod fetch;
 mod group_rights;
 pub(super) mod new_groups;
-mod progress;
+pub(super) mod progress;
 mod read;
 mod recalls;
 pub(super) mod receipts;
@@ -26,12 +27,11 @@ use qwerq_core::{Delivery, Millis, QueueId, Seq, SubscriptionKey};
 use qwerq_proto::{LEASE_ID_BYTES, MAX_FRAME_BYTES, Opcode, encode_payload_frame, wire};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::limits::{ALLOWANCE_BYTES, DELIVER_BYTES};
-use crate::session::Requester;
-
 use super::connections::reply;
 use super::lookup::{peeked, queue_of};
 use super::{Fault, Shard};
+use crate::limits::{ALLOWANCE_BYTES, DELIVER_BYTES};
+use crate::session::Requester;
 
 /// Messages that one turn delivers at most.
 const DELIVERIES_PER_TURN: usize = 4_096;

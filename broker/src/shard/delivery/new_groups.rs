@@ -12,6 +12,7 @@ use rustc_hash::FxHashSet;
 
 use super::consume::check_consume;
 use crate::session::Operation;
+use crate::shard::context::RequestContext;
 use crate::shard::lookup::{check_name, start_of};
 use crate::shard::waiting::Queued;
 use crate::shard::{Command, Fault, Shard};
@@ -65,7 +66,7 @@ impl Shard {
         let missing = match self.state.queue_named(queue) {
             None if is_consumer
                 && !matches!(command, Command::Receive(..))
-                && self.may_create(queue).is_ok() =>
+                && self.may_create(RequestContext::of(command), queue).is_ok() =>
             {
                 Missing::Queue(queue)
             }
@@ -117,7 +118,7 @@ impl Shard {
         let (mut prepared, mut made) = (0, 0);
         let (mut queues, mut groups, mut subscriptions) =
             (FxHashSet::default(), FxHashSet::default(), FxHashSet::default());
-        for Queued { command, has_made_group, .. } in commands {
+        for Queued { command, context, .. } in commands {
             let command = &*command;
             let Some(session) = command.session() else { break };
             let is_repeated = matches!(command, Command::Consume(_, consume) if !subscriptions.insert((session, consume.subscription)));
@@ -159,9 +160,8 @@ impl Shard {
                 group.0 += made;
             }
             made += 1;
-            self.leader.admin.asking = Some(session);
-            self.admin().push_change(body);
-            *has_made_group = true;
+            self.audit_log(*context).push_change(body);
+            context.created_group = true;
             prepared += 1;
         }
         self.commit()?;

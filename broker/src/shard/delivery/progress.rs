@@ -1,17 +1,23 @@
-//! PROGRESS: a handler says how far it is. `admin/messages/progress.rs` keeps the report.
+//! PROGRESS: a handler says how far it is. `delivery/progress.rs` keeps the report.
 
+use qwerq_core::dispatch::{GroupKey, Holding};
+use qwerq_core::{Dispatch, Seq};
 use qwerq_proto::{Opcode, wire};
+use rustc_hash::FxHashMap;
 
 use crate::session::Requester;
 use crate::shard::Shard;
 use crate::shard::connections::reply;
+
+/// Up to this many reports of ended leases are kept without a sweep.
+pub(in crate::shard) const UNUSED_KEPT: usize = 256;
 
 impl Shard {
     /// The connection has cut the text to its limit.
     pub(in crate::shard) fn progress(&mut self, requester: Requester, progress: &wire::Progress) {
         let outcome = self.message_leased_to(requester, Opcode::Progress, &progress.lease_id);
         if let Ok((_, message)) = &outcome {
-            self.leader.admin.progress.note(
+            self.leader.progress.note(
                 &self.leader.dispatch,
                 *message,
                 progress.percent,
@@ -25,5 +31,51 @@ impl Shard {
                 &super::results::settled_one(outcome.map(drop)),
             ));
         }
+    }
+}
+
+#[derive(Debug)]
+pub(in crate::shard) struct Report {
+    key: GroupKey,
+    seq: Seq,
+    percent: u32,
+    text: Box<str>,
+}
+
+/// The reports, by the counter of their lease.
+#[derive(Debug, Default)]
+pub(in crate::shard) struct Reports {
+    by_lease: FxHashMap<u64, Report>,
+    /// How many were in use at the last sweep.
+    used: usize,
+}
+
+impl Reports {
+    /// Keeps a report for the lease that holds a message now.
+    pub(in crate::shard) fn note(
+        &mut self,
+        dispatch: &Dispatch,
+        (key, seq): (GroupKey, Seq),
+        percent: u32,
+        text: &str,
+    ) {
+        let Some(holding) = dispatch.holding(key, seq) else { return };
+        self.by_lease.insert(
+            holding.lease,
+            Report { key, seq, percent: percent.min(100), text: text.into() },
+        );
+        if self.by_lease.len() > 2 * self.used + UNUSED_KEPT {
+            self.by_lease.retain(|lease, report| {
+                dispatch
+                    .holding(report.key, report.seq)
+                    .is_some_and(|holding| holding.lease == *lease)
+            });
+            self.used = self.by_lease.len();
+        }
+    }
+
+    /// The percent and the text that the holder of a message has reported.
+    pub(in crate::shard) fn of(&self, holding: &Holding) -> Option<(u32, &str)> {
+        self.by_lease.get(&holding.lease).map(|report| (report.percent, &*report.text))
     }
 }

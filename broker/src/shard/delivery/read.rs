@@ -6,7 +6,7 @@ use qwerq_proto::wire::start_at::At;
 use qwerq_proto::{ErrorCode, wire};
 
 use super::consume::bounds;
-use crate::shard::admin::clients::seen::MadeFor;
+use crate::shard::clients::seen::MadeFor;
 use crate::shard::connections::reply;
 use crate::shard::lookup::{queue_of, start_of};
 use crate::shard::{Fault, Shard};
@@ -49,7 +49,7 @@ impl Shard {
         let start = start_of(queue, &self.clock, Some(consume.start_at.as_ref().unwrap_or(&end)))
             .max(queue.first_seq());
         let made_for = MadeFor { contract: &consume.contract, reads: consume.reads.as_ref() };
-        self.leader.admin.clients.consumed(key.session, id, "", made_for, self.clock.now());
+        self.leader.clients.consumed(key.session, id, "", made_for, self.clock.now());
         Ok(self.begin_reading(key, id, start, consume))
     }
 

@@ -20,14 +20,13 @@ use qwerq_proto::{Opcode, encode_payload_frame, wire};
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq;
 
+use super::fetch::FETCHED_MESSAGES;
 use crate::limits::VISIBILITY_TIMEOUT_MS_MAX;
 use crate::session::Requester;
 use crate::session::local::{ReceivedFields, Redeem};
-
-use super::fetch::FETCHED_MESSAGES;
 use crate::shard::connections::reply::{self, Reply};
 use crate::shard::lookup::queue_of;
-use crate::shard::{Fault, Shard, WithReceipts, format};
+use crate::shard::{Fault, Shard, WithReceipts};
 
 /// The outcomes in the reply to a [`Redeem`], which has one byte for each receipt: its position
 /// here.
@@ -98,7 +97,7 @@ impl Shard {
                     is_stored = self.propose_leases(now, proposal, answer.session);
                 } else {
                     has_ended = true;
-                    self.admin().note_failure(&proposal, "");
+                    self.note_failure(&proposal, "");
                     self.propose(now, proposal);
                 }
             }
@@ -126,13 +125,10 @@ impl Shard {
     /// Adds leases to the batch, unless a node of the cluster cannot read them. Then a failover
     /// ends them. Says whether it has added them.
     fn propose_leases(&mut self, now: Millis, leased: Proposal, session: SessionId) -> bool {
-        if self.state.format() < Format::V0_1_1 {
-            if format::check(&self.parts, &self.state, Format::V0_1_1, "a stored lease").is_err() {
-                return false;
-            }
-            if let Some(session) = self.sessions.get_mut(session) {
-                session.format = Format::V0_1_1;
-            }
+        if self.state.format() < Format::V0_1_1
+            && self.formats(session.into()).check(Format::V0_1_1, "a stored lease").is_err()
+        {
+            return false;
         }
         self.log.propose(now, leased);
         true
@@ -149,13 +145,17 @@ impl Shard {
             if queue.options.receipt_key.is_some() {
                 return Ok(None);
             }
-            format::check(&self.parts, &self.state, Format::RECEIPTS, "a fetch with receipts")?;
+            self.formats(requester.into()).check(Format::RECEIPTS, "a fetch with receipts")?;
             let options =
                 QueueOptions { receipt_key: Some(rand::random()), ..queue.options.clone() };
             Ok(Some(Body::QueueUpdated { queue: queue.id, options }))
         });
         match planned {
-            Ok(Some(body)) => self.admin().commit_alone(body)?,
+            Ok(Some(body)) => {
+                self.commit()?;
+                self.audit_log(requester.into()).push_change(body);
+                self.commit()?;
+            }
             Ok(None) => {}
             Err(error) => {
                 self.leader.replies.push(reply::error(requester, &error));
@@ -279,7 +279,7 @@ impl Shard {
             }
             (Some(proposal), _) if was_leased => {
                 self.parts.metrics.nacked.add(1);
-                self.admin().note_failure(&proposal, "");
+                self.note_failure(&proposal, "");
                 self.propose(now, proposal);
             }
             // Only the time of the retry changes, so no failure is counted.

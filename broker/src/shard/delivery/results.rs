@@ -143,9 +143,7 @@ impl Shard {
                 return Err(self.reject_result(now, requester, id, error));
             }
         };
-        if !queue.keeps_records()
-            && !queue.is_dlq()
-            && self.leader.admin.losing_results.insert(queue.id)
+        if !queue.keeps_records() && !queue.is_dlq() && self.leader.losing_results.insert(queue.id)
         {
             let advice = format!("qwer-q queue update {} --keep-finished 7d", queue.name);
             tracing::warn!(

@@ -13,7 +13,8 @@ use rustc_hash::FxHashMap;
 
 use super::matcher::{Matcher, contract_owner, version_for};
 use super::worker::Cost;
-use crate::shard::{Fault, Parts, Shard, format};
+use crate::shard::context::RequestContext;
+use crate::shard::{Fault, Parts, Shard};
 
 /// The filter of a group under one version of the contract.
 struct Compiled {
@@ -117,7 +118,7 @@ impl Shard {
     fn judge_for_groups(&mut self) -> Result<(), Fault> {
         let (now, mut meter) = (self.clock.now(), self.leader.filters.of_groups.meter());
         self.leader.dispatch.allow_rerouting(
-            format::check(&self.parts, &self.state, Format::V0_1_1, "a handover").is_ok(),
+            self.formats(RequestContext::BROKER).check(Format::V0_1_1, "a handover").is_ok(),
         );
         while !meter.is_spent()
             && let Some(key) = self.leader.dispatch.next_to_filter(&self.state)

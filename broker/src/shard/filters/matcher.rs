@@ -10,7 +10,7 @@ use qwerq_core::dispatch::Reason;
 use qwerq_core::stored::Fields;
 use qwerq_proto::{ErrorCode, Excerpt, excerpt, name, wire};
 
-use crate::shard::dead_letters::REASON;
+use crate::dead_letter::REASON;
 
 /// The queue whose contract a filter on `queue` uses. Dead letters have the contract of the queue
 /// that they come from.

@@ -13,7 +13,8 @@ use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::session::Requester;
 use crate::shard::connections::reply::{self, Reply};
 use crate::shard::delivery::put_peeked;
-use crate::shard::jobs::budget::Meter;
+use crate::shard::inspect::View;
+use crate::shard::jobs::budget::{Budget, Meter};
 use crate::shard::lookup::{queue_of, start_of};
 use crate::shard::{Fault, Shard};
 
@@ -70,35 +71,18 @@ impl Search {
 }
 
 impl Shard {
-    /// Begins a step among the messages of a queue, or among its dead letters.
-    pub(in crate::shard) fn begin_search(
-        &self,
-        queue: &str,
-        expression: &str,
-    ) -> Result<Search, wire::Error> {
-        let matcher = Matcher::new(&self.parts.registry, queue, expression)?;
-        Ok(Search {
-            matcher,
-            now_ms: self.clock.wall(),
-            meter: self.leader.jobs.budget.meter(),
-            searched: wire::Searched::default(),
-        })
-    }
-
-    /// Ends a step that has left at most `left` messages.
-    pub(in crate::shard) fn end_search(&mut self, search: Search, left: u64) -> wire::Searched {
-        self.leader.jobs.budget.charge(&search.meter);
-        wire::Searched { left, ..search.searched }
-    }
-
     /// PEEK with a filter.
     pub(in crate::shard) fn search(
         &mut self,
         requester: Requester,
         peek: &wire::Peek,
     ) -> Result<(), Fault> {
-        let begun = queue_of(&self.state, &peek.queue)
-            .and_then(|queue| Ok((queue.id, self.begin_search(&queue.name, &peek.filter)?)));
+        let begun = queue_of(&self.state, &peek.queue).and_then(|queue| {
+            Ok((
+                queue.id,
+                Search::begin(self.view(), self.leader.jobs.budget, &queue.name, &peek.filter)?,
+            ))
+        });
         let (id, mut search) = match begun {
             Ok(begun) => begun,
             Err(error) => {
@@ -131,7 +115,7 @@ impl Shard {
             next = messages.next_at(seq + 1);
         }
         let left = next.map_or(0, |next| queue.next_seq() - next);
-        let searched = Some(self.end_search(search, left));
+        let searched = Some(search.end(&mut self.leader.jobs.budget, left));
         fetched.extend(
             wire::Fetched { messages: Vec::new(), next_seq: next, searched }.encode_to_vec(),
         );
@@ -139,5 +123,29 @@ impl Shard {
         encode_payload_frame(&mut bytes, Opcode::Fetched, requester.request_id, &fetched);
         self.leader.replies.push(Reply::Frames { session: requester.session, bytes });
         Ok(())
+    }
+}
+
+impl Search {
+    /// Begins a step among the messages of a queue, or among its dead letters.
+    pub(in crate::shard) fn begin(
+        view: View<'_>,
+        budget: Budget,
+        queue: &str,
+        expression: &str,
+    ) -> Result<Search, wire::Error> {
+        let matcher = Matcher::new(&view.parts.registry, queue, expression)?;
+        Ok(Search {
+            matcher,
+            now_ms: view.clock.wall(),
+            meter: budget.meter(),
+            searched: wire::Searched::default(),
+        })
+    }
+
+    /// Ends a step that has left at most `left` messages.
+    pub(in crate::shard) fn end(self, budget: &mut Budget, left: u64) -> wire::Searched {
+        budget.charge(&self.meter);
+        wire::Searched { left, ..self.searched }
     }
 }

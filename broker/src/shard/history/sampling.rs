@@ -11,15 +11,14 @@ use std::time::Duration;
 use qwerq_core::{Millis, Queue, QueueId};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::metrics::QueueStats;
-use crate::shard::Shard;
-use crate::troubles::{Surroundings, troubles};
-
 use super::choice::{Candidate, Claim, Severity, choose};
 use super::file::{self, Unsaved};
 use super::marks::{Kind, Mark};
 use super::series::{STEP_MS, Series, Step};
 use super::{History, QUEUES_MAX};
+use crate::metrics::QueueStats;
+use crate::shard::Shard;
+use crate::troubles::{Surroundings, troubles};
 
 /// The queues that one turn samples, so that other commands wait much less than a millisecond.
 const QUEUES_PER_TURN: usize = 250;
@@ -205,7 +204,8 @@ impl Shard {
         let (now, after, before) =
             (self.clock.now(), Arc::clone(&pass.after), pass.candidates.len());
         for queue in self.state.queues_after(&after).take(QUEUES_PER_TURN) {
-            let (figures, wait_ms) = (self.figures(queue, false), self.oldest_wait_ms(queue, now));
+            let (figures, wait_ms) =
+                (self.view().figures(queue, false), self.view().oldest_wait_ms(queue, now));
             let severity = pass.surroundings.as_ref().map_or(Severity::None, |surroundings| {
                 self.severity(queue, &figures, surroundings)
             });
@@ -244,7 +244,8 @@ impl Shard {
         figures: &QueueStats,
         surroundings: &Surroundings,
     ) -> Severity {
-        let dlq = self.state.queue_named(&queue.dlq_name()).map(|dlq| self.figures(dlq, false));
+        let dlq =
+            self.state.queue_named(&queue.dlq_name()).map(|dlq| self.view().figures(dlq, false));
         match troubles(figures, dlq.as_ref(), surroundings)
             .troubles
             .first()

@@ -7,6 +7,7 @@
 
 pub(super) mod budget;
 pub(super) mod pages;
+pub(super) mod reads;
 #[cfg(test)]
 mod tests;
 
@@ -92,9 +93,7 @@ impl Shard {
                 break;
             }
             let Some((session, job)) = self.leader.jobs.pop() else { break };
-            self.leader.admin.asking = Some(session);
             self.step_job(session, job)?;
-            self.note_first_use();
         }
         // The requests of this turn get a budget of their own, so that old and new jobs cannot
         // starve each other.

@@ -5,7 +5,6 @@
 //! the reports further.
 
 pub(super) mod activity;
-mod consumers;
 pub(super) mod latencies;
 mod stats;
 pub(super) mod traces;

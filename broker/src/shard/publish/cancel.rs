@@ -11,7 +11,6 @@ use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, MESSAGE_ID_BYTES, Opcode, wire
 
 use crate::session::Requester;
 use crate::shard::connections::reply;
-use crate::shard::format::check_flow_control;
 use crate::shard::jobs::budget::Meter;
 use crate::shard::jobs::{Job, Rest};
 use crate::shard::lookup::queue_of;
@@ -106,7 +105,7 @@ impl Shard {
         {
             return Ok(false);
         }
-        if let Err(error) = check_flow_control(&self.parts, &self.state, "a cancel") {
+        if let Err(error) = self.formats(search.requester.into()).check_flow_control("a cancel") {
             self.leader.replies.push(reply::error(search.requester, &error));
             return Ok(true);
         }

@@ -5,10 +5,9 @@ use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::stored::Fields;
 use qwerq_core::{DelayedKey, DelayedMessage, MessageId, Millis, QueueId, Set, Space};
 
+use super::ties::append_tally;
 use crate::limits::{ATTACHMENT_BYTES_MAX, MESSAGE_BYTES_MAX, MOVED_BYTES};
-
-use crate::shard::commit::log::MovedMessage;
-use crate::shard::publish::ties::append_tally;
+use crate::replay::MovedMessage;
 use crate::shard::{Fault, Shard};
 use crate::store::Write;
 

@@ -6,12 +6,12 @@
 //! `admin/queues/field_options.rs` keeps the option and the contract in agreement.
 
 use qwerq_core::options::Mode;
-use qwerq_core::{Priority, Queue, State};
+use qwerq_core::{Priority, Queue};
 use qwerq_proto::{ErrorCode, wire};
 
 use crate::shard::Parts;
 use crate::shard::command::PublishCommand;
-use crate::shard::format::check_flow_control;
+use crate::shard::format::FormatGate;
 
 /// Replaces the lanes that a publisher has named, if the queue has `lane_by`.
 pub(super) fn give_lanes(
@@ -75,8 +75,7 @@ fn read_lanes<'a>(
 /// Refuses a lane or priority that the queue or a node of the cluster cannot take.
 #[inline]
 pub(in crate::shard) fn check_lane(
-    parts: &Parts,
-    state: &State,
+    formats: FormatGate<'_>,
     queue: &Queue,
     lane: &str,
     priority: Priority,
@@ -92,5 +91,5 @@ pub(in crate::shard) fn check_lane(
         );
         return Err(ErrorCode::WrongMode.with(text).detail("queue", name));
     }
-    check_flow_control(parts, state, "a lane or priority")
+    formats.check_flow_control("a lane or priority")
 }

@@ -13,39 +13,39 @@ pub(super) mod ties;
 mod upgrades;
 
 use bytes::Bytes;
-use qwerq_core::dispatch::{GroupKey, Reason};
+use qwerq_core::dispatch::Reason;
 use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::options::{OnInvalid, SchemaMode};
 use qwerq_core::stored::{self, Content, key_hash};
 use qwerq_core::{
-    Admission, DelayedMessage, MessageId, Millis, NewMessage, Obstacle, Pending, Priority,
-    Properties, Queue, QueueId, QueueOptions, Rejection,
+    Admission, DelayedMessage, MessageId, Millis, NewMessage, Pending, Priority, Properties, Queue,
+    QueueId, QueueOptions,
 };
 use qwerq_proto::wire::{self, PublishItem};
 use qwerq_proto::{
     DELAY_KEY_BYTES_MAX, ErrorCode, LANE_BYTES_MAX, MESSAGE_ID_BYTES, PRIORITY_MAX, excerpt, name,
 };
 
-use crate::limits::{ATTACHMENT_BYTES_MAX, BATCH_ITEM_BYTES, KEY_BYTES_MAX, MOVED_BYTES};
-use crate::policies::contract_required;
-use crate::session::check_headers;
-use crate::store::Write;
-
-use super::clock::Clock;
 use super::command::{Command, PublishCommand};
-use super::commit::log::MovedMessage;
 use super::connections::reply::{self, ItemReply, PublishReply, Reply};
-use super::dead_letters::Cause;
+use super::context::RequestContext;
 use super::find_field::{FindField, hashes_in};
-use super::format::check_flow_control;
 use super::lookup::queue_not_found;
 use super::{Fault, Shard};
+use crate::clock::Clock;
+use crate::dead_letter::Cause;
+use crate::limits::{ATTACHMENT_BYTES_MAX, BATCH_ITEM_BYTES, KEY_BYTES_MAX, MOVED_BYTES};
+use crate::policies::contract_required;
+use crate::replay::MovedMessage;
+use crate::session::check_headers;
+use crate::store::Write;
 use lane::{check_lane, give_lanes};
 use rules::enforce_rules;
 use ties::{Tied, UniqueItem};
 
 impl Shard {
     pub(super) fn publish(&mut self, mut command: PublishCommand) -> Result<(), Fault> {
+        let context = RequestContext::from(command.requester);
         let queue = match self.publish_target(&command) {
             Ok(Some(queue)) => queue,
             Ok(None) => {
@@ -58,7 +58,7 @@ impl Shard {
                 return Ok(());
             }
         };
-        self.leader.admin.clients.published(
+        self.leader.clients.published(
             command.requester.session,
             queue,
             &command.publish.contract,
@@ -110,11 +110,11 @@ impl Shard {
             for item in chunk {
                 let violation =
                     violations.next_if(|(at, _)| *at == position).map(|(_, error)| error);
-                let outcome = match violation
-                    .filter(|error| !self.is_repeat(&self.leader.pending, queue, item, now, error))
-                {
-                    None => self.admit(&self.leader.pending, queue, item, now),
-                    Some(error) if self.is_dead_letter(queue, item, &error) => {
+                let outcome = match violation.filter(|error| {
+                    !self.is_repeat(context, &self.leader.pending, queue, item, now, error)
+                }) {
+                    None => self.admit(context, &self.leader.pending, queue, item, now),
+                    Some(error) if self.is_dead_letter(context, queue, item, &error) => {
                         let id = self.message_id(queue, item, now);
                         self.leader.pending.messages += 1;
                         invalid.push((position, id, error.clone()));
@@ -138,7 +138,7 @@ impl Shard {
                         let at = writer.positioned();
                         let id = self.message_id(queue, item, now);
                         let target = self.state.queue(queue).expect("just found or created");
-                        let tied = self.tied(&self.leader.pending, target, item, now, id);
+                        let tied = self.tied(context, &self.leader.pending, target, item, now, id);
                         let (mut head, replaced) = accept(
                             &mut self.leader.pending,
                             target,
@@ -205,7 +205,7 @@ impl Shard {
         }
         self.dead_letter_invalid(queue, &command, invalid)?;
         if has_ties {
-            self.upgrade_originals(queue, &command.publish.items, &mut items)?;
+            self.upgrade_originals(context, queue, &command.publish.items, &mut items)?;
         }
         self.reply_publish(&mut command, items);
         Ok(())
@@ -213,7 +213,13 @@ impl Shard {
 
     /// Whether an item that breaks the contract becomes a dead letter instead of being refused. One
     /// of a set would leave the set waiting.
-    fn is_dead_letter(&self, queue: QueueId, item: &PublishItem, error: &wire::Error) -> bool {
+    fn is_dead_letter(
+        &self,
+        context: RequestContext,
+        queue: QueueId,
+        item: &PublishItem,
+        error: &wire::Error,
+    ) -> bool {
         let queue = self.state.queue(queue).expect("just found or created");
         let options = &queue.options;
         options.on_invalid == OnInvalid::Dlq
@@ -221,7 +227,7 @@ impl Shard {
             && check_item(item).is_ok()
             && item.parts.is_none()
             && item.part.is_none()
-            && check_lane(&self.parts, &self.state, queue, &item.lane, priority_of(item.priority))
+            && check_lane(self.formats(context), queue, &item.lane, priority_of(item.priority))
                 .is_ok()
             && message_size(item) <= u64::from(options.max_message_bytes)
     }
@@ -276,7 +282,7 @@ impl Shard {
             return Ok(Some(queue.id));
         }
         if command.may_create {
-            self.may_create(queue).map(|()| None)
+            self.may_create(command.requester.into(), queue).map(|()| None)
         } else {
             Err(queue_not_found(queue))
         }
@@ -314,6 +320,7 @@ impl Shard {
         now: Millis,
         items: &mut Vec<ItemReply>,
     ) -> bool {
+        let context = RequestContext::from(command.requester);
         let mut violations = command.violations.iter().peekable();
         let mut pending = self.leader.pending.clone();
         let mut refused = 0;
@@ -322,14 +329,15 @@ impl Shard {
         for (at, item) in command.publish.items.iter().enumerate() {
             let violation =
                 violations.next_if(|(position, _)| *position == at).map(|(_, error)| error.clone());
-            let violation =
-                violation.filter(|error| !self.is_repeat(&pending, queue, item, now, error));
-            let verdict = violation.map_or_else(|| self.admit(&pending, queue, item, now), Err);
+            let violation = violation
+                .filter(|error| !self.is_repeat(context, &pending, queue, item, now, error));
+            let verdict =
+                violation.map_or_else(|| self.admit(context, &pending, queue, item, now), Err);
             if matches!(verdict, Ok(Admission::New)) {
                 // A part may name the id of an earlier item.
                 let id = MessageId(item.id.as_ref().try_into().unwrap_or_default());
                 let target = self.state.queue(queue).expect("just found or created");
-                let tied = self.tied(&pending, target, item, now, id);
+                let tied = self.tied(context, &pending, target, item, now, id);
                 accept(&mut pending, target, &self.clock, now, item, id, tied.as_deref());
             }
             refused += usize::from(verdict.is_err());
@@ -355,6 +363,7 @@ impl Shard {
     #[inline]
     fn admit(
         &self,
+        context: RequestContext,
         pending: &Pending,
         queue: QueueId,
         item: &PublishItem,
@@ -362,32 +371,20 @@ impl Shard {
     ) -> Result<Admission, wire::Error> {
         check_item(item)?;
         let queue = self.state.queue(queue).expect("just found or created");
-        check_lane(&self.parts, &self.state, queue, &item.lane, priority_of(item.priority))?;
+        check_lane(self.formats(context), queue, &item.lane, priority_of(item.priority))?;
         let message = new_message(item, message_size(item));
         if !item.delay_key.is_empty() {
-            check_flow_control(&self.parts, &self.state, "a delay key")?;
+            self.formats(context).check_flow_control("a delay key")?;
         }
         let replaced = queue.holder_of(pending, now, &item.delay_key);
         let plain = queue
             .admit_in_place_of(pending, now, &message, replaced)
-            .map_err(|rejection| self.refused(queue, now, &rejection));
-        if ties::are_used(item) { self.admit_tied(pending, queue, item, now, plain) } else { plain }
-    }
-
-    /// The error for a rejection. If a group keeps the queue full, the error says how long that
-    /// group has had no consumer.
-    pub(super) fn refused(&self, queue: &Queue, now: Millis, rejection: &Rejection) -> wire::Error {
-        let error = reply::refusal(rejection);
-        let Rejection::QueueFull { obstacle: Obstacle::Group(holder), .. } = rejection else {
-            return error;
-        };
-        let group = queue.group(holder).map(|group| GroupKey { queue: queue.id, group: group.id });
-        let Some(idle_ms) = group.and_then(|key| self.leader.dispatch.idle_ms(key, now)) else {
-            return error;
-        };
-        let message =
-            format!("{}, and has had no consumer for {}", error.message, seconds(idle_ms));
-        wire::Error { message, ..error }.detail("idle_ms", idle_ms)
+            .map_err(|rejection| self.view().refused(queue, now, &rejection));
+        if ties::are_used(item) {
+            self.admit_tied(context, pending, queue, item, now, plain)
+        } else {
+            plain
+        }
     }
 
     /// The id that the client has given, or a new one.
@@ -531,10 +528,6 @@ fn too_long(publish: &wire::Publish, bytes: usize) -> wire::Error {
         publish.items.len()
     );
     ErrorCode::InvalidArgument.with(text)
-}
-
-fn seconds(ms: u64) -> String {
-    format!("{}.{} s", ms / 1_000, ms % 1_000 / 100)
 }
 
 fn content(

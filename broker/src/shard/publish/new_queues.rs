@@ -10,15 +10,19 @@ use qwerq_proto::{ErrorCode, name, wire};
 
 use crate::policies::contract_required;
 use crate::session::Operation;
+use crate::shard::context::RequestContext;
 use crate::shard::delivery::new_groups::Missing;
-use crate::shard::format::check_options;
 use crate::shard::lookup::check_name;
 use crate::shard::waiting::Reason;
 use crate::shard::{Command, Fault, Shard};
 
 impl Shard {
     /// Whether a first publish or consume may create this queue.
-    pub(in crate::shard) fn may_create(&self, queue: &str) -> Result<(), wire::Error> {
+    pub(in crate::shard) fn may_create(
+        &self,
+        context: RequestContext,
+        queue: &str,
+    ) -> Result<(), wire::Error> {
         check_name("queue", queue)?;
         if name::is_dlq(queue) {
             return Err(ErrorCode::QueueNotFound
@@ -33,7 +37,7 @@ impl Shard {
                 ))
                 .detail("queue", queue));
         }
-        check_options(&self.parts, &self.state, &self.parts.config.queue_defaults)?;
+        self.formats(context).check_options(&self.parts.config.queue_defaults)?;
         // Strict mode wants a contract first, and registering it makes the queue.
         match self.parts.policies.mode(queue) {
             SchemaMode::Strict => Err(contract_required(queue)),
@@ -48,12 +52,13 @@ impl Shard {
         name: &str,
         body: Body,
     ) -> Result<(), Fault> {
-        self.push_queue(name.to_owned(), body);
-        self.leader.waiting.push(Reason::Creation, command);
+        let context = RequestContext::of(&command);
+        self.push_queue(context, name.to_owned(), body);
+        self.leader.waiting.push(Reason::Creation, context, command);
         Ok(())
     }
 
-    fn push_queue(&mut self, name: String, mut body: Body) {
+    fn push_queue(&mut self, context: RequestContext, name: String, mut body: Body) {
         let before = u32::try_from(self.leader.waiting.new_queues.len()).expect("a batch is small");
         if self.leader.waiting.new_queues.insert(name) {
             // Each entry names its queue's id, so that a journal that has lost one entry still
@@ -61,12 +66,13 @@ impl Shard {
             if let Body::QueueCreated { queue, .. } = &mut body {
                 queue.0 += before;
             }
-            self.admin().push_change(body);
+            self.audit_log(context).push_change(body);
         }
     }
 
     /// Adds the queue that a waiting command will create to the batch, if there is one.
     pub(in crate::shard) fn create_queue_for(&mut self, command: &Command) {
+        let context = RequestContext::of(command);
         let with_defaults = |name: &str| {
             (
                 name.to_owned(),
@@ -83,7 +89,7 @@ impl Shard {
             Command::Operation(_, operation)
                 if let Operation::QueueCreate(create) = &**operation =>
             {
-                self.admin()
+                self.planner(context)
                     .plan_create(create)
                     .ok()
                     .flatten()
@@ -92,7 +98,7 @@ impl Shard {
             _ => None,
         };
         if let Some((name, body)) = wanted {
-            self.push_queue(name, body);
+            self.push_queue(context, name, body);
         }
     }
 

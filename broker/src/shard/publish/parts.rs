@@ -17,8 +17,9 @@ use sha2::{Digest, Sha256};
 use super::given_id;
 use super::ties::invalid;
 use crate::shard::command::PublishCommand;
+use crate::shard::context::RequestContext;
 use crate::shard::lookup::group_of;
-use crate::shard::{Parts, Shard, format};
+use crate::shard::{Parts, Shard};
 
 /// Ends each refusal of different content.
 const ADVICE: &str = "repeat the set with the same parts in the same order, or cancel its waiting \
@@ -219,10 +220,15 @@ impl Shard {
 
     /// The set of an admitted waiting message. It has no roster if it comes from a dump, or if a
     /// node of the cluster is too old.
-    pub(super) fn new_set(&self, id: MessageId, parts: &wire::Parts) -> Option<Set> {
+    pub(super) fn new_set(
+        &self,
+        context: RequestContext,
+        id: MessageId,
+        parts: &wire::Parts,
+    ) -> Option<Set> {
         let mut set = Set::new(id, parts.count, &parts.group, &parts.ended)?;
         set.has_roster = parts.ended.is_empty()
-            && format::check(&self.parts, &self.state, Format::V0_1_2, "a roster").is_ok();
+            && self.formats(context).check(Format::V0_1_2, "a roster").is_ok();
         set.requires_success = parts.require_success;
         Some(set)
     }

@@ -17,6 +17,7 @@ use crate::metrics::arrival_ms;
 use crate::runtime;
 use crate::shard::command::PublishCommand;
 use crate::shard::connections::reply::ItemReply;
+use crate::shard::context::RequestContext;
 use crate::shard::{Parts, Shard};
 
 /// How long the shard evaluates rules for publishes in each [`PERIOD`]. Further publishes must be
@@ -88,6 +89,7 @@ impl Shard {
     #[cold]
     pub(super) fn is_repeat(
         &self,
+        context: RequestContext,
         pending: &Pending,
         queue: QueueId,
         item: &PublishItem,
@@ -96,7 +98,7 @@ impl Shard {
     ) -> bool {
         error.details.contains_key("rule")
             && self
-                .admit(pending, queue, item, now)
+                .admit(context, pending, queue, item, now)
                 .is_ok_and(|admission| !matches!(admission, Admission::New))
     }
 

@@ -10,21 +10,22 @@ use qwerq_contracts::registry::Side;
 use qwerq_core::entry::{ItemHead, Origin};
 use qwerq_core::options::SchemaMode;
 use qwerq_core::schedule::{Run, Template};
-use qwerq_core::{Priority, Queue, Rejection, State};
+use qwerq_core::{Priority, Queue, Rejection};
 use qwerq_proto::wire::{self, PublishItem};
 use qwerq_proto::{ErrorCode, size};
 
+use super::lane::{check_lane, give_lane};
+use super::{check_item, content, message_size, new_message, priority_of, properties};
 use crate::limits::{HEADERS_MAX, SCHEDULE_MESSAGE_BYTES_MAX};
 use crate::metrics::{Outcome, now_ms};
 use crate::policies::contract_required;
-use crate::shard::commit::log::MovedMessage;
+use crate::replay::MovedMessage;
 use crate::shard::connections::reply;
+use crate::shard::context::RequestContext;
+use crate::shard::format::FormatGate;
 use crate::shard::{Parts, Shard};
 use crate::store::Write;
 use crate::timestamp;
-
-use super::lane::{check_lane, give_lane};
-use super::{check_item, content, message_size, new_message, priority_of, properties};
 
 /// The time that the message is for.
 const SCHEDULED_FOR: &str = "qwerq-scheduled-for";
@@ -95,11 +96,11 @@ pub(in crate::shard) fn size_of_run(item: &PublishItem) -> u64 {
 /// Checks that a queue takes a schedule's message whenever it has room.
 pub(in crate::shard) fn check_message(
     parts: &Parts,
-    state: &State,
+    formats: FormatGate<'_>,
     queue: &Queue,
     message: &Template,
 ) -> Result<(), wire::Error> {
-    let Accepted { item, .. } = accepted(parts, state, queue, message)?;
+    let Accepted { item, .. } = accepted(parts, formats, queue, message)?;
     let (size, max) = (size_of_run(&item), queue.options.max_message_bytes);
     match size > u64::from(max) {
         true => Err(reply::refusal(&Rejection::MessageTooLarge {
@@ -123,7 +124,7 @@ pub(in crate::shard) struct Accepted {
 
 fn accepted(
     parts: &Parts,
-    state: &State,
+    formats: FormatGate<'_>,
     queue: &Queue,
     message: &Template,
 ) -> Result<Accepted, wire::Error> {
@@ -147,7 +148,7 @@ fn accepted(
             None => (0, None),
         };
     give_lane(parts, queue, version, &item.payload, &mut item.lane)?;
-    check_lane(parts, state, queue, &item.lane, message.priority)?;
+    check_lane(formats, queue, &item.lane, message.priority)?;
     Ok(Accepted { item, version, warning })
 }
 
@@ -158,15 +159,19 @@ impl Shard {
         self.check_space()?;
         let queue = self.state.queue(run.key.0).expect("a schedule has its queue");
         let schedule = self.state.schedules().get(&run.key).expect("the caller has just found it");
-        let Accepted { mut item, version, warning } =
-            accepted(&self.parts, &self.state, queue, &schedule.definition.message)?;
+        let Accepted { mut item, version, warning } = accepted(
+            &self.parts,
+            self.formats(RequestContext::BROKER),
+            queue,
+            &schedule.definition.message,
+        )?;
         let header = |name: &str, value| wire::Header { name: name.to_owned(), value };
         item.headers.push(header(SCHEDULED_FOR, timestamp::format_ms(run.time)));
         item.headers.extend((run.missed > 0).then(|| header(MISSED, run.missed.to_string())));
         let (now, message) = (self.clock.now(), new_message(&item, message_size(&item)));
         queue
             .admit(&self.leader.pending, now, &message)
-            .map_err(|rejection| self.refused(queue, now, &rejection))?;
+            .map_err(|rejection| self.view().refused(queue, now, &rejection))?;
         Ok(Accepted { item, version, warning })
     }
 

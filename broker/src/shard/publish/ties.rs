@@ -20,7 +20,8 @@ use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, UNIQUE_KEY_BYTES_MAX, excerpt,
 
 use super::check_id;
 use super::parts::duplicate_id;
-use crate::shard::{Shard, format};
+use crate::shard::Shard;
+use crate::shard::context::RequestContext;
 
 /// The headers of a message that has waited for parts. They stay with it through a dead letter and
 /// a redrive.
@@ -161,6 +162,7 @@ impl Shard {
     #[cold]
     pub(super) fn admit_tied(
         &self,
+        context: RequestContext,
         pending: &Pending,
         queue: &Queue,
         item: &PublishItem,
@@ -203,14 +205,12 @@ impl Shard {
                 (None, None) => plain,
             };
         }
-        format::check(
-            &self.parts,
-            &self.state,
+        self.formats(context).check(
             Format::V0_1_1,
             if item.max_delay_ms.is_some() { "a max_delay" } else { "a set of parts" },
         )?;
         if item.parts.as_ref().is_some_and(|parts| parts.require_success) {
-            format::check(&self.parts, &self.state, Format::V0_1_2, "a set that requires success")?;
+            self.formats(context).check(Format::V0_1_2, "a set that requires success")?;
         }
         match &item.part {
             Some(part) => self.admit_part(pending, queue, item, part, now, plain),
@@ -222,6 +222,7 @@ impl Shard {
     #[inline]
     pub(super) fn tied(
         &self,
+        context: RequestContext,
         pending: &Pending,
         queue: &Queue,
         item: &PublishItem,
@@ -229,12 +230,13 @@ impl Shard {
         id: MessageId,
     ) -> Option<Box<Tied>> {
         (are_used(item) || !item.delay_key.is_empty())
-            .then(|| self.tie(pending, queue, item, now, id))
+            .then(|| self.tie(context, pending, queue, item, now, id))
     }
 
     #[cold]
     fn tie(
         &self,
+        context: RequestContext,
         pending: &Pending,
         queue: &Queue,
         item: &PublishItem,
@@ -243,7 +245,7 @@ impl Shard {
     ) -> Box<Tied> {
         let holder = queue.tied_holder(pending, now, &item.delay_key);
         let (due, latest) = holder.limit(now, self.wanted_due(queue, item, now), item.max_delay_ms);
-        let set = item.parts.as_ref().and_then(|parts| self.new_set(id, parts));
+        let set = item.parts.as_ref().and_then(|parts| self.new_set(context, id, parts));
         let part =
             item.part.as_ref().and_then(|part| self.new_part(pending, queue, item, part, now, id));
         // Only a delayed message becomes a dead letter by its parts, so one that is past its

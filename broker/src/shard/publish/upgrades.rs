@@ -16,9 +16,10 @@ use qwerq_proto::wire::PublishItem;
 use super::ties::UniqueItem;
 use super::{priority_of, times};
 use crate::limits::BATCH_ITEM_BYTES;
-use crate::shard::commit::log::MovedMessage;
+use crate::replay::MovedMessage;
 use crate::shard::connections::reply::ItemReply;
-use crate::shard::{Fault, Shard, format};
+use crate::shard::context::RequestContext;
+use crate::shard::{Fault, Shard};
 
 /// A message that expires within this time is upgraded before the shard goes on, so that it cannot
 /// expire while the batch is written.
@@ -50,6 +51,7 @@ impl Shard {
     #[cold]
     pub(super) fn upgrade_originals(
         &mut self,
+        context: RequestContext,
         queue: QueueId,
         items: &[PublishItem],
         replies: &mut [ItemReply],
@@ -95,8 +97,7 @@ impl Shard {
         }
 
         // Older nodes of a cluster cannot change an expiry in place.
-        let in_place =
-            format::check(&self.parts, &self.state, Format::V0_1_2, "a later expiry").is_ok();
+        let in_place = self.formats(context).check(Format::V0_1_2, "a later expiry").is_ok();
         // No delivery may come between the look at a message and its move.
         let is_exclusive = is_urgent || !in_place;
         if is_exclusive {

@@ -6,7 +6,6 @@
 //! frees disk space.
 
 pub(super) mod eviction;
-mod read;
 
 use std::ops::Range;
 
@@ -16,13 +15,11 @@ use qwerq_core::entry::{Endings, ItemHead, MESSAGES_PER_ENTRY_MAX};
 use qwerq_core::record::{Failure, Outcome, Record};
 use qwerq_core::{GroupId, Millis, Properties, Proposal, Queue, QueueId, Seq};
 
-use crate::limits::{BATCH_ITEM_BYTES, MOVED_BYTES};
-use crate::store::Write;
-
-use super::dead_letters::truncated;
 use super::find_field::complete_record;
 use super::{Fault, Shard};
-pub(super) use read::tracked;
+use crate::dead_letter::truncated;
+use crate::limits::{BATCH_ITEM_BYTES, MOVED_BYTES};
+use crate::store::Write;
 
 /// What a record says of a message that has expired.
 const EXPIRED: &str = "its time to live has passed";
@@ -249,8 +246,7 @@ impl Shard {
         let group = group.and_then(|group| queue.groups().get(&group));
         let key = group.map(|group| GroupKey { queue: id, group: group.id });
         let holding = key.and_then(|key| self.leader.dispatch.holding(key, seq));
-        let failed =
-            key.map(|key| self.leader.admin.failed_attempts.of(key, seq)).unwrap_or_default();
+        let failed = key.map(|key| self.leader.failed_attempts.of(key, seq)).unwrap_or_default();
         let ended_before = || {
             group.and_then(|group| group.attempts().get(&seq)).map_or(0, |attempt| attempt.ended)
         };
@@ -261,7 +257,7 @@ impl Shard {
             ended_at: self.clock.wall_at(now),
             delivered_at: holding.map_or(0, |holding| self.clock.wall_at(holding.since)),
             consumer: match &holding {
-                Some(holding) => self.leader.admin.holder_name(&self.sessions, holding),
+                Some(holding) => self.leader.holders.holder_name(&self.sessions, holding),
                 None => failed.last().map_or("", |last| last.consumer.as_str()),
             },
             attempts: holding.map_or_else(ended_before, |holding| holding.attempt).max(attempts),

@@ -17,20 +17,21 @@ use std::time::Instant;
 use bytes::Bytes;
 use qwerq_core::{Body, Dispatch, Entry, SessionId};
 
+use super::Shard;
+use super::command::Command;
+use super::commit::log::{Committed, Logged};
+use super::context::RequestContext;
+use super::fault::Fault;
+use super::leader::Leader;
+use super::timers::Stage;
+use crate::clock::Clock;
 use crate::cluster::turn::Turn;
 use crate::cluster::{CommittedEntry, Interruption, Leadership, LeadershipChange, Link};
 use crate::journal::{Appended, Position};
 use crate::limits::LEADER_HEARTBEAT;
+use crate::replay::apply::apply_entry;
 use crate::runtime;
 use crate::store::Location;
-
-use super::clock::Clock;
-use super::command::Command;
-use super::commit::log::{Committed, Logged};
-use super::fault::Fault;
-use super::leader::Leader;
-use super::timers::Stage;
-use super::{Shard, apply_entry};
 use bootstrap::not_leader;
 use observers::{Observers, redirect};
 
@@ -275,7 +276,7 @@ impl Shard {
             apply_entry(&mut self.state, &mut self.payloads.locations, now, body, locate);
         }
         if !tokens.is_empty() {
-            self.admin().follow_tokens(&tokens);
+            self.admin(RequestContext::BROKER).follow_tokens(&tokens);
         }
         let in_cluster = self.in_cluster.as_ref().expect("only a shard of a cluster comes here");
         match in_cluster.leadership.applied(turn.serial, in_cluster.link.leads()) {
@@ -289,7 +290,7 @@ impl Shard {
         self.clock = Clock::after(&self.state);
         self.parts.registry.clear();
         self.parts.policies.clear();
-        self.admin().restore_contracts()?;
+        self.planner(RequestContext::BROKER).restore_contracts()?;
         self.leader.begin(
             &self.state,
             Dispatch::beginning_at(&self.state, runtime::random(), self.clock.now()),

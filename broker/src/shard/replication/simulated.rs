@@ -7,18 +7,20 @@ use std::time::Duration;
 
 use qwerq_core::State;
 
+use super::InCluster;
 use crate::cluster::Link;
 use crate::files::DiskFile;
 use crate::journal::Reader;
 use crate::limits::GENERATION_BYTES;
-use crate::store::{Checkpoint, Checkpointed, Checkpointer, Store, StoreError};
-
-use super::InCluster;
+use crate::replay::checkpoint::JournalPayloads;
+use crate::replay::load;
+use crate::replay::locations::Locations;
 use crate::shard::commit::log::Log;
-use crate::shard::start::{Data, load};
-use crate::shard::storage::checkpoint::{Checkpoints, JournalPayloads};
-use crate::shard::storage::payloads::{Locations, Payloads};
+use crate::shard::start::Data;
+use crate::shard::storage::checkpoint::Checkpoints;
+use crate::shard::storage::payloads::Payloads;
 use crate::shard::{Command, Ended, Fault, Parts, Shard};
+use crate::store::{Checkpoint, Checkpointed, Checkpointer, Store, StoreError};
 
 /// What a member's shard is made from.
 pub(crate) struct Member {

@@ -5,12 +5,9 @@
 //! are. `publish/scheduled.rs` makes the message. This module does not know requests: read on in
 //! `admin/schedules/manage.rs` for those.
 
-pub(super) mod calendar;
-pub(super) mod expression;
 mod overdue;
 #[cfg(test)]
 mod tests;
-pub(super) mod zone;
 
 use std::time::Duration;
 
@@ -18,12 +15,11 @@ use qwerq_core::Millis;
 use qwerq_core::schedule::{Key, Run};
 use qwerq_proto::{Excerpt, wire};
 
+use super::Shard;
+use crate::calendar::Calendar;
 use crate::limits::{MOVED_BYTES, SCHEDULED_BYTES_MAX};
 use crate::metrics::Outcome;
 use crate::runtime;
-
-use super::Shard;
-use calendar::Calendar;
 
 pub(super) use overdue::{overdue_schedule, schedules_ahead};
 
@@ -33,14 +29,6 @@ const RUNS_PER_TURN: usize = 256;
 
 /// How long one turn works on schedules.
 const TURN_TIME: Duration = Duration::from_millis(10);
-
-/// The times of a schedule, for those who have no shard. `None`: this machine cannot read its
-/// expression or its zone.
-pub(crate) fn times_of(
-    schedule: &qwerq_core::schedule::Schedule,
-) -> Option<impl qwerq_core::schedule::Times + use<>> {
-    Calendar::of(&schedule.definition, schedule.start).ok()
-}
 
 impl Shard {
     /// The logical time at which a schedule needs a turn.

@@ -4,7 +4,7 @@
 use qwerq_core::schedule::{Agenda, Key, Schedule, Times};
 use qwerq_core::{Millis, QueueId, State};
 
-use super::calendar::Calendar;
+use crate::calendar::Calendar;
 
 /// The most waiting schedules of a queue whose times are computed.
 const LOOKED_AT_MAX: usize = 10;

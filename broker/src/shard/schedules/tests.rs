@@ -9,12 +9,13 @@ use qwerq_core::schedule::{Change, Definition, Missed, Template, Times, Timing};
 use qwerq_core::{Body, Millis, Priority};
 use qwerq_proto::{Opcode, wire};
 
-use super::calendar::Calendar;
-use super::expression::Expression;
-use super::{RUNS_PER_TURN, zone};
+use super::RUNS_PER_TURN;
+use crate::calendar::expression::Expression;
+use crate::calendar::{Calendar, zone};
 use crate::limits::{SCHEDULE_MESSAGE_BYTES_MAX, SCHEDULES_BYTES_MAX, SCHEDULES_MAX};
 use crate::session::Operation;
 use crate::shard::Command;
+use crate::shard::context::RequestContext;
 use crate::shard::tests::{CLIENT, Stepped};
 use crate::timestamp::parse_ms;
 
@@ -361,7 +362,7 @@ fn with_schedules(
     ago: Millis,
 ) -> Stepped {
     let mut stepped = Stepped::start(data);
-    let queue = stepped.shard.admin().create_queue("jobs").unwrap();
+    let queue = stepped.shard.committer(RequestContext::BROKER).create_queue("jobs").unwrap();
     let change = Change::create(definition.clone(), stepped.shard.clock.wall() - ago);
     for number in 0..count {
         let key = (queue, Arc::from(number.to_string()));

@@ -4,9 +4,9 @@
 use bytes::Bytes;
 use qwerq_core::{Body, Entry};
 
-use super::CLUSTER_KINDS;
 use crate::cluster::turn::Turn;
 use crate::journal::{LastShutdown, TornTail};
+use crate::replay::CLUSTER_KINDS;
 
 /// Tells the log how the journal ended.
 pub(super) fn report(ending: &LastShutdown) {

@@ -4,32 +4,16 @@
 
 mod last_run;
 
-use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU8;
 use std::sync::mpsc::{Receiver, Sender};
 
-use qwerq_core::{Body, Dispatch, Entry, MessageIds, State};
-
-use crate::calls::Calls;
-use crate::cluster::{self, AppliedState, Cluster, HardState, Link, MemberError, Node, Opened};
-use crate::config::{Config, Durability};
-use crate::files::{DiskFiles, Reserve};
-use crate::journal::{self, Journal, JournalError, Record, ReplayError};
-use crate::limits::GENERATION_BYTES;
-use crate::metrics::Metrics;
-use crate::policies::Policies;
-use crate::runtime;
-use crate::store::{self, Applied, Checkpointer, Location, Store, StoreError, StoreOptions};
-use crate::system::remote_file_system;
-use crate::token::Tokens;
-use crate::traces::Tracer;
 use qwerq_contracts::registry::Registry;
+use qwerq_core::{Body, Dispatch, MessageIds, State};
 
-use super::clock::Clock;
 use super::command::Command;
 use super::commit::log::Log;
 use super::connections::sessions::Sessions;
+use super::context::RequestContext;
 use super::fault::Fault;
 use super::history::Recorder;
 use super::leader::Leader;
@@ -38,16 +22,28 @@ use super::monitoring::latencies::Latencies;
 use super::monitoring::traces::Traces;
 use super::replication::InCluster;
 use super::replication::bootstrap::Bootstrap;
-use super::storage::checkpoint::{
-    Checkpoints, JournalPayloads, Syncs, checkpoint_of, generation_bytes_max,
-};
+use super::storage::checkpoint::{Checkpoints, Syncs, generation_bytes_max};
 use super::storage::free_space::FreeSpace;
-use super::storage::payloads::{Locations, Payloads};
-use super::storage::token_mark::TokenMark;
-use super::{Ended, Shard, apply_entry};
-
-/// Kinds of records from here on are a cluster's.
-pub(crate) const CLUSTER_KINDS: u8 = 64;
+use super::storage::payloads::Payloads;
+use super::{Ended, Shard};
+use crate::calls::Calls;
+use crate::clock::Clock;
+use crate::cluster::{self, AppliedState, Cluster, HardState, Link, MemberError, Node, Opened};
+use crate::config::{Config, Durability};
+use crate::files::{DiskFiles, Reserve};
+use crate::journal::{self, Journal, JournalError};
+use crate::limits::GENERATION_BYTES;
+use crate::metrics::Metrics;
+use crate::policies::Policies;
+use crate::replay::checkpoint::{JournalPayloads, checkpoint_of};
+use crate::replay::locations::Locations;
+use crate::replay::{load, refuse_lone_journal, replay};
+use crate::runtime;
+use crate::store::{self, Applied, Checkpointer, Store, StoreError, StoreOptions};
+use crate::system::remote_file_system;
+use crate::token::Tokens;
+use crate::token_mark::TokenMark;
+use crate::traces::Tracer;
 
 /// Why a shard does not start.
 #[derive(Debug, thiserror::Error)]
@@ -90,9 +86,6 @@ pub(crate) struct Parts {
     /// The channel on which background threads send their results to the shard.
     pub(crate) back: Sender<Command>,
     pub(crate) reserve: Arc<Reserve>,
-    /// The newest format that the command which is being carried out has asked for, see
-    /// `format.rs`.
-    pub(crate) checked_format: Arc<AtomicU8>,
     /// The node of a cluster that this shard is to be, and the handle of the cluster.
     pub(crate) node: Option<Arc<Node>>,
     pub(crate) cluster: Option<Cluster>,
@@ -181,7 +174,7 @@ impl Shard {
     fn start_alone(parts: Parts, commands: Receiver<Command>) -> Result<Shard, StartError> {
         let found = open(&parts, OpenAs::Alone)?;
         let mut shard = Shard::with(parts, commands, found, None)?;
-        shard.admin().restore_contracts()?;
+        shard.planner(RequestContext::BROKER).restore_contracts()?;
         let epoch = shard.state.epoch() + 1;
         shard.log.push(shard.clock.now(), Body::Epoch { epoch });
         shard.log.push(shard.clock.now(), Body::ClientsWatched);
@@ -291,40 +284,6 @@ impl Shard {
             parts,
         })
     }
-}
-
-/// A broker makes its store before its journal. A store that is gone must not be replaced by an
-/// empty one.
-pub(crate) fn refuse_lone_journal(data_dir: &Path) -> Result<(), StoreError> {
-    let path = data_dir.join("store").join(store::FILE);
-    if journal::has_segments(&data_dir.join("journal")) && store::has_nothing(&path) {
-        Err(StoreError::Gone { path })
-    } else {
-        Ok(())
-    }
-}
-
-/// The state as of the last checkpoint.
-pub(crate) fn load(store: &Store) -> Result<State, StoreError> {
-    let mut state = State::default();
-    store.load(
-        |key, value| if cluster::is_cluster_row(key) { Ok(()) } else { state.load(key, value) },
-    )?;
-    state.loaded();
-    Ok(state)
-}
-
-/// Applies a record of a lone broker's journal.
-pub(crate) fn replay(
-    state: &mut State,
-    locations: &mut Locations,
-    record: &Record<'_>,
-) -> Result<(), ReplayError> {
-    let entry = Entry::decode(record.kind, record.payload)?;
-    apply_entry(state, locations, entry.now, entry.body, |range| {
-        Location::within(record.position, record.payload, range)
-    });
-    Ok(())
 }
 
 /// Opens store and journal. What a cluster's journal holds above the checkpoint is left to Raft.

@@ -155,7 +155,7 @@ impl Shard {
 
     fn begin_backup(&mut self, requester: Requester) -> Result<(), Fault> {
         // The record also gives the checkpoint something to write.
-        self.admin().record_backup_begin()?;
+        self.record_backup_begin(requester.into())?;
         self.checkpoints.is_wanted = true;
         self.leader.backups.running = Some(Running {
             session: requester.session,
@@ -172,7 +172,7 @@ impl Shard {
 
     fn end_backup(&mut self, requester: Requester, bytes: u64) -> Result<(), Fault> {
         self.leader.backups.running = None;
-        self.admin().record_backup_end(bytes)?;
+        self.record_backup_end(requester.into(), bytes)?;
         self.leader.replies.push(reply::frame(
             requester,
             Opcode::BackupPart,

@@ -8,25 +8,19 @@
 
 use std::time::{Duration, Instant};
 
-use qwerq_core::{QueueId, State};
-
 use crate::config::Durability;
-use crate::files::{DiskFiles, Files};
-use crate::journal::{self, Applied, Journal, Synced, Syncer};
+use crate::journal::{Journal, Synced, Syncer};
 use crate::limits::{
     GENERATION_BYTES, GENERATION_BYTES_MAX, GENERATION_DELAYED, GENERATION_MESSAGES,
     LITTLE_BYTES_MAX,
 };
+use crate::replay::checkpoint::checkpoint_of;
 use crate::runtime;
 use crate::session::PublishPermit;
-use crate::store::{
-    self, Capacity, Checkpoint, Checkpointed, Checkpointer, RemovedRange, Shortage, Write,
-};
-
-use super::payloads::{Locations, store_space};
 use crate::shard::command::Command;
 use crate::shard::waiting::Reason;
 use crate::shard::{Fault, Shard};
+use crate::store::{Capacity, Checkpoint, Checkpointed, Checkpointer, Shortage, Write};
 
 /// The age at which a generation ends although it is not full.
 pub(in crate::shard) const GENERATION_AGE: Duration = Duration::from_secs(10);
@@ -358,40 +352,6 @@ impl Shard {
         spawned
             .map(drop)
             .map_err(|source| Fault::Io { action: format!("starting the thread `{name}`"), source })
-    }
-}
-
-/// What has changed since the last checkpoint, up to the record `applied`. It copies all messages
-/// into the store.
-pub(crate) fn checkpoint_of(
-    state: &mut State,
-    locations: &mut Locations,
-    applied: Applied,
-) -> Checkpoint {
-    let changes = state.take_changes();
-    let run = |(queue, space, numbers): (QueueId, _, _)| RemovedRange {
-        queue: queue.0,
-        space: store_space(space),
-        numbers,
-    };
-    Checkpoint {
-        rows: changes.rows,
-        messages: locations.freeze(),
-        removed: changes.removed.into_iter().map(run).collect(),
-        dropped_queues: changes.dropped.into_iter().map(|queue| queue.0).collect(),
-        applied,
-        open_segment: None,
-    }
-}
-
-/// The journal as the store reads payloads from it.
-pub(crate) struct JournalPayloads(pub(crate) journal::Reader<<DiskFiles as Files>::File>);
-
-impl store::Payloads for JournalPayloads {
-    fn read(&self, location: store::Location, out: &mut Vec<u8>) -> std::io::Result<()> {
-        out.resize(location.len as usize, 0);
-        let position = journal::Position { segment: location.segment, offset: location.offset };
-        self.0.read_into(position, out).map_err(std::io::Error::other)
     }
 }
 

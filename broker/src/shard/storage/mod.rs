@@ -12,4 +12,3 @@ pub(super) mod free_space;
 pub(super) mod payloads;
 pub(super) mod prefetch;
 mod tail;
-pub(super) mod token_mark;

@@ -3,23 +3,21 @@
 //! flipped bit is corrected. A message with worse damage is noted, and the caller goes on without
 //! it; `dead_letters/damage.rs` then makes it a dead letter.
 
-use std::collections::VecDeque;
-use std::ops::Range;
 use std::sync::mpsc::Sender;
 
 use qwerq_core::{Millis, Queue, QueueId, Seq, Space};
-use rustc_hash::FxHashMap;
 
-use crate::files::{DiskFiles, Files};
-use crate::journal::{Appended, Applied, JournalError, Position, Reader};
-use crate::store::{Location, MessageKey, MessageRange, MessageReader, StoreError, StoreReader};
-
-use super::checkpoint::JournalPayloads;
 use super::prefetch::{Prefetch, Prefetched};
 use super::tail::Tail;
+use crate::files::{DiskFiles, Files};
+use crate::journal::{Appended, Applied, JournalError, Position, Reader};
+use crate::replay::checkpoint::JournalPayloads;
+use crate::replay::damage::Damage;
+use crate::replay::locations::{Locations, store_space};
 use crate::shard::command::Command;
-use crate::shard::dead_letters::damage::{Damage, Damages};
+use crate::shard::dead_letters::damage::Damages;
 use crate::shard::fault::Fault;
+use crate::store::{MessageKey, MessageReader, StoreError, StoreReader};
 
 /// Finds the stored form of messages.
 pub(in crate::shard) struct Payloads {
@@ -32,145 +30,6 @@ pub(in crate::shard) struct Payloads {
     are_scattered: bool,
     /// Damaged messages, until the next commit makes them dead letters.
     pub(in crate::shard) damages: Damages,
-}
-
-/// Where messages are that are not in the store yet.
-#[derive(Default)]
-pub(crate) struct Locations {
-    /// Messages of the running generation.
-    fresh: FxHashMap<(QueueId, Space), Positions>,
-    /// Messages of the generation that a checkpoint is writing.
-    frozen: FxHashMap<(QueueId, Space), Positions>,
-}
-
-/// The store's name for a [`Space`].
-pub(super) fn store_space(space: Space) -> u8 {
-    match space {
-        Space::Live => MessageKey::LIVE,
-        Space::Delayed => MessageKey::DELAYED,
-    }
-}
-
-/// Positions of consecutive messages of a queue; a length of 0 marks one that is gone.
-#[derive(Clone, Default)]
-struct Positions {
-    first: Seq,
-    locations: VecDeque<Location>,
-}
-
-impl Positions {
-    fn index(&self, seq: Seq) -> Option<usize> {
-        usize::try_from(seq.checked_sub(self.first)?)
-            .ok()
-            .filter(|index| *index < self.locations.len())
-    }
-
-    fn get(&self, seq: Seq) -> Option<Location> {
-        self.locations.get(self.index(seq)?).copied().filter(|location| location.len > 0)
-    }
-
-    fn remove(&mut self, range: Range<Seq>) {
-        let end = range.end.min(self.first + self.locations.len() as u64);
-        for seq in range.start.max(self.first)..end {
-            if let Some(index) = self.index(seq) {
-                self.locations[index].len = 0;
-            }
-        }
-        while self.locations.front().is_some_and(|location| location.len == 0) {
-            self.locations.pop_front();
-            self.first += 1;
-        }
-    }
-}
-
-impl Locations {
-    fn get(&self, at: (QueueId, Space), number: u64) -> Option<Location> {
-        let find = |generation: &FxHashMap<(QueueId, Space), Positions>| {
-            generation.get(&at).and_then(|positions| positions.get(number))
-        };
-        find(&self.fresh).or_else(|| find(&self.frozen))
-    }
-
-    /// All messages that are not in the store yet, by queue, numbering and number.
-    pub(crate) fn all(&self) -> impl Iterator<Item = ((QueueId, Space), u64, Location)> {
-        let numbered = |(at, positions): (&(QueueId, Space), &Positions)| {
-            let (at, first, locations) = (*at, positions.first, positions.locations.clone());
-            (first..).zip(locations).map(move |(number, location)| (at, number, location))
-        };
-        self.fresh.iter().flat_map(numbered).filter(|(_, _, location)| location.len > 0)
-    }
-
-    /// Whether a message is not in the store yet.
-    pub(crate) fn has(&self, at: (QueueId, Space), number: u64) -> bool {
-        self.get(at, number).is_some()
-    }
-
-    /// Records where new messages of a queue are; `first` follows the last one's number.
-    pub(in crate::shard) fn add(
-        &mut self,
-        at: (QueueId, Space),
-        first: u64,
-        locations: impl Iterator<Item = Location>,
-    ) {
-        let positions = self.fresh.entry(at).or_default();
-        if positions.locations.is_empty() {
-            positions.first = first;
-        }
-        debug_assert_eq!(
-            positions.first + positions.locations.len() as u64,
-            first,
-            "sequences are given without gaps"
-        );
-        positions.locations.extend(locations);
-    }
-
-    /// Forgets messages; those in the store leave with the next checkpoint.
-    pub(in crate::shard) fn remove(&mut self, at: (QueueId, Space), range: Range<u64>) {
-        if let Some(positions) = self.fresh.get_mut(&at) {
-            positions.remove(range);
-        }
-    }
-
-    /// Forgets a queue's messages that are not to be kept.
-    pub(in crate::shard) fn retain(&mut self, at: (QueueId, Space), keep: impl Fn(u64) -> bool) {
-        if let Some(positions) = self.fresh.get_mut(&at) {
-            let gone: Vec<_> = (positions.first..)
-                .take(positions.locations.len())
-                .filter(|seq| !keep(*seq))
-                .collect();
-            gone.into_iter().for_each(|seq| positions.remove(seq..seq + 1));
-        }
-    }
-
-    /// Forgets a queue.
-    pub(crate) fn drop_queue(&mut self, queue: QueueId) {
-        for space in [Space::Live, Space::Delayed] {
-            self.fresh.remove(&(queue, space));
-            self.frozen.remove(&(queue, space));
-        }
-    }
-
-    /// Ends the generation: what a checkpoint must write.
-    pub(crate) fn freeze(&mut self) -> Vec<MessageRange> {
-        debug_assert!(self.frozen.is_empty(), "one checkpoint at a time");
-        self.fresh.retain(|_, positions| !positions.locations.is_empty());
-        self.frozen = std::mem::take(&mut self.fresh);
-        self.frozen.values_mut().for_each(|positions| positions.locations.shrink_to_fit());
-        let run = |((queue, space), positions): (&(QueueId, Space), &Positions)| MessageRange {
-            first: MessageKey {
-                queue: queue.0,
-                space: store_space(*space),
-                number: positions.first,
-            },
-            locations: positions.locations.iter().copied().collect(),
-        };
-        self.frozen.iter().map(run).collect()
-    }
-
-    /// The checkpoint is durable: the frozen generation is in the store.
-    pub(super) fn thaw(&mut self) {
-        self.frozen.clear();
-    }
 }
 
 impl Payloads {

@@ -7,16 +7,15 @@
 
 use std::collections::BTreeSet;
 
+use qwerq_contracts::compatibility::{
+    Candidate, Reader, Verdict, describe, is_break, is_stricter_rule,
+};
 use qwerq_core::Queue;
 use qwerq_core::options::{Against, Level, Rules};
 use qwerq_proto::{ErrorCode, Excerpt, printable, wire};
 
-use qwerq_contracts::compatibility::{
-    Candidate, Reader, Verdict, describe, is_break, is_stricter_rule,
-};
-
-use crate::shard::admin::Admin;
-use crate::shard::admin::clients::seen::ClientName;
+use crate::shard::admin::Planner;
+use crate::shard::clients::seen::ClientName;
 use crate::shard::command::{Check, Protected};
 
 /// Breaks that a refusal spells out at most; `contract check --json` lists the rest.
@@ -58,7 +57,7 @@ impl Checked {
     }
 }
 
-impl Admin<'_> {
+impl Planner<'_> {
     /// Checks a candidate, which is the version `known` if it is registered already, against what
     /// the queue's rule names. `rules` is the option that the queue has afterwards.
     pub(in crate::shard::admin) fn check(
@@ -69,7 +68,7 @@ impl Admin<'_> {
         rules: Rules,
         check: &Check,
     ) -> Progress {
-        let now = self.clock().now();
+        let now = self.view.clock.now();
         let versions = versions_that_count(queue, known);
         if versions.is_empty() {
             return Progress::Done(Checked::default());
@@ -94,7 +93,7 @@ impl Admin<'_> {
         let by_rule = findings.iter().any(is_break);
         let broken = readers.check(verdict, queue, &mut findings, now);
         let checked = Checked { findings, refused: by_rule, broken, ..Checked::default() };
-        let mut checked = match (protected, self.why_unknown(now)) {
+        let mut checked = match (protected, self.view.why_unknown(now)) {
             (Protected::Everybody, _) => checked,
             (Protected::KnownClients, Some(reason)) => {
                 Checked { untrusted_because: reason, ..checked }
@@ -125,7 +124,7 @@ impl Admin<'_> {
             message_type: record.message_type.clone(),
             reply_type: record.reply_type.clone(),
             result_type: record.result_type.clone(),
-            files: self.schema_files(record),
+            files: self.view.schema_files(record),
         }
     }
 }

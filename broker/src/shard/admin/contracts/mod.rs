@@ -1,6 +1,7 @@
 //! Contracts: register, activate, retire and delete versions, and check that they are compatible.
 
 pub(in crate::shard) mod compatibility;
+pub(in crate::shard) mod impact;
 pub(super) mod register;
 pub(super) mod value_rules;
 pub(super) mod versions;

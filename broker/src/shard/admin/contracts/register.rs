@@ -4,26 +4,24 @@
 //! `versions.rs` activates, retires and deletes versions. `compatibility.rs` checks compatibility.
 
 use bytes::Bytes;
+use qwerq_contracts::{Answer, Contract, Fingerprint, SchemaError, StoredFiles};
 use qwerq_core::options::Mode;
 use qwerq_core::{Body, Format, Queue, QueueId, QueueOptions, SchemaRecord};
 use qwerq_proto::{ErrorCode, wire};
+use rustc_hash::FxHashMap;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::oneshot;
-
-use qwerq_contracts::{Answer, Contract, Fingerprint, SchemaError, StoredFiles, descriptor_set};
-use rustc_hash::FxHashMap;
-
-use crate::session::Requester;
-use crate::shard::format::{self, check_options};
-use crate::shard::lookup::{check_new_queue, queue_of};
 
 use super::compatibility::{Progress, refusal};
 use super::value_rules::{check_sense, with_rules};
 use crate::shard::Fault;
-use crate::shard::admin::Admin;
+use crate::shard::admin::Planner;
+use crate::shard::admin::committer::Committer;
 use crate::shard::admin::queues::field_options::{check_keeps_fields, fields_lost_by};
 use crate::shard::command::{Compare, RegisterCommand};
 use crate::shard::connections::reply::{Handled, NoReply};
+use crate::shard::inspect::contracts::version_on_wire;
+use crate::shard::lookup::check_new_queue;
 
 /// Asks the connection to compare versions. The command comes back with the verdict, unless the
 /// connection is gone.
@@ -35,7 +33,7 @@ pub(super) fn compare_first<T>(
     Err(NoReply::Deferred)
 }
 
-impl Admin<'_> {
+impl Committer<'_> {
     pub(in crate::shard) fn schema_register(
         &mut self,
         mut command: RegisterCommand,
@@ -58,15 +56,15 @@ impl Admin<'_> {
         if is_new {
             check_new_queue(&command.queue)?;
         }
-        check_options(self.parts(), self.state(), &options)?;
+        self.formats().check_options(&options)?;
         if command.contract.result_type().is_some() {
-            format::check(self.parts(), self.state(), Format::V0_1_1, "a result type")?;
+            self.formats().check(Format::V0_1_1, "a result type")?;
         }
         check_sense(&command.queue, &command.contract, rules)?;
         let notes = Vec::from_iter(lost_results(&command.queue, &command.contract, &options));
         if is_new && command.dry_run {
             return Ok(with_rules(
-                wire::SchemaResponse { notes, ..self.first_version(command) },
+                wire::SchemaResponse { notes, ..self.planner().first_version(command) },
                 &command.contract,
                 rules,
             ));
@@ -78,7 +76,7 @@ impl Admin<'_> {
         let id = queue.id;
         let (message_type, fingerprint) =
             (command.contract.message_type(), command.contract.fingerprint());
-        let without_effect = self.check_predefined(queue, &command.contract, rules)?;
+        let without_effect = self.planner().check_predefined(queue, &command.contract, rules)?;
         let keeps_text = without_effect.is_some();
         let known = queue
             .schemas()
@@ -87,22 +85,24 @@ impl Admin<'_> {
         // `force` does not pass these. A dry run without it lists them as findings.
         if !command.dry_run || command.force {
             check_keeps_fields(queue, &command.contract)?;
-            self.check_dead_letter_contracts(queue, message_type, fingerprint)?;
-            self.check_accepts_schedules(queue, &command.contract, rules)?;
-            self.check_keeps_filters(
+            self.planner().check_dead_letter_contracts(queue, message_type, fingerprint)?;
+            self.planner().check_accepts_schedules(queue, &command.contract, rules)?;
+            self.planner().check_keeps_filters(
                 queue,
                 &command.contract,
                 &command.check.filters,
                 command.force,
             )?;
         }
-        let checked = match self.check(queue, known, command.protected, rules, &command.check) {
-            Progress::Done(checked) => checked,
-            Progress::Compare(bases, readers) => {
-                return compare_first(wanted, Compare { candidate: None, bases, readers });
-            }
-        };
-        let clients = self.clients_hit(queue, &checked, command.protected, self.clock().now());
+        let checked =
+            match self.planner().check(queue, known, command.protected, rules, &command.check) {
+                Progress::Done(checked) => checked,
+                Progress::Compare(bases, readers) => {
+                    return compare_first(wanted, Compare { candidate: None, bases, readers });
+                }
+            };
+        let clients =
+            self.planner().clients_hit(queue, &checked, command.protected, self.clock().now());
         let refused = refusal(queue, &checked, command.protected, clients);
         let rule_warnings = Vec::from_iter(without_effect);
         let response = wire::SchemaResponse {
@@ -113,15 +113,19 @@ impl Admin<'_> {
         };
         let response = with_rules(response, &command.contract, rules);
         if command.dry_run {
-            let record = self.new_record(queue, command);
+            let record = self.planner().new_record(queue, command);
             let version = wire::SchemaVersion {
                 version: known.unwrap_or(record.version),
                 ..version_on_wire(queue, &record)
             };
             let mut findings = fields_lost_by(queue, &command.contract);
-            findings.extend(self.dead_letters_broken_by(queue, message_type, fingerprint));
-            findings.extend(self.schedules_broken_by(queue, &command.contract, rules));
-            findings.extend(self.filters_broken_by(
+            findings.extend(self.planner().dead_letters_broken_by(
+                queue,
+                message_type,
+                fingerprint,
+            ));
+            findings.extend(self.planner().schedules_broken_by(queue, &command.contract, rules));
+            findings.extend(self.planner().filters_broken_by(
                 queue,
                 &command.contract,
                 &command.check.filters,
@@ -148,25 +152,6 @@ impl Admin<'_> {
         Ok(wire::SchemaResponse { version: Some(version_on_wire(queue, record)), ..response })
     }
 
-    /// The reply to a dry run for a queue that does not exist. A first version breaks no client.
-    fn first_version(&self, command: &RegisterCommand) -> wire::SchemaResponse {
-        let version = wire::SchemaVersion {
-            queue: command.queue.clone(),
-            version: 1,
-            message_type: command.contract.message_type().to_owned(),
-            reply_type: command.contract.reply_type().unwrap_or_default().to_owned(),
-            result_type: command.contract.result_type().unwrap_or_default().to_owned(),
-            fingerprint: Bytes::copy_from_slice(command.contract.fingerprint()),
-            ..wire::SchemaVersion::default()
-        };
-        let rule = self.parts().config.queue_defaults.compatibility.to_string();
-        wire::SchemaResponse {
-            version: Some(version),
-            compatibility: rule,
-            ..wire::SchemaResponse::default()
-        }
-    }
-
     /// Known content becomes active again, with the names, comments and texts that it has now,
     /// unless the version `keeps_text`.
     fn register_known(
@@ -188,7 +173,7 @@ impl Admin<'_> {
             } else {
                 sources(command)
             },
-            ..self.new_record(queue, command)
+            ..self.planner().new_record(queue, command)
         };
         let is_active = queue.schemas().active().is_some_and(|active| active.version == version);
         let is_refreshed = record != **known && !keeps_text;
@@ -202,9 +187,9 @@ impl Admin<'_> {
         }
         self.commit_with_rules(id, command)?;
         if is_refreshed {
-            self.install(command, version, false);
+            self.planner().install(command, version, false);
         }
-        self.follow_policy(&command.queue);
+        self.planner().follow_policy(&command.queue);
         if !is_active {
             self.follow_active(id, version);
         }
@@ -213,13 +198,13 @@ impl Admin<'_> {
 
     fn register_new(&mut self, id: QueueId, command: &RegisterCommand) -> Result<u32, Fault> {
         let queue = self.state().queue(id).expect("the caller has just found it");
-        let record = self.new_record(queue, command);
+        let record = self.planner().new_record(queue, command);
         let version = record.version;
         self.push_files(command)?;
         self.push_change(Body::SchemaVersion { queue: id, record });
         self.commit_with_rules(id, command)?;
-        self.install(command, version, true);
-        self.follow_policy(&command.queue);
+        self.planner().install(command, version, true);
+        self.planner().follow_policy(&command.queue);
         self.mark_contract(id, version);
         self.tell_schema_changed(id);
         Ok(version)
@@ -235,14 +220,6 @@ impl Admin<'_> {
         self.commit()
     }
 
-    /// Gives connections the contract of a command.
-    fn install(&self, command: &RegisterCommand, version: u32, is_active: bool) {
-        // Validation needs the tables only; the files are in the state.
-        let mut contract = Contract::clone(&command.contract);
-        contract.take_files();
-        self.parts().registry.install(&command.queue, version, contract, is_active);
-    }
-
     /// Puts the files that are not stored yet into a batch of their own.
     fn push_files(&mut self, command: &RegisterCommand) -> Result<(), Fault> {
         self.commit()?;
@@ -256,11 +233,41 @@ impl Admin<'_> {
         }
         Ok(())
     }
+}
+
+impl Planner<'_> {
+    /// The reply to a dry run for a queue that does not exist. A first version breaks no client.
+    fn first_version(&self, command: &RegisterCommand) -> wire::SchemaResponse {
+        let version = wire::SchemaVersion {
+            queue: command.queue.clone(),
+            version: 1,
+            message_type: command.contract.message_type().to_owned(),
+            reply_type: command.contract.reply_type().unwrap_or_default().to_owned(),
+            result_type: command.contract.result_type().unwrap_or_default().to_owned(),
+            fingerprint: Bytes::copy_from_slice(command.contract.fingerprint()),
+            ..wire::SchemaVersion::default()
+        };
+        let rule = self.view.parts.config.queue_defaults.compatibility.to_string();
+        wire::SchemaResponse {
+            version: Some(version),
+            compatibility: rule,
+            ..wire::SchemaResponse::default()
+        }
+    }
+
+    /// Gives connections the contract of a command.
+    fn install(&self, command: &RegisterCommand, version: u32, is_active: bool) {
+        // Validation needs the tables only; the files are in the state.
+        let mut contract = Contract::clone(&command.contract);
+        contract.take_files();
+        self.view.parts.registry.install(&command.queue, version, contract, is_active);
+    }
 
     fn new_record(&self, queue: &Queue, command: &RegisterCommand) -> SchemaRecord {
         let contract = &command.contract;
         let by = self
-            .sessions()
+            .view
+            .sessions
             .get(command.requester.session)
             .map(|session| session.client.to_string());
         SchemaRecord {
@@ -271,84 +278,17 @@ impl Admin<'_> {
             fingerprint: *contract.fingerprint(),
             files: contract.files().iter().map(|file| file.hash).collect(),
             sources: sources(command),
-            registered_at: self.clock().wall(),
+            registered_at: self.view.clock.wall(),
             registered_by: by.unwrap_or_default(),
         }
-    }
-
-    pub(in crate::shard) fn schema_get(
-        &self,
-        get: &wire::SchemaGet,
-    ) -> Handled<wire::SchemaResponse> {
-        let queue = queue_of(self.state(), &get.queue)?;
-        let schemas = queue.schemas();
-        let record = match (<&[u8; 32]>::try_from(get.fingerprint.as_ref()), get.version) {
-            (Ok(fingerprint), _) => schemas.by_fingerprint(fingerprint),
-            (Err(_), 0) => schemas.active(),
-            (Err(_), version) => schemas.version(version),
-        };
-        let record = record.ok_or_else(|| no_such_version(queue, get.version))?;
-        Ok(wire::SchemaResponse {
-            version: Some(version_on_wire(queue, record)),
-            descriptor_set: descriptor_set(&self.schema_files(record)).into(),
-            sources: record.sources.iter().map(|(path, text)| self.source(path, text)).collect(),
-            existed: true,
-            ..wire::SchemaResponse::default()
-        })
-    }
-
-    pub(in crate::shard) fn schema_list(
-        &self,
-        requester: Requester,
-        list: &wire::SchemaList,
-    ) -> Handled<wire::SchemaListResponse> {
-        let who = self.who(requester)?;
-        let queues = self
-            .state()
-            .queues()
-            .filter(|queue| list.queue.is_empty() || *queue.name == *list.queue);
-        let queues = queues.filter(|queue| who.knows(&queue.name));
-        let versions = queues
-            .flat_map(|queue| {
-                let all = queue.schemas().versions().iter();
-                all.filter(|record| {
-                    list.all_versions
-                        || queue
-                            .schemas()
-                            .active()
-                            .is_some_and(|active| active.version == record.version)
-                })
-                .map(|record| version_on_wire(queue, record))
-            })
-            .collect();
-        Ok(wire::SchemaListResponse { versions })
-    }
-
-    fn source(&self, path: &str, text: &[u8; 32]) -> wire::SourceFile {
-        let text =
-            self.state().schema_file(text).expect("the state holds the texts of its versions");
-        wire::SourceFile {
-            path: path.to_owned(),
-            text: String::from_utf8_lossy(&text.bytes).into_owned(),
-        }
-    }
-
-    /// The raw files of a version; they are shared, not copied.
-    pub(in crate::shard::admin) fn schema_files(&self, record: &SchemaRecord) -> Vec<Bytes> {
-        let files = record.files.iter().map(|hash| {
-            let file =
-                self.state().schema_file(hash).expect("the state holds the files of its versions");
-            Bytes::from_owner(std::sync::Arc::clone(&file.bytes))
-        });
-        files.collect()
     }
 
     /// Compiles all stored contracts, at start: each once, however many queues have it, and files
     /// that contracts share are linked once.
     pub(in crate::shard) fn restore_contracts(&self) -> Result<(), Fault> {
         let mut stored: Vec<(&Queue, &SchemaRecord)> = Vec::new();
-        for queue in self.state().queues() {
-            self.parts().policies.set(&queue.name, Some(&queue.options));
+        for queue in self.view.state.queues() {
+            self.view.parts.policies.set(&queue.name, Some(&queue.options));
             stored.extend(queue.schemas().versions().iter().map(|record| (queue, &**record)));
         }
         stored.sort_by(|(_, a), (_, b)| a.files.cmp(&b.files));
@@ -369,7 +309,9 @@ impl Admin<'_> {
                 _ => {
                     let files = match linked.take().filter(|(files, _)| *files == record.files) {
                         Some((_, files)) => files,
-                        None => StoredFiles::link(&self.schema_files(record)).map_err(fault)?,
+                        None => {
+                            StoredFiles::link(&self.view.schema_files(record)).map_err(fault)?
+                        }
                     };
                     let contract = files
                         .contract(&record.message_type, Answer::stored(record), record.fingerprint)
@@ -381,10 +323,10 @@ impl Admin<'_> {
             };
             let active =
                 queue.schemas().active().is_some_and(|active| active.version == record.version);
-            self.parts().registry.install(&queue.name, record.version, contract, active);
-            self.parts().registry.set_rules(&queue.name, queue.options.rules);
+            self.view.parts.registry.install(&queue.name, record.version, contract, active);
+            self.view.parts.registry.set_rules(&queue.name, queue.options.rules);
             if queue.schemas().is_retired(record.version) {
-                self.parts().registry.retire(&queue.name, record.version);
+                self.view.parts.registry.retire(&queue.name, record.version);
             }
         }
         Ok(())
@@ -417,49 +359,6 @@ fn sources(command: &RegisterCommand) -> Vec<(String, [u8; 32])> {
 /// are both.
 fn text_hash(text: &str) -> [u8; 32] {
     Sha256::digest(text).into()
-}
-
-/// The queue has no such version; 0 stands for the active one, or for one by fingerprint.
-pub(in crate::shard::admin) fn no_such_version(queue: &Queue, version: u32) -> wire::Error {
-    let versions = queue.schemas().versions();
-    let text = match (versions.first(), versions.last(), version) {
-        (Some(first), Some(last), 0) => {
-            format!(
-                "queue `{}` has no version with this fingerprint; it has {} to {}",
-                queue.name, first.version, last.version
-            )
-        }
-        (Some(first), Some(last), version) => {
-            format!(
-                "queue `{}` has no version {version}; it has {} to {}",
-                queue.name, first.version, last.version
-            )
-        }
-        _ => format!(
-            "queue `{0}` has no contract; register one: qwer-q contract register -q {0} -p FILE \
-             -m TYPE",
-            queue.name
-        ),
-    };
-    ErrorCode::SchemaNotFound.with(text).detail("queue", &queue.name)
-}
-
-pub(in crate::shard::admin) fn version_on_wire(
-    queue: &Queue,
-    record: &SchemaRecord,
-) -> wire::SchemaVersion {
-    wire::SchemaVersion {
-        queue: queue.name.to_string(),
-        version: record.version,
-        message_type: record.message_type.clone(),
-        reply_type: record.reply_type.clone().unwrap_or_default(),
-        result_type: record.result_type.clone().unwrap_or_default(),
-        fingerprint: Bytes::copy_from_slice(&record.fingerprint),
-        registered_at_ms: record.registered_at,
-        registered_by: record.registered_by.clone(),
-        active: queue.schemas().active().is_some_and(|active| active.version == record.version),
-        retired: queue.schemas().is_retired(record.version),
-    }
 }
 
 #[cfg(test)]

@@ -8,12 +8,12 @@ use qwerq_core::Queue;
 use qwerq_core::options::Rules;
 use qwerq_proto::{ErrorCode, Excerpt, SCHEDULE_RULE, excerpt, printable, wire};
 
-use crate::shard::admin::Admin;
+use crate::shard::admin::Planner;
 
 /// The most rules that one answer names.
 const NAMED_MAX: usize = 20;
 
-impl Admin<'_> {
+impl Planner<'_> {
     /// Checks the `rules` that an update gives a queue.
     pub(in crate::shard::admin) fn check_rules(
         &self,
@@ -21,7 +21,7 @@ impl Admin<'_> {
         rules: Rules,
     ) -> Result<(), wire::Error> {
         let contract =
-            self.parts().registry.get(&queue.name).filter(|_| rules != queue.options.rules);
+            self.view.parts.registry.get(&queue.name).filter(|_| rules != queue.options.rules);
         let Some(active) = contract.as_ref().and_then(|contract| contract.active()) else {
             return Ok(());
         };
@@ -50,7 +50,7 @@ impl Admin<'_> {
         queue: &Queue,
         version: u32,
     ) -> Result<(), wire::Error> {
-        let contract = self.parts().registry.get(&queue.name);
+        let contract = self.view.parts.registry.get(&queue.name);
         let version = contract.as_ref().and_then(|contract| contract.version(version));
         version.map_or(Ok(()), |version| {
             check_sense(&queue.name, &version.contract, queue.options.rules)
@@ -68,7 +68,7 @@ impl Admin<'_> {
         new: &Contract,
         rules: Rules,
     ) -> Result<Option<String>, wire::Error> {
-        let contract = self.parts().registry.get(&queue.name);
+        let contract = self.view.parts.registry.get(&queue.name);
         let Some(known) =
             contract.as_ref().and_then(|contract| contract.by_fingerprint(new.fingerprint()))
         else {

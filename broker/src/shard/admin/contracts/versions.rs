@@ -3,18 +3,19 @@
 use qwerq_core::{Body, QueueId};
 use qwerq_proto::{ErrorCode, Opcode, encode_frame, wire};
 
-use crate::shard::lookup::queue_of;
-
 use super::compatibility::{Progress, refusal};
-use super::register::{compare_first, no_such_version, version_on_wire};
+use super::register::compare_first;
 use super::value_rules::with_rules;
-use crate::shard::admin::Admin;
+use crate::shard::admin::Planner;
+use crate::shard::admin::committer::Committer;
 use crate::shard::admin::queues::field_options::check_needs_no_contract;
 use crate::shard::command::{ActivateCommand, Compare};
 use crate::shard::connections::reply::Handled;
 use crate::shard::connections::sessions::Session;
+use crate::shard::inspect::contracts::{no_such_version, version_on_wire};
+use crate::shard::lookup::queue_of;
 
-impl Admin<'_> {
+impl Committer<'_> {
     pub(in crate::shard) fn schema_activate(
         &mut self,
         mut command: ActivateCommand,
@@ -25,16 +26,16 @@ impl Admin<'_> {
             .schemas()
             .version(select.version)
             .ok_or_else(|| no_such_version(queue, select.version))?;
-        self.check_version_suits_dead_letters(queue, version)?;
-        self.check_version_keeps_fields(queue, select.version)?;
-        self.check_version_makes_sense(queue, select.version)?;
-        self.check_version_keeps_filters(
+        self.planner().check_version_suits_dead_letters(queue, version)?;
+        self.planner().check_version_keeps_fields(queue, select.version)?;
+        self.planner().check_version_makes_sense(queue, select.version)?;
+        self.planner().check_version_keeps_filters(
             queue,
             select.version,
             &command.check.filters,
             select.force,
         )?;
-        let checked = match self.check(
+        let checked = match self.planner().check(
             queue,
             Some(select.version),
             command.protected,
@@ -43,12 +44,13 @@ impl Admin<'_> {
         ) {
             Progress::Done(checked) => checked,
             Progress::Compare(bases, readers) => {
-                let candidate = Some(self.candidate(queue, select.version));
+                let candidate = Some(self.planner().candidate(queue, select.version));
                 return compare_first(wanted, Compare { candidate, bases, readers });
             }
         };
-        self.check_version_accepts_schedules(queue, select.version)?;
-        let clients = self.clients_hit(queue, &checked, command.protected, self.clock().now());
+        self.planner().check_version_accepts_schedules(queue, select.version)?;
+        let clients =
+            self.planner().clients_hit(queue, &checked, command.protected, self.clock().now());
         if let Some(error) =
             refusal(queue, &checked, command.protected, clients).filter(|_| !select.force)
         {
@@ -68,7 +70,8 @@ impl Admin<'_> {
             self.commit_alone(Body::SchemaActive { queue: id, version: select.version })?;
             self.follow_active(id, select.version);
         }
-        let wire::SchemaResponse { version, existed, .. } = self.selected(id, select.version);
+        let wire::SchemaResponse { version, existed, .. } =
+            self.planner().selected(id, select.version);
         Ok(wire::SchemaResponse { version, existed, ..response })
     }
 
@@ -86,7 +89,8 @@ impl Admin<'_> {
         let listens =
             |session: &Session| session.schema_events && session.caller.who.knows(&queue.name);
         let listeners: Vec<_> = self
-            .sessions()
+            .view()
+            .sessions
             .iter()
             .filter(|(_, session)| listens(session))
             .map(|(id, _)| id)
@@ -117,17 +121,7 @@ impl Admin<'_> {
         let id = queue.id;
         self.commit_alone(Body::SchemaRetired { queue: id, version })?;
         self.parts().registry.retire(&select.queue, version);
-        Ok(self.selected(id, version))
-    }
-
-    fn selected(&self, id: QueueId, version: u32) -> wire::SchemaResponse {
-        let queue = self.state().queue(id).expect("the caller has just found it");
-        let record = queue.schemas().version(version).expect("the caller has just found it");
-        wire::SchemaResponse {
-            version: Some(version_on_wire(queue, record)),
-            existed: true,
-            ..wire::SchemaResponse::default()
-        }
+        Ok(self.planner().selected(id, version))
     }
 
     pub(in crate::shard) fn schema_delete(&mut self, name: &str) -> Handled<wire::Done> {
@@ -136,10 +130,22 @@ impl Admin<'_> {
             return Err(no_such_version(queue, 0).into());
         }
         check_needs_no_contract(queue)?;
-        self.check_has_no_filters(queue)?;
-        self.check_dead_letters_need_no_contract(queue)?;
+        self.planner().check_has_no_filters(queue)?;
+        self.planner().check_dead_letters_need_no_contract(queue)?;
         self.commit_alone(Body::SchemaDeleted { queue: queue.id })?;
         self.parts().registry.remove(name);
         Ok(wire::Done::default())
+    }
+}
+
+impl Planner<'_> {
+    fn selected(&self, id: QueueId, version: u32) -> wire::SchemaResponse {
+        let queue = self.view.state.queue(id).expect("the caller has just found it");
+        let record = queue.schemas().version(version).expect("the caller has just found it");
+        wire::SchemaResponse {
+            version: Some(version_on_wire(queue, record)),
+            existed: true,
+            ..wire::SchemaResponse::default()
+        }
     }
 }

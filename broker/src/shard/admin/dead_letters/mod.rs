@@ -2,5 +2,5 @@
 
 pub(super) mod moves;
 pub(super) mod redrive;
-pub(super) mod redrive_cursors;
+pub(in crate::shard) mod redrive_cursors;
 pub(super) mod target_queue;

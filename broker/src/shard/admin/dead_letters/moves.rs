@@ -12,21 +12,22 @@ use qwerq_core::entry::Origin;
 use qwerq_core::{Queue, QueueId, Seq, Space};
 use qwerq_proto::{ErrorCode, wire};
 
+use super::redrive::{Admitted, RULES_TIME, Transfer, header};
+use crate::dead_letter::SOURCE_QUEUE;
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::runtime;
 use crate::session::local::MoveStep;
 use crate::session::{Action, Requester};
+use crate::shard::Fault;
+use crate::shard::admin::committer::Committer;
+use crate::shard::admin::{Admin, Planner};
+use crate::shard::audit::value;
+use crate::shard::connections::reply::Handled;
+use crate::shard::dead_letters::{arriving_in, contract_queue};
+use crate::shard::lookup::queue_of;
 use crate::token::Right;
 
-use super::redrive::{Admitted, RULES_TIME, Transfer, header};
-use crate::shard::Fault;
-use crate::shard::admin::Admin;
-use crate::shard::admin::access::audit::value;
-use crate::shard::connections::reply::Handled;
-use crate::shard::dead_letters::{SOURCE_QUEUE, arriving_in, contract_queue};
-use crate::shard::lookup::queue_of;
-
-impl Admin<'_> {
+impl Committer<'_> {
     pub(in crate::shard) fn move_messages(
         &mut self,
         requester: Requester,
@@ -42,12 +43,13 @@ impl Admin<'_> {
                     .with(format!("the messages are in `{}` already; name another queue", step.to))
                     .into());
             }
-            self.redrive_target(&step.to)?;
+            self.planner().redrive_target(&step.to)?;
         }
-        let end = self.found(from).next_seq().min(step.end_seq.unwrap_or(Seq::MAX));
+        let end = self.planner().found(from).next_seq().min(step.end_seq.unwrap_or(Seq::MAX));
         let max = if step.max == 0 { u64::MAX } else { step.max.into() };
-        let next_at =
-            |admin: &Self, seq| admin.found(from).messages().next_at(seq).filter(|seq| *seq < end);
+        let next_at = |admin: &Self, seq| {
+            admin.planner().found(from).messages().next_at(seq).filter(|seq| *seq < end)
+        };
         let mut outcome = wire::Redriven {
             next_seq: next_at(self, step.from_seq),
             end_seq: Some(end),
@@ -57,21 +59,27 @@ impl Admin<'_> {
             (BTreeMap::<_, (Vec<_>, Vec<_>)>::new(), 0, runtime::now());
         for read in 0..LISTED_MAX {
             let Some(seq) = outcome.next_seq.filter(|_| outcome.redriven < max) else { break };
-            bytes += self.found(from).messages().get(seq).map_or(0, |facts| facts.size as usize);
+            bytes += self
+                .planner()
+                .found(from)
+                .messages()
+                .get(seq)
+                .map_or(0, |facts| facts.size as usize);
             if read > 0 && (bytes > LISTED_BYTES_MAX || runtime::since(began) >= RULES_TIME) {
                 break;
             }
             outcome.next_seq = next_at(self, seq + 1);
-            if self.is_held(from, seq) {
+            if self.planner().is_held(from, seq) {
                 continue;
             }
             let decode = |stored: &[u8]| {
                 wire::Delivered::decode(stored).expect("what is stored was encoded by us")
             };
-            let Some(message) = self.read_message((from, Space::Live), seq, decode)? else {
+            let Some(message) = self.reader().read_message((from, Space::Live), seq, decode)?
+            else {
                 continue;
             };
-            match self.admit_moving(requester, from, seq, &message, &step.to)? {
+            match self.admin().admit_moving(requester, from, seq, &message, &step.to)? {
                 Ok((to, (only, message))) => {
                     let (seqs, messages) = by_destination.entry((to, only)).or_default();
                     seqs.push(seq);
@@ -85,7 +93,7 @@ impl Admin<'_> {
             }
         }
         for ((to, only), (seqs, messages)) in by_destination {
-            self.push_moved(Origin::Redriven { from, seqs, to, only }, messages);
+            self.admin().push_moved(Origin::Redriven { from, seqs, to, only }, messages);
         }
         if outcome.redriven > 0 {
             self.push_record(wire::AuditRecord {
@@ -99,7 +107,9 @@ impl Admin<'_> {
         self.commit()?;
         Ok(outcome)
     }
+}
 
+impl Admin<'_> {
     /// Admits a message to the queue `given`, or else to its source. In its source only the group
     /// that gave it up gets it.
     fn admit_moving(
@@ -118,11 +128,12 @@ impl Admin<'_> {
         let name = if given.is_empty() { source.ok_or_else(no_source) } else { Ok(given) };
         let to = name.and_then(|name| {
             let session = self
-                .sessions()
+                .view
+                .sessions
                 .get(requester.session)
                 .ok_or_else(|| ErrorCode::Cancelled.with("the client has gone"))?;
             session.caller.who.demand(Right::Publish, name)?;
-            self.redrive_target(name)
+            self.planner().redrive_target(name)
         });
         let to = match to {
             Ok(to) => to,
@@ -130,27 +141,33 @@ impl Admin<'_> {
         };
         // A source that was created again has no group yet, and keeps the message for its first
         // one.
-        let for_all_groups =
-            source != Some(&self.found(to).name) || self.found(to).groups().is_empty();
-        let contract = contract_queue(self.found(from), message).map(str::to_owned);
+        let for_all_groups = source != Some(&self.planner().found(to).name)
+            || self.planner().found(to).groups().is_empty();
+        let contract = contract_queue(self.planner().found(from), message).map(str::to_owned);
         let transfer = Transfer { message, to, contract: contract.as_deref(), for_all_groups };
         Ok(self.admit_unchanged(from, seq, transfer)?.map(|(only, mut message)| {
-            message.head.properties =
-                arriving_in(self.found(to), message.head.properties, self.clock().now());
+            message.head.properties = arriving_in(
+                self.planner().found(to),
+                message.head.properties,
+                self.view.clock.now(),
+            );
             (to, (only, message))
         }))
     }
+}
 
+impl<'a> Planner<'a> {
     /// Whether a consumer has a message, or has hidden it. It would be handled twice if it moved.
     fn is_held(&self, queue: QueueId, seq: Seq) -> bool {
-        let now = self.clock().now();
+        let now = self.view.clock.now();
         self.found(queue).groups().values().any(|group| {
             let is_hidden = group.attempts().get(&seq).is_some_and(|tried| tried.not_before > now);
-            is_hidden || self.dispatch().holding(GroupKey { queue, group: group.id }, seq).is_some()
+            is_hidden
+                || self.view.dispatch.holding(GroupKey { queue, group: group.id }, seq).is_some()
         })
     }
 
-    fn found(&self, id: QueueId) -> &Queue {
-        self.state().queue(id).expect("it was found after the last commit")
+    fn found(&self, id: QueueId) -> &'a Queue {
+        self.view.state.queue(id).expect("it was found after the last commit")
     }
 }

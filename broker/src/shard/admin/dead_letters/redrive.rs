@@ -16,29 +16,29 @@ use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::stored::{self, Content, key_hash, split_attachment};
 use qwerq_core::{Body, GroupId, MessageId, NewMessage, Properties, Queue, QueueId, Seq, Space};
 use qwerq_proto::error_kind::{ErrorKind, Tally};
-use qwerq_proto::wire;
-use qwerq_proto::{ErrorCode, OWN_DLQ_BASE, name, secret};
+use qwerq_proto::{ErrorCode, name, secret, wire};
 
+use super::redrive_cursors::Continuation;
+use crate::dead_letter::{
+    CONTRACT_QUEUE, ERROR, FAILED_AT, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ,
+};
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::metrics::{Sender, Sent};
-use crate::runtime;
+use crate::replay::MovedMessage;
 use crate::session::{Action, Requester};
+use crate::shard::Fault;
+use crate::shard::admin::committer::Committer;
+use crate::shard::admin::{Admin, Planner};
+use crate::shard::audit::value;
+use crate::shard::connections::reply::Handled;
+use crate::shard::dead_letters::{is_kept, version_in};
 use crate::shard::filters::search::Search;
 use crate::shard::find_field::hashes_in;
+use crate::shard::inspect::dead_letters::source_name;
 use crate::shard::lookup::{group_of, queue_of};
 use crate::shard::publish::lane::{check_lane, give_lane};
 use crate::shard::publish::priority_of;
-use crate::timestamp;
-
-use super::redrive_cursors::Continuation;
-use crate::shard::Fault;
-use crate::shard::admin::Admin;
-use crate::shard::admin::access::audit::value;
-use crate::shard::commit::log::MovedMessage;
-use crate::shard::connections::reply::Handled;
-use crate::shard::dead_letters::{
-    CONTRACT_QUEUE, ERROR, FAILED_AT, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ, is_kept, version_in,
-};
+use crate::{runtime, timestamp};
 
 /// Dead letters that DEAD_LETTERS gives when the request does not say how many.
 const LISTED_DEFAULT: u32 = 100;
@@ -96,11 +96,6 @@ pub(in crate::shard::admin) fn header<'a>(
         .iter()
         .find(|header| header.name == name)
         .map(|header| header.value.as_str())
-}
-
-/// The queue whose dead letters a request means.
-fn source_name(given: &str) -> &str {
-    given.strip_suffix(name::DLQ_SUFFIX).unwrap_or(given)
 }
 
 /// Where a dead letter's message was, and its id; none: it never was in its queue.
@@ -194,52 +189,14 @@ impl Admin<'_> {
         })
     }
 
-    /// Purges only dead letters that were there when the first request came.
-    pub(in crate::shard) fn dead_letters_purge(
-        &mut self,
-        requester: Requester,
-        wanted: &wire::DeadLetters,
-    ) -> Handled<wire::Purged> {
-        self.commit()?;
-        let (end, cursor) = self.take_cursor(requester, wanted);
-        // `QUEUE.dlq` may hold the only copy of an invalid message, so a purge must name that queue
-        // or the message.
-        let scope = if wanted.id.is_empty() { Scope::OneQueue } else { Scope::BothQueues };
-        let Chosen { queue, dead_letters, end, next, searched, .. } =
-            self.choose(wanted, end, scope)?;
-        self.save_cursor(cursor, next, end);
-        let messages = dead_letters.len() as u64;
-        if !dead_letters.is_empty() {
-            let sources = dead_letters
-                .iter()
-                .filter_map(|(_, _, dead_letter)| source_of(dead_letter))
-                .collect();
-            self.forget_keys(source_name(&wanted.queue), &sources);
-            self.push(Body::Removed {
-                queue,
-                seqs: dead_letters.into_iter().map(|(seq, ..)| seq).collect(),
-            });
-            self.push_record(wire::AuditRecord {
-                action: Action::DeadLettersPurge.name().to_owned(),
-                queue: wanted.queue.clone(),
-                values: [value("letters", messages, "")]
-                    .into_iter()
-                    .chain(audited_choice(wanted))
-                    .collect(),
-                ..wire::AuditRecord::default()
-            });
-            self.commit()?;
-        }
-        Ok(wire::Purged { messages, next_seq: next, searched })
-    }
-
     /// Adds entries that forget the idempotency keys of these messages. Their dead letters are
     /// purged, so clients may publish them again.
     fn forget_keys(&mut self, source: &str, messages: &BTreeSet<(Seq, MessageId)>) {
-        let Some(queue) = self.state().queue_named(source) else { return };
+        let Some(queue) = self.view.state.queue_named(source) else { return };
         let (queue, remembered) = (queue.id, queue.remembered_among(messages));
         for seqs in remembered.chunks(MESSAGES_PER_ENTRY_MAX) {
-            self.push(Body::KeysForgotten { queue, seqs: seqs.to_vec() });
+            self.log
+                .push(self.view.clock.now(), Body::KeysForgotten { queue, seqs: seqs.to_vec() });
         }
     }
 
@@ -249,9 +206,9 @@ impl Admin<'_> {
         &mut self,
         dlq: QueueId,
     ) -> Result<(), Fault> {
-        let dead_letters = self.state().queue(dlq).expect("just looked up");
+        let dead_letters = self.view.state.queue(dlq).expect("just looked up");
         let Some(source) =
-            dead_letters.source_name().and_then(|source| self.state().queue_named(source))
+            dead_letters.source_name().and_then(|source| self.view.state.queue_named(source))
         else {
             return Ok(());
         };
@@ -260,200 +217,22 @@ impl Admin<'_> {
         }
         let (name, since) = (
             source.name.to_string(),
-            self.clock().now().saturating_sub(source.options.dedup_window_ms),
+            self.view.clock.now().saturating_sub(source.options.dedup_window_ms),
         );
         let (mut next, mut messages) =
             (dead_letters.messages().first_since(since), BTreeSet::new());
         for _ in 0..LETTERS_LOOKED_AT_MAX {
             let Some(seq) = next else { break };
-            next = self.state().queue(dlq).expect("just looked up").messages().next_at(seq + 1);
+            next = self.view.state.queue(dlq).expect("just looked up").messages().next_at(seq + 1);
             let source = |stored: &[u8]| {
                 source_of(
                     &wire::Delivered::decode(stored).expect("what is stored was encoded by us"),
                 )
             };
-            messages.extend(self.read_message((dlq, Space::Live), seq, source)?.flatten());
+            messages.extend(self.reader.read_message((dlq, Space::Live), seq, source)?.flatten());
         }
         self.forget_keys(&name, &messages);
         Ok(())
-    }
-
-    pub(in crate::shard) fn redrive(
-        &mut self,
-        requester: Requester,
-        redrive: &wire::Redrive,
-    ) -> Handled<wire::Redriven> {
-        // Dead letters that are being written, and publishes that count in the target's limits,
-        // come first.
-        self.commit()?;
-        let wanted = redrive.letters.clone().unwrap_or_default();
-        // A redrive in steps may take hours and many connections, so its client keeps its end.
-        let end_seq = redrive.end_seq;
-        let (end, cursor) =
-            end_seq.map_or_else(|| self.take_cursor(requester, &wanted), |end| (end, None));
-        check_payload(redrive, &wanted)?;
-        let to = self.redrive_target(if redrive.to.is_empty() {
-            source_name(&wanted.queue)
-        } else {
-            &redrive.to
-        })?;
-        let mut chosen = self.choose(&wanted, end, Scope::BothQueues)?;
-        if end_seq.is_some() {
-            chosen.next = chosen.next_page;
-        }
-        let end = chosen.end;
-        let outcome = self.redrive_all(redrive, to, chosen)?;
-        self.save_cursor(cursor, outcome.next_seq, end);
-        Ok(wire::Redriven { end_seq: end_seq.map(|_| end), ..outcome })
-    }
-
-    /// The queue that has a position of the dead letters which a request means by this name, and
-    /// the position of its `seq` 0. `None`: it has had no dead letters yet.
-    pub(in crate::shard::admin) fn holder(
-        &self,
-        given: &str,
-        position: Seq,
-    ) -> Option<(&Queue, Seq)> {
-        let state = self.state();
-        let own = state.queue_named(&format!("{}{}", source_name(given), name::DLQ_SUFFIX));
-        match state.queue_named(given).and_then(|source| state.named_dead_letter_queue(source)) {
-            Some(_) if position >= OWN_DLQ_BASE => own.map(|own| (own, OWN_DLQ_BASE)),
-            named => named.or(own).map(|holder| (holder, 0)),
-        }
-    }
-
-    /// Where the dead letters go on behind the queue that has this position, if they do.
-    pub(in crate::shard::admin) fn next_holder_at(
-        &self,
-        given: &str,
-        position: Seq,
-    ) -> Option<Seq> {
-        let (own, base) = self.holder(given, OWN_DLQ_BASE)?;
-        (position < base && own.stored_messages() > 0).then_some(base)
-    }
-
-    /// Whether a queue has value rules or filters, which judge each message that is moved into it.
-    fn evaluates_arrivals(&self, id: QueueId) -> bool {
-        self.state().queue(id).is_some_and(|queue| {
-            let has_rules = self
-                .parts()
-                .registry
-                .get(&queue.name)
-                .is_some_and(|contract| contract.ruling().is_some());
-            has_rules || queue.groups().values().any(|group| group.filter().is_some())
-        })
-    }
-
-    /// The queue that dead letters go to.
-    pub(in crate::shard::admin) fn redrive_target(&self, to: &str) -> Result<QueueId, wire::Error> {
-        if name::is_dlq(to) {
-            return Err(ErrorCode::ReservedQueue
-                .with(format!(
-                    "`{to}` holds dead letters, and only the broker writes to it; \
-                    redrive to another queue"
-                ))
-                .detail("queue", to));
-        }
-        Ok(queue_of(self.state(), to)?.id)
-    }
-
-    fn redrive_all(
-        &mut self,
-        redrive: &wire::Redrive,
-        to: QueueId,
-        mut chosen: Chosen,
-    ) -> Result<wire::Redriven, Fault> {
-        // Many dead letters may have one id, and each gets the new payload. One request moves only
-        // as many as fit a batch.
-        let fitting = redrive
-            .payload
-            .as_ref()
-            .map_or(usize::MAX, |payload| (LISTED_BYTES_MAX / payload.len().max(1)).max(1));
-        chosen.next =
-            chosen.dead_letters.get(fitting).map(|(seq, ..)| chosen.base + seq).or(chosen.next);
-        chosen.dead_letters.truncate(fitting);
-        let mut outcome = wire::Redriven {
-            next_seq: chosen.next,
-            searched: chosen.searched,
-            ..wire::Redriven::default()
-        };
-        let began = self.evaluates_arrivals(to).then(runtime::now);
-        let mut by_group: BTreeMap<Option<GroupId>, (Vec<Seq>, Vec<MovedMessage>)> =
-            BTreeMap::new();
-        let for_all_groups = redrive.all_groups || !redrive.to.is_empty();
-        for (seq, properties, mut dead_letter) in chosen.dead_letters {
-            if outcome.redriven + outcome.refused > 0
-                && began.is_some_and(|began| runtime::since(began) >= RULES_TIME)
-            {
-                outcome.next_seq = Some(chosen.base + seq);
-                break;
-            }
-            let admitted = match &redrive.payload {
-                Some(payload) => {
-                    // No version of the contract has accepted the new payload, and the attachment
-                    // may describe the old one.
-                    (dead_letter.payload, dead_letter.schema_version) = (payload.clone(), 0);
-                    // Rounded up, as for a publish.
-                    let now_ms = self.clock().wall() + 1;
-                    self.admit_dead_letter(
-                        Transfer { message: &dead_letter, to, contract: None, for_all_groups },
-                        &[],
-                        properties,
-                        now_ms,
-                    )
-                }
-                None => {
-                    let contract = header(&dead_letter, CONTRACT_QUEUE);
-                    self.admit_unchanged(
-                        chosen.queue,
-                        seq,
-                        Transfer { message: &dead_letter, to, contract, for_all_groups },
-                    )?
-                }
-            };
-            match admitted {
-                Ok((only, message)) => {
-                    let (seqs, messages) = by_group.entry(only).or_default();
-                    seqs.push(seq);
-                    messages.push(message);
-                    outcome.redriven += 1;
-                }
-                Err(error) => {
-                    outcome.refused += 1;
-                    outcome.refusal.get_or_insert(error);
-                }
-            }
-        }
-        for (only, (seqs, messages)) in by_group {
-            self.push_moved(Origin::Redriven { from: chosen.queue, seqs, to, only }, messages);
-        }
-        if outcome.redriven > 0 {
-            let mut values = vec![value("letters", outcome.redriven, "")];
-            values.extend(redrive.letters.iter().flat_map(audited_choice));
-            if let (Some(payload), Some(wanted)) = (&redrive.payload, &redrive.letters) {
-                let id = <[u8; 16]>::try_from(wanted.id.as_ref())
-                    .map(MessageId)
-                    .expect("a dead letter has this id");
-                values.push(value(
-                    "payload",
-                    "",
-                    format!("of {id} replaced by {} bytes", payload.len()),
-                ));
-            }
-            self.push_record(wire::AuditRecord {
-                action: Action::Redrive.name().to_owned(),
-                queue: redrive
-                    .letters
-                    .as_ref()
-                    .map(|dead_letters| dead_letters.queue.clone())
-                    .unwrap_or_default(),
-                subject: redrive.to.clone(),
-                values,
-                ..wire::AuditRecord::default()
-            });
-        }
-        self.commit()?;
-        Ok(outcome)
     }
 
     /// Admits the stored message at a position, with its payload and its attachment.
@@ -469,7 +248,8 @@ impl Admin<'_> {
                 .with("the disk has damaged this message: redrive it with the payload that it had")
         };
         let facts = self
-            .state()
+            .view
+            .state
             .queue(from)
             .and_then(|queue| queue.messages().get(seq))
             .expect("the caller has just read it");
@@ -482,7 +262,7 @@ impl Admin<'_> {
         let attachment = match header(message, REASON) {
             Some(reason) if reason == Reason::Damaged.word() => None,
             _ if facts.size as usize > known => {
-                self.read_message((from, Space::Live), seq, |stored| {
+                self.reader.read_message((from, Space::Live), seq, |stored| {
                     split_attachment(stored).0.to_vec()
                 })?
             }
@@ -513,24 +293,25 @@ impl Admin<'_> {
         now_ms: u64,
     ) -> Result<Admitted, wire::Error> {
         let Transfer { message: dead_letter, to, contract, for_all_groups } = transfer;
-        let queue = self.state().queue(to).expect("just looked up");
+        let queue = self.view.state.queue(to).expect("just looked up");
         let group = header(dead_letter, GROUP).filter(|_| !for_all_groups);
         let only = group
             .map(|group| match group {
                 "" => Err(ErrorCode::InvalidArgument
                     .with("all groups had finished this message before it was damaged")),
-                group => group_of(self.state(), &queue.name, group).map(|(_, id)| id),
+                group => group_of(self.view.state, &queue.name, group).map(|(_, id)| id),
             })
             .transpose()
             .map_err(|error| wire::Error {
                 message: format!("{}; redrive for all groups or to another queue", error.message),
                 ..error
             })?;
-        let schema_version = self.check_dead_letter(queue, dead_letter)?;
-        let warning = self.check_values(queue, &dead_letter.payload, schema_version, now_ms)?;
+        let schema_version = self.planner().check_dead_letter(queue, dead_letter)?;
+        let warning =
+            self.planner().check_values(queue, &dead_letter.payload, schema_version, now_ms)?;
         let (mut lane, priority) = (dead_letter.lane.clone(), priority_of(dead_letter.priority));
-        give_lane(self.parts(), queue, schema_version, &dead_letter.payload, &mut lane)?;
-        check_lane(self.parts(), self.state(), queue, &lane, priority)?;
+        give_lane(self.view.parts, queue, schema_version, &dead_letter.payload, &mut lane)?;
+        check_lane(self.planner().formats, queue, &lane, priority)?;
         let kept = || dead_letter.headers.iter().filter(|header| is_kept(&header.name));
         let size = dead_letter.payload.len()
             + kept().map(|header| header.name.len() + header.value.len()).sum::<usize>();
@@ -560,23 +341,23 @@ impl Admin<'_> {
             payload: &dead_letter.payload,
         };
         content.encode(&mut stored);
-        let find = hashes_in(self.parts(), queue, &stored);
+        let find = hashes_in(self.view.parts, queue, &stored);
         let properties =
             Properties { lane: key_hash(&lane), priority, expires_at: 0, find, ..properties };
-        self.check_reaches_a_group(queue, only, &stored)?;
+        self.planner().check_reaches_a_group(queue, only, &stored)?;
         self.admit(to, &message, id)?;
         if let Some(warning) = warning {
-            let session = self.own().asking.and_then(|session| self.sessions().get(session));
+            let session = self.context.session.and_then(|session| self.view.sessions.get(session));
             let sender = session.map_or_else(Sender::default, |session| Sender {
                 client: &session.client,
                 from: &session.caller.peer,
             });
             let sent = Sent {
-                queue: &self.state().queue(to).expect("just looked up").name,
+                queue: &self.view.state.queue(to).expect("just looked up").name,
                 exists: true,
                 sender,
             };
-            self.parts().metrics.note_broken_rules(sent, &[(&warning, &dead_letter.payload)]);
+            self.view.parts.metrics.note_broken_rules(sent, &[(&warning, &dead_letter.payload)]);
         }
         let size = u32::try_from(
             size + attachment.len() + contract.map_or(0, |(name, queue)| name.len() + queue.len()),
@@ -588,47 +369,6 @@ impl Admin<'_> {
         ))
     }
 
-    /// The version of the target's contract that a dead letter keeps: the active one, else the one
-    /// that it was accepted under.
-    fn check_dead_letter(
-        &self,
-        queue: &Queue,
-        dead_letter: &wire::Delivered,
-    ) -> Result<u32, wire::Error> {
-        let Some(contract) = self.parts().registry.get(&queue.name) else { return Ok(0) };
-        let Some(active) = contract.active() else { return Ok(0) };
-        let unknown = self.parts().policies.unknown(&queue.name);
-        let Err(violation) = active.contract.validate(&dead_letter.payload, unknown) else {
-            return Ok(active.version);
-        };
-        let accepted = contract.version(dead_letter.schema_version);
-        match accepted
-            .filter(|version| version.contract.validate(&dead_letter.payload, unknown).is_ok())
-        {
-            Some(version) => Ok(version.version),
-            None => Err(violation.to_error(active.version)),
-        }
-    }
-
-    /// Checks a payload that `version` has accepted against the target's value rules. Returns the
-    /// violation that the queue only warns of.
-    fn check_values(
-        &self,
-        queue: &Queue,
-        payload: &[u8],
-        version: u32,
-        now_ms: u64,
-    ) -> Result<Option<wire::Error>, wire::Error> {
-        let Some(contract) =
-            self.parts().registry.get(&queue.name).filter(|contract| contract.ruling().is_some())
-        else {
-            return Ok(None);
-        };
-        contract.version(version).map_or(Ok(None), |version| {
-            contract.check(version, Side::Message, payload, Unknown::Accept, now_ms)
-        })
-    }
-
     /// The end that the first request has fixed, and the cursor of this one. A queue without dead
     /// letters has no cursor.
     fn take_cursor(
@@ -636,16 +376,16 @@ impl Admin<'_> {
         requester: Requester,
         wanted: &wire::DeadLetters,
     ) -> (Seq, Option<Continuation>) {
-        let Some((dlq, _)) = self.holder(&wanted.queue, 0) else { return (0, None) };
+        let Some((dlq, _)) = self.view.holder(&wanted.queue, 0) else { return (0, None) };
         let request =
             Continuation { session: requester.session, dlq: dlq.id, from_seq: wanted.from_seq };
-        (self.own_mut().redrive_cursors.resume(request).unwrap_or(Seq::MAX), Some(request))
+        (self.redrive_cursors.resume(request).unwrap_or(Seq::MAX), Some(request))
     }
 
     /// Remembers the end if a request from `next` on is to follow.
     fn save_cursor(&mut self, request: Option<Continuation>, next: Option<Seq>, end: Seq) {
         if let Some((request, from_seq)) = request.zip(next) {
-            self.own_mut().redrive_cursors.pause(Continuation { from_seq, ..request }, end);
+            self.redrive_cursors.pause(Continuation { from_seq, ..request }, end);
         }
     }
 
@@ -657,7 +397,8 @@ impl Admin<'_> {
         // that name means those.
         if name::is_dlq(&wanted.queue)
             && self
-                .state()
+                .view
+                .state
                 .queue_named(source)
                 .is_none_or(|source| source.options.dead_letter_queue.is_empty())
         {
@@ -668,11 +409,12 @@ impl Admin<'_> {
         }
         // A queue without dead letters has none to choose from.
         let (dlq, base) = self
+            .view
             .holder(&wanted.queue, wanted.from_seq)
             .map_or((None, 0), |(dlq, base)| (Some(dlq), base));
-        let id = dlq.map_or_else(|| queue_of(self.state(), source), Ok)?.id;
+        let id = dlq.map_or_else(|| queue_of(self.view.state, source), Ok)?.id;
         let mut search = (!wanted.filter.is_empty())
-            .then(|| self.begin_search(source, &wanted.filter))
+            .then(|| self.reader.begin_search(source, &wanted.filter))
             .transpose()?;
         // A scan that comes from the named queue gets a new end here.
         let end = dlq.map_or(0, Queue::next_seq).min(end.checked_sub(base).unwrap_or(Seq::MAX));
@@ -687,7 +429,7 @@ impl Admin<'_> {
         while let Some(seq) = next.filter(|_| {
             looked_at < LISTED_MAX && bytes < LISTED_BYTES_MAX && dead_letters.len() < max
         }) {
-            let messages = self.state().queue(id).expect("just found").messages();
+            let messages = self.view.state.queue(id).expect("just found").messages();
             let facts = messages.get(seq).expect("a stored message has facts");
             if !dead_letters.is_empty() && bytes + facts.size as usize > LISTED_BYTES_MAX
                 || search.as_ref().is_some_and(Search::is_enough)
@@ -696,7 +438,7 @@ impl Admin<'_> {
             }
             next = messages.next_at(seq + 1).filter(|seq| *seq < end);
             looked_at += 1;
-            let dead_letter = self.read_message((id, Space::Live), seq, |stored| {
+            let dead_letter = self.reader.read_message((id, Space::Live), seq, |stored| {
                 let dead_letter =
                     wire::Delivered::decode(stored).expect("what is stored was encoded by us");
                 let is_its_own = !is_shared || header(&dead_letter, SOURCE_QUEUE) == Some(source);
@@ -718,17 +460,19 @@ impl Admin<'_> {
         }
         // Clients read dead letters with the contract of their source.
         let typed = self
-            .state()
+            .view
+            .state
             .queue(id)
             .filter(|holder| is_shared && holder.schemas().active().is_some());
-        if let Some((holder, source)) = typed.zip(self.state().queue_named(source)) {
+        if let Some((holder, source)) = typed.zip(self.view.state.queue_named(source)) {
             dead_letters.iter_mut().for_each(|(.., message)| {
                 message.schema_version = version_in(source, holder, message.schema_version)
             });
         }
         let searched =
-            search.map(|search| self.end_search(search, next.map_or(0, |next| end - next)));
+            search.map(|search| self.reader.end_search(search, next.map_or(0, |next| end - next)));
         let next_holder = self
+            .view
             .next_holder_at(&wanted.queue, wanted.from_seq)
             .filter(|_| scope == Scope::BothQueues);
         let next_page = next.map(|seq| base + seq).or(next_holder);
@@ -739,5 +483,248 @@ impl Admin<'_> {
         }
         let next = next_page.filter(|_| dead_letters.len() < max);
         Ok(Chosen { queue: id, base, end: base + end, next, dead_letters, next_page, searched })
+    }
+}
+
+impl Committer<'_> {
+    /// Purges only dead letters that were there when the first request came.
+    pub(in crate::shard) fn dead_letters_purge(
+        &mut self,
+        requester: Requester,
+        wanted: &wire::DeadLetters,
+    ) -> Handled<wire::Purged> {
+        self.commit()?;
+        let (end, cursor) = self.admin().take_cursor(requester, wanted);
+        // `QUEUE.dlq` may hold the only copy of an invalid message, so a purge must name that queue
+        // or the message.
+        let scope = if wanted.id.is_empty() { Scope::OneQueue } else { Scope::BothQueues };
+        let Chosen { queue, dead_letters, end, next, searched, .. } =
+            self.admin().choose(wanted, end, scope)?;
+        self.admin().save_cursor(cursor, next, end);
+        let messages = dead_letters.len() as u64;
+        if !dead_letters.is_empty() {
+            let sources = dead_letters
+                .iter()
+                .filter_map(|(_, _, dead_letter)| source_of(dead_letter))
+                .collect();
+            self.admin().forget_keys(source_name(&wanted.queue), &sources);
+            self.push(Body::Removed {
+                queue,
+                seqs: dead_letters.into_iter().map(|(seq, ..)| seq).collect(),
+            });
+            self.push_record(wire::AuditRecord {
+                action: Action::DeadLettersPurge.name().to_owned(),
+                queue: wanted.queue.clone(),
+                values: [value("letters", messages, "")]
+                    .into_iter()
+                    .chain(audited_choice(wanted))
+                    .collect(),
+                ..wire::AuditRecord::default()
+            });
+            self.commit()?;
+        }
+        Ok(wire::Purged { messages, next_seq: next, searched })
+    }
+
+    pub(in crate::shard) fn redrive(
+        &mut self,
+        requester: Requester,
+        redrive: &wire::Redrive,
+    ) -> Handled<wire::Redriven> {
+        // Dead letters that are being written, and publishes that count in the target's limits,
+        // come first.
+        self.commit()?;
+        let wanted = redrive.letters.clone().unwrap_or_default();
+        // A redrive in steps may take hours and many connections, so its client keeps its end.
+        let end_seq = redrive.end_seq;
+        let (end, cursor) =
+            end_seq.map_or_else(|| self.admin().take_cursor(requester, &wanted), |end| (end, None));
+        check_payload(redrive, &wanted)?;
+        let to = self.planner().redrive_target(if redrive.to.is_empty() {
+            source_name(&wanted.queue)
+        } else {
+            &redrive.to
+        })?;
+        let mut chosen = self.admin().choose(&wanted, end, Scope::BothQueues)?;
+        if end_seq.is_some() {
+            chosen.next = chosen.next_page;
+        }
+        let end = chosen.end;
+        let outcome = self.redrive_all(redrive, to, chosen)?;
+        self.admin().save_cursor(cursor, outcome.next_seq, end);
+        Ok(wire::Redriven { end_seq: end_seq.map(|_| end), ..outcome })
+    }
+
+    fn redrive_all(
+        &mut self,
+        redrive: &wire::Redrive,
+        to: QueueId,
+        mut chosen: Chosen,
+    ) -> Result<wire::Redriven, Fault> {
+        // Many dead letters may have one id, and each gets the new payload. One request moves only
+        // as many as fit a batch.
+        let fitting = redrive
+            .payload
+            .as_ref()
+            .map_or(usize::MAX, |payload| (LISTED_BYTES_MAX / payload.len().max(1)).max(1));
+        chosen.next =
+            chosen.dead_letters.get(fitting).map(|(seq, ..)| chosen.base + seq).or(chosen.next);
+        chosen.dead_letters.truncate(fitting);
+        let mut outcome = wire::Redriven {
+            next_seq: chosen.next,
+            searched: chosen.searched,
+            ..wire::Redriven::default()
+        };
+        let began = self.planner().evaluates_arrivals(to).then(runtime::now);
+        let mut by_group: BTreeMap<Option<GroupId>, (Vec<Seq>, Vec<MovedMessage>)> =
+            BTreeMap::new();
+        let for_all_groups = redrive.all_groups || !redrive.to.is_empty();
+        for (seq, properties, mut dead_letter) in chosen.dead_letters {
+            if outcome.redriven + outcome.refused > 0
+                && began.is_some_and(|began| runtime::since(began) >= RULES_TIME)
+            {
+                outcome.next_seq = Some(chosen.base + seq);
+                break;
+            }
+            let admitted = match &redrive.payload {
+                Some(payload) => {
+                    // No version of the contract has accepted the new payload, and the attachment
+                    // may describe the old one.
+                    (dead_letter.payload, dead_letter.schema_version) = (payload.clone(), 0);
+                    // Rounded up, as for a publish.
+                    let now_ms = self.clock().wall() + 1;
+                    self.admin().admit_dead_letter(
+                        Transfer { message: &dead_letter, to, contract: None, for_all_groups },
+                        &[],
+                        properties,
+                        now_ms,
+                    )
+                }
+                None => {
+                    let contract = header(&dead_letter, CONTRACT_QUEUE);
+                    self.admin().admit_unchanged(
+                        chosen.queue,
+                        seq,
+                        Transfer { message: &dead_letter, to, contract, for_all_groups },
+                    )?
+                }
+            };
+            match admitted {
+                Ok((only, message)) => {
+                    let (seqs, messages) = by_group.entry(only).or_default();
+                    seqs.push(seq);
+                    messages.push(message);
+                    outcome.redriven += 1;
+                }
+                Err(error) => {
+                    outcome.refused += 1;
+                    outcome.refusal.get_or_insert(error);
+                }
+            }
+        }
+        for (only, (seqs, messages)) in by_group {
+            self.admin()
+                .push_moved(Origin::Redriven { from: chosen.queue, seqs, to, only }, messages);
+        }
+        if outcome.redriven > 0 {
+            let mut values = vec![value("letters", outcome.redriven, "")];
+            values.extend(redrive.letters.iter().flat_map(audited_choice));
+            if let (Some(payload), Some(wanted)) = (&redrive.payload, &redrive.letters) {
+                let id = <[u8; 16]>::try_from(wanted.id.as_ref())
+                    .map(MessageId)
+                    .expect("a dead letter has this id");
+                values.push(value(
+                    "payload",
+                    "",
+                    format!("of {id} replaced by {} bytes", payload.len()),
+                ));
+            }
+            self.push_record(wire::AuditRecord {
+                action: Action::Redrive.name().to_owned(),
+                queue: redrive
+                    .letters
+                    .as_ref()
+                    .map(|dead_letters| dead_letters.queue.clone())
+                    .unwrap_or_default(),
+                subject: redrive.to.clone(),
+                values,
+                ..wire::AuditRecord::default()
+            });
+        }
+        self.commit()?;
+        Ok(outcome)
+    }
+}
+
+impl Planner<'_> {
+    /// Whether a queue has value rules or filters, which judge each message that is moved into it.
+    fn evaluates_arrivals(&self, id: QueueId) -> bool {
+        self.view.state.queue(id).is_some_and(|queue| {
+            let has_rules = self
+                .view
+                .parts
+                .registry
+                .get(&queue.name)
+                .is_some_and(|contract| contract.ruling().is_some());
+            has_rules || queue.groups().values().any(|group| group.filter().is_some())
+        })
+    }
+
+    /// The queue that dead letters go to.
+    pub(in crate::shard::admin) fn redrive_target(&self, to: &str) -> Result<QueueId, wire::Error> {
+        if name::is_dlq(to) {
+            return Err(ErrorCode::ReservedQueue
+                .with(format!(
+                    "`{to}` holds dead letters, and only the broker writes to it; \
+                    redrive to another queue"
+                ))
+                .detail("queue", to));
+        }
+        Ok(queue_of(self.view.state, to)?.id)
+    }
+
+    /// The version of the target's contract that a dead letter keeps: the active one, else the one
+    /// that it was accepted under.
+    fn check_dead_letter(
+        &self,
+        queue: &Queue,
+        dead_letter: &wire::Delivered,
+    ) -> Result<u32, wire::Error> {
+        let Some(contract) = self.view.parts.registry.get(&queue.name) else { return Ok(0) };
+        let Some(active) = contract.active() else { return Ok(0) };
+        let unknown = self.view.parts.policies.unknown(&queue.name);
+        let Err(violation) = active.contract.validate(&dead_letter.payload, unknown) else {
+            return Ok(active.version);
+        };
+        let accepted = contract.version(dead_letter.schema_version);
+        match accepted
+            .filter(|version| version.contract.validate(&dead_letter.payload, unknown).is_ok())
+        {
+            Some(version) => Ok(version.version),
+            None => Err(violation.to_error(active.version)),
+        }
+    }
+
+    /// Checks a payload that `version` has accepted against the target's value rules. Returns the
+    /// violation that the queue only warns of.
+    fn check_values(
+        &self,
+        queue: &Queue,
+        payload: &[u8],
+        version: u32,
+        now_ms: u64,
+    ) -> Result<Option<wire::Error>, wire::Error> {
+        let Some(contract) = self
+            .view
+            .parts
+            .registry
+            .get(&queue.name)
+            .filter(|contract| contract.ruling().is_some())
+        else {
+            return Ok(None);
+        };
+        contract.version(version).map_or(Ok(None), |version| {
+            contract.check(version, Side::Message, payload, Unknown::Accept, now_ms)
+        })
     }
 }

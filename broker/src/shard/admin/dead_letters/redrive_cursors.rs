@@ -22,7 +22,7 @@ pub(in crate::shard::admin) struct Continuation {
 
 /// The unfinished scans with their ends, the oldest first.
 #[derive(Debug, Default)]
-pub(in crate::shard::admin) struct RedriveCursors(VecDeque<(Continuation, Seq)>);
+pub(in crate::shard) struct RedriveCursors(VecDeque<(Continuation, Seq)>);
 
 impl RedriveCursors {
     /// Takes the end of the scan that a request continues. `None`: the request begins a scan.

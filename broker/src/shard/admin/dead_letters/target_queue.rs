@@ -8,17 +8,17 @@ use qwerq_core::options::Mode;
 use qwerq_core::{Queue, SchemaRecord};
 use qwerq_proto::{DEAD_LETTER_RULE, ErrorCode, name, wire};
 
-use crate::shard::admin::Admin;
+use crate::shard::admin::Planner;
 use crate::shard::lookup::queue_of;
 
-impl Admin<'_> {
+impl<'a> Planner<'a> {
     /// Checks the `dead_letter_queue` that a new or an existing queue gets. Empty: none.
     pub(in crate::shard::admin) fn check_dead_letter_queue(
         &self,
         name: &str,
         target: &str,
     ) -> Result<(), wire::Error> {
-        let source = self.state().queue_named(name);
+        let source = self.view.state.queue_named(name);
         if target.is_empty()
             || source.is_some_and(|source| source.options.dead_letter_queue == target)
         {
@@ -34,12 +34,12 @@ impl Admin<'_> {
                     .to_owned(),
             );
         }
-        if self.state().closes_circle(name, target) {
+        if self.view.state.closes_circle(name, target) {
             return refused(
                 "its dead letters would come back to it in a circle; name another queue".to_owned(),
             );
         }
-        let found = queue_of(self.state(), target)?;
+        let found = queue_of(self.view.state, target)?;
         if found.options.mode == Mode::Stream {
             return refused("it is a stream; name a queue".to_owned());
         }
@@ -69,7 +69,8 @@ impl Admin<'_> {
     ) -> Option<wire::SchemaFinding> {
         let target = self.typed_target(queue).map(|target| (queue, target, target));
         let sources = self
-            .state()
+            .view
+            .state
             .dead_letter_sources(&queue.name)
             .filter(|_| queue.options.mode == Mode::Queue);
         let mut pairs = target.into_iter().chain(sources.map(|source| (source, queue, source)));
@@ -136,8 +137,9 @@ impl Admin<'_> {
         Err(ErrorCode::InvalidArgument.with(text).detail("queue", name))
     }
 
-    fn typed_target(&self, source: &Queue) -> Option<&Queue> {
-        self.state()
+    fn typed_target(&self, source: &Queue) -> Option<&'a Queue> {
+        self.view
+            .state
             .named_dead_letter_queue(source)
             .filter(|target| target.schemas().active().is_some())
     }

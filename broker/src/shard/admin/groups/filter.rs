@@ -15,20 +15,15 @@ use qwerq_proto::wire::control::Change;
 use qwerq_proto::{ErrorCode, FILTER_RULE, printable, wire};
 
 use crate::limits::GROUP_FILTERS_BYTES_MAX;
-use crate::shard::admin::Admin;
+use crate::shard::admin::Planner;
 use crate::shard::command::FilterErrors;
 use crate::shard::filters::matcher::{Matcher, version_for};
-use crate::shard::format;
+use crate::shard::inspect::controls::expression_of;
 
 /// The most groups that one answer names.
 const NAMED_MAX: usize = 20;
 
-/// The filter of a group. Empty: it has none.
-pub(in crate::shard::admin) fn expression_of(group: Option<&Group>) -> &str {
-    group.and_then(Group::filter).map_or("", |filter| &filter.expression)
-}
-
-impl Admin<'_> {
+impl Planner<'_> {
     /// The filter that a CONTROL gives a group, or with an empty text takes from it. `None`: it
     /// stays. The group may be a new one.
     pub(in crate::shard::admin) fn changed_filter<'a>(
@@ -55,18 +50,13 @@ impl Admin<'_> {
 
     fn check_filter(&self, queue: &Queue, expression: &str) -> Result<(), wire::Error> {
         let name = &queue.name;
-        if Matcher::new(&self.parts().registry, name, expression)?.uses_now() {
+        if Matcher::new(&self.view.parts.registry, name, expression)?.uses_now() {
             let text = "the filter of a group may not use `now`, because it must say the same of \
                 a message at all times; compare with a fixed `timestamp(...)`, or give the \
                 messages a time to live";
             return Err(ErrorCode::InvalidExpression.with(text).detail("queue", name));
         }
-        format::check(
-            self.parts(),
-            self.state(),
-            qwerq_core::Format::VALUES,
-            "the filter of a group",
-        )
+        self.formats.check(qwerq_core::Format::VALUES, "the filter of a group")
     }
 
     /// What the author of a valid filter may not expect of it.
@@ -76,7 +66,7 @@ impl Admin<'_> {
         expression: &str,
     ) -> Vec<String> {
         let matcher = (!expression.is_empty())
-            .then(|| Matcher::new(&self.parts().registry, &queue.name, expression));
+            .then(|| Matcher::new(&self.view.parts.registry, &queue.name, expression));
         matcher.and_then(Result::ok).map(|matcher| matcher.warnings().to_vec()).unwrap_or_default()
     }
 
@@ -89,7 +79,7 @@ impl Admin<'_> {
     ) -> Result<(), wire::Error> {
         let takes = |group: &Group| {
             let Some(filter) = group.filter() else { return true };
-            Matcher::new(&self.parts().registry, &queue.name, &filter.expression)
+            Matcher::new(&self.view.parts.registry, &queue.name, &filter.expression)
                 .ok()
                 .is_none_or(|matcher| matcher.lets_pass(stored))
         };
@@ -126,7 +116,7 @@ impl Admin<'_> {
         queue: &'a Queue,
     ) -> impl Iterator<Item = (&'a Queue, &'a Group, &'a Arc<str>)> {
         let queues =
-            [Some(queue), self.state().queue_named(&queue.dlq_name())].into_iter().flatten();
+            [Some(queue), self.view.state.queue_named(&queue.dlq_name())].into_iter().flatten();
         queues.flat_map(|queue| {
             queue
                 .groups()
@@ -138,7 +128,8 @@ impl Admin<'_> {
     /// The filters that a new version of a queue's contract must compile.
     pub(in crate::shard) fn filters_of(&self, queue: &str) -> Vec<Arc<str>> {
         let groups = self
-            .state()
+            .view
+            .state
             .queue_named(queue)
             .into_iter()
             .flat_map(|queue| self.filtered_groups(queue));
@@ -159,7 +150,7 @@ impl Admin<'_> {
         if active.is_some_and(|active| active.fingerprint == *contract.fingerprint()) {
             return Vec::new();
         }
-        let version = version_for(&self.parts().registry, &queue.name);
+        let version = version_for(&self.view.parts.registry, &queue.name);
         let before = version.as_ref().map(|version| &version.contract);
         let findings = self.filtered_groups(queue).filter_map(|(of, group, expression)| {
             let error = known
@@ -231,7 +222,7 @@ impl Admin<'_> {
         known: &FilterErrors,
         force: bool,
     ) -> Result<(), wire::Error> {
-        let contract = self.parts().registry.get(&queue.name);
+        let contract = self.view.parts.registry.get(&queue.name);
         let version = contract.as_ref().and_then(|contract| contract.version(version));
         version.map_or(Ok(()), |version| {
             self.check_keeps_filters(queue, &version.contract, known, force)

@@ -2,25 +2,23 @@
 //!
 //! It knows no leases. `delivery/new_groups.rs` creates all groups, also those that consumers name.
 
-use qwerq_core::dispatch::GroupKey;
 use qwerq_core::options::Mode;
 use qwerq_core::{Body, GroupEffect};
 use qwerq_proto::{ErrorCode, wire};
 
+use crate::shard::admin::Planner;
+use crate::shard::admin::committer::Committer;
+use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::{check_name, group_of, queue_of, start_of};
 
-use crate::shard::admin::Admin;
-use crate::shard::admin::access::audit::{RECORD_BYTES_MAX, value};
-use crate::shard::connections::reply::Handled;
-
-impl Admin<'_> {
+impl Planner<'_> {
     /// Answers GROUP_CREATE. `is_made`: the request was valid, and its group is committed.
     pub(in crate::shard) fn group_create(
         &self,
         request: &wire::GroupRequest,
         is_made: bool,
     ) -> Handled<wire::Done> {
-        let queue = queue_of(self.state(), &request.queue)?;
+        let queue = queue_of(self.view.state, &request.queue)?;
         check_name("group", &request.group)?;
         if !is_made {
             let text = format!(
@@ -31,7 +29,9 @@ impl Admin<'_> {
         }
         Ok(wire::Done::default())
     }
+}
 
+impl Committer<'_> {
     pub(in crate::shard) fn group_delete(
         &mut self,
         request: &wire::GroupRequest,
@@ -78,57 +78,11 @@ impl Admin<'_> {
             },
         };
         let GroupEffect { dropped, removed, repeated } =
-            self.effect_of(&body).expect("the group was just found");
+            self.view().effect_of(&body).expect("the group was just found");
         if !dry_run {
             self.commit_change(body)?;
         }
         Ok(wire::Done { dropped: Some(dropped), removed: Some(removed), repeated: Some(repeated) })
-    }
-
-    /// Deletes a group that nobody has used for the queue's `group_expiry`. If messages go with it,
-    /// the log and the audit trail say so.
-    pub(in crate::shard) fn expire_group(&mut self, GroupKey { queue, group }: GroupKey) {
-        let body = Body::GroupDeleted { queue, group };
-        let Some(effect) = self.effect_of(&body).filter(|effect| *effect != GroupEffect::default())
-        else {
-            return self.push(body);
-        };
-        let queue = self.state().queue(queue).expect("it has an effect");
-        let (queue, group) = (&*queue.name, &*queue.groups()[&group].name);
-        tracing::info!(
-            queue,
-            group,
-            effect.dropped,
-            effect.removed,
-            "a group has expired before it settled its messages (--group-expiry)"
-        );
-        if self.has_room(RECORD_BYTES_MAX) { self.push_change(body) } else { self.push(body) }
-    }
-
-    /// What an entry that deletes or moves a group would do. `None`: it is another entry, or the
-    /// group is gone.
-    fn effect_of(&self, body: &Body) -> Option<GroupEffect> {
-        let (Body::GroupDeleted { queue, group } | Body::Sought { queue, group, .. }) = body else {
-            return None;
-        };
-        let queue = self.state().queue(*queue)?;
-        let group = queue.groups().get(group)?;
-        Some(if let Body::Sought { to, .. } = body {
-            queue.effect_of_seek(group, *to)
-        } else {
-            queue.effect_of_deletion(group)
-        })
-    }
-
-    /// The same counts for the audit trail, without those that are 0.
-    pub(in crate::shard::admin) fn audited_effect(&self, body: &Body) -> Vec<wire::AuditValue> {
-        let GroupEffect { dropped, removed, repeated } = self.effect_of(body).unwrap_or_default();
-        let counts = [("dropped", dropped), ("removed", removed), ("repeated", repeated)];
-        counts
-            .into_iter()
-            .filter(|(_, count)| *count > 0)
-            .map(|(name, count)| value(name, "", count))
-            .collect()
     }
 
     /// COMMIT_OFFSET: a group of a stream is done with everything up to an offset.

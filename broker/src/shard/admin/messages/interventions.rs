@@ -12,17 +12,17 @@ use qwerq_proto::{ErrorCode, secret, wire};
 
 use crate::limits::DEAD_LETTER_TEXT_BYTES_MAX;
 use crate::session::Action;
-use crate::shard::lookup::{group_of, queue_of};
-
-use super::list::{SETTLED, check_id, not_found};
-use crate::shard::admin::Admin;
-use crate::shard::admin::access::audit::value;
+use crate::shard::admin::Planner;
+use crate::shard::admin::committer::Committer;
+use crate::shard::audit::value;
 use crate::shard::connections::reply::Handled;
+use crate::shard::inspect::messages::{SETTLED, check_id, not_found};
+use crate::shard::lookup::{group_of, queue_of};
 
 /// The error of a dead letter whose operator has given no reason.
 const NO_REASON: &str = "rejected by an operator";
 
-impl Admin<'_> {
+impl Committer<'_> {
     pub(in crate::shard) fn intervene(
         &mut self,
         name: &wire::MessageName,
@@ -30,38 +30,10 @@ impl Admin<'_> {
     ) -> Handled<wire::Done> {
         // A settlement that is being written comes first.
         self.commit()?;
-        let (key, seq) = self.target_of(name)?;
+        let (key, seq) = self.planner().target_of(name)?;
         self.push_intervention(name, key, seq, asked)?;
         self.commit()?;
         Ok(wire::Done::default())
-    }
-
-    fn target_of(&self, name: &wire::MessageName) -> Result<(GroupKey, Seq), wire::Error> {
-        check_id(name)?;
-        let queue = queue_of(self.state(), &name.queue)?;
-        let group = match queue.groups().keys().next() {
-            _ if !name.group.is_empty() => group_of(self.state(), &name.queue, &name.group)?.1,
-            Some(only) if queue.groups().len() == 1 => *only,
-            _ => {
-                let (name, groups) = (&queue.name, queue.groups().len());
-                let text = match groups {
-                    0 => format!(
-                        "queue `{name}` has no group; create one with `qwer-q group create GROUP \
-                         -q {name}`"
-                    ),
-                    _ => format!(
-                        "queue `{name}` has {groups} groups; name the group, which `qwer-q group \
-                         list -q {name}` shows"
-                    ),
-                };
-                return Err(ErrorCode::GroupRequired.with(text).detail("queue", name));
-            }
-        };
-        let seq = name.seq.ok_or_else(|| {
-            ErrorCode::InvalidArgument
-                .with("name the message by its position; MESSAGE_GET finds that of an id")
-        })?;
-        Ok((GroupKey { queue: queue.id, group }, seq))
     }
 
     /// Puts the change and its record into the batch.
@@ -72,8 +44,9 @@ impl Admin<'_> {
         seq: Seq,
         asked: Intervention<'_>,
     ) -> Handled<()> {
-        let before = self.message_state(key, seq, 1);
+        let before = self.view().message_state(key, seq, 1);
         let id = self
+            .reader()
             .read_named(key.queue, seq, name, |stored| Fields::of(stored).id())?
             .flatten()
             .map(MessageId);
@@ -114,6 +87,36 @@ impl Admin<'_> {
             ..wire::AuditRecord::default()
         });
         Ok(())
+    }
+}
+
+impl Planner<'_> {
+    fn target_of(&self, name: &wire::MessageName) -> Result<(GroupKey, Seq), wire::Error> {
+        check_id(name)?;
+        let queue = queue_of(self.view.state, &name.queue)?;
+        let group = match queue.groups().keys().next() {
+            _ if !name.group.is_empty() => group_of(self.view.state, &name.queue, &name.group)?.1,
+            Some(only) if queue.groups().len() == 1 => *only,
+            _ => {
+                let (name, groups) = (&queue.name, queue.groups().len());
+                let text = match groups {
+                    0 => format!(
+                        "queue `{name}` has no group; create one with `qwer-q group create GROUP \
+                         -q {name}`"
+                    ),
+                    _ => format!(
+                        "queue `{name}` has {groups} groups; name the group, which `qwer-q group \
+                         list -q {name}` shows"
+                    ),
+                };
+                return Err(ErrorCode::GroupRequired.with(text).detail("queue", name));
+            }
+        };
+        let seq = name.seq.ok_or_else(|| {
+            ErrorCode::InvalidArgument
+                .with("name the message by its position; MESSAGE_GET finds that of an id")
+        })?;
+        Ok((GroupKey { queue: queue.id, group }, seq))
     }
 }
 

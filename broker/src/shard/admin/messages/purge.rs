@@ -14,12 +14,13 @@ use qwerq_core::{Body, DelayedKey, Format, MessageId, Queue, QueueId, Seq, Space
 use qwerq_proto::{ErrorCode, secret, wire};
 
 use crate::session::Action;
-use crate::shard::admin::Admin;
-use crate::shard::admin::access::audit::value;
+use crate::shard::Fault;
+use crate::shard::admin::committer::Committer;
+use crate::shard::admin::{Admin, Planner};
+use crate::shard::audit::value;
 use crate::shard::connections::reply::Handled;
 use crate::shard::filters::search::Search;
 use crate::shard::lookup::queue_of;
-use crate::shard::{Fault, format};
 
 /// Messages that one step looks at. The lane of a message is in memory.
 const LOOKED_AT_MAX: usize = 100_000;
@@ -89,25 +90,25 @@ fn check(queue: &Queue, request: &wire::MessagesPurge) -> Result<(), wire::Error
     }
 }
 
-impl Admin<'_> {
+impl Committer<'_> {
     pub(in crate::shard) fn messages_purge(
         &mut self,
         request: &wire::MessagesPurge,
     ) -> Handled<wire::MessagesPurged> {
         // The purge takes all that was sent before it.
         self.commit()?;
-        let Some(mut step) = self.begin_purge(request)? else {
+        let Some(mut step) = self.admin().begin_purge(request)? else {
             return Ok(wire::MessagesPurged::default());
         };
-        self.choose_delayed(&mut step)?;
-        self.choose_queued(&mut step)?;
-        let queue = self.purged_queue(&step);
+        self.admin().choose_delayed(&mut step)?;
+        self.admin().choose_queued(&mut step)?;
+        let queue = self.planner().purged_queue(&step);
         let left = match step.cursor.until_seq {
             Some(until) => until.saturating_sub(step.cursor.from_seq),
             None => queue.stored_messages().max(1),
         };
         let messages = (step.delayed.len() + step.seqs.len()) as u64;
-        let searched = step.search.take().map(|search| self.end_search(search, left));
+        let searched = step.search.take().map(|search| self.reader().end_search(search, left));
         let next = (left > 0).then_some(step.cursor);
         if messages > 0 && !request.dry_run {
             self.remove_chosen(step, request)?;
@@ -115,111 +116,13 @@ impl Admin<'_> {
         Ok(wire::MessagesPurged { messages, next, searched })
     }
 
-    /// Returns `None` for the records of a queue that keeps none.
-    fn begin_purge(&self, request: &wire::MessagesPurge) -> Result<Option<PurgeStep>, wire::Error> {
-        let queue = queue_of(self.state(), &request.queue)?;
-        check(queue, request)?;
-        let lane =
-            request.lane.as_deref().map(|name| key_hash(&self.lane_of_messages(queue, name)));
-        let search = (!request.filter.is_empty())
-            .then(|| self.begin_search(&queue.name, &request.filter))
-            .transpose()?;
-
-        let purged = if request.finished { self.state().records(queue) } else { Some(queue) };
-        let Some(queue) = purged else { return Ok(None) };
-        let cursor = request.cursor.unwrap_or_else(|| wire::PurgeCursor {
-            began_ms: self.clock().wall(),
-            end_seq: queue.next_seq(),
-            end_delayed: queue.next_delayed(),
-            ..wire::PurgeCursor::default()
-        });
-        Ok(Some(PurgeStep {
-            queue: queue.id,
-            lane,
-            search,
-            cursor,
-            looked_at: 0,
-            read: 0,
-            read_bytes: 0,
-            delayed: Vec::new(),
-            seqs: Vec::new(),
-        }))
-    }
-
-    fn purged_queue(&self, step: &PurgeStep) -> &Queue {
-        self.state().queue(step.queue).expect("this step has found it")
-    }
-
-    fn choose_delayed(&mut self, step: &mut PurgeStep) -> Result<(), Fault> {
-        while step.cursor.until_seq.is_none() && !step.is_enough() {
-            let queue = self.purged_queue(step);
-            let after =
-                Some(DelayedKey { due: step.cursor.after_due, number: step.cursor.after_number })
-                    .filter(|key| key.due > 0);
-            let Some((key, message)) = queue.delayed().behind(after).next() else {
-                step.cursor.until_seq = Some(queue.next_seq());
-                break;
-            };
-            (step.cursor.after_due, step.cursor.after_number) = (key.due, key.number);
-            if !step.is_in_lane(message.properties.lane) || key.number >= step.cursor.end_delayed {
-                continue;
-            }
-            let at = (step.queue, Space::Delayed);
-            match self.read_message(at, key.number, |stored| {
-                (step.matches(stored), Fields::of(stored).id().map(MessageId))
-            })? {
-                Some((true, id)) => step.delayed.push((key, id)),
-                // A damaged message has a lane, and matches no filter.
-                None if step.search.is_none() => step.delayed.push((key, None)),
-                _ => {}
-            }
-        }
-        Ok(())
-    }
-
-    fn choose_queued(&mut self, step: &mut PurgeStep) -> Result<(), Fault> {
-        let Some(until) = step.cursor.until_seq else { return Ok(()) };
-        while !step.is_enough() {
-            let messages = self.purged_queue(step).messages();
-            let Some(seq) = messages.next_at(step.cursor.from_seq).filter(|seq| *seq < until)
-            else {
-                step.cursor.from_seq = until;
-                break;
-            };
-            step.cursor.from_seq = seq + 1;
-            if step.queue.is_records() {
-                step.read += 1;
-                let is_chosen = self.read_message((step.queue, Space::Live), seq, |stored| {
-                    step.selects_record(stored)
-                })? == Some(true);
-                step.seqs.extend(is_chosen.then_some(seq));
-                continue;
-            }
-            if !step
-                .is_in_lane(messages.get(seq).expect("a stored message has facts").properties.lane)
-            {
-                continue;
-            }
-            let (was_queued, began_ms) = (seq < step.cursor.end_seq, step.cursor.began_ms);
-            let is_chosen = was_queued && step.search.is_none()
-                || self.read_message((step.queue, Space::Live), seq, |stored| {
-                    (was_queued
-                        || wire::Delivered::decode(stored)
-                            .is_ok_and(|it| it.published_at_ms < began_ms))
-                        && step.matches(stored)
-                })? == Some(true);
-            step.seqs.extend(is_chosen.then_some(seq));
-        }
-        Ok(())
-    }
-
     /// Removes the messages. Their idempotency keys go too, so that clients can publish them again.
     fn remove_chosen(&mut self, step: PurgeStep, request: &wire::MessagesPurge) -> Handled<()> {
-        let remembers_keys = self.purged_queue(&step).remembers_keys();
+        let remembers_keys = self.planner().purged_queue(&step).remembers_keys();
         let PurgeStep { queue, delayed, seqs, .. } = step;
         if !delayed.is_empty() {
             let format = if remembers_keys { Format::V0_1_1 } else { Format::FLOW_CONTROL };
-            format::check(self.parts(), self.state(), format, "a purge of some delayed messages")?;
+            self.formats().check(format, "a purge of some delayed messages")?;
         }
         let (action, noun) = if request.finished {
             (Action::RecordsPurge, "records")
@@ -255,5 +158,110 @@ impl Admin<'_> {
             ..wire::AuditRecord::default()
         });
         Ok(self.commit()?)
+    }
+}
+
+impl Admin<'_> {
+    /// Returns `None` for the records of a queue that keeps none.
+    fn begin_purge(&self, request: &wire::MessagesPurge) -> Result<Option<PurgeStep>, wire::Error> {
+        let queue = queue_of(self.view.state, &request.queue)?;
+        check(queue, request)?;
+        let lane = request
+            .lane
+            .as_deref()
+            .map(|name| key_hash(&self.planner().lane_of_messages(queue, name)));
+        let search = (!request.filter.is_empty())
+            .then(|| self.reader.begin_search(&queue.name, &request.filter))
+            .transpose()?;
+
+        let purged = if request.finished { self.view.state.records(queue) } else { Some(queue) };
+        let Some(queue) = purged else { return Ok(None) };
+        let cursor = request.cursor.unwrap_or_else(|| wire::PurgeCursor {
+            began_ms: self.view.clock.wall(),
+            end_seq: queue.next_seq(),
+            end_delayed: queue.next_delayed(),
+            ..wire::PurgeCursor::default()
+        });
+        Ok(Some(PurgeStep {
+            queue: queue.id,
+            lane,
+            search,
+            cursor,
+            looked_at: 0,
+            read: 0,
+            read_bytes: 0,
+            delayed: Vec::new(),
+            seqs: Vec::new(),
+        }))
+    }
+
+    fn choose_delayed(&mut self, step: &mut PurgeStep) -> Result<(), Fault> {
+        while step.cursor.until_seq.is_none() && !step.is_enough() {
+            let queue = self.planner().purged_queue(step);
+            let after =
+                Some(DelayedKey { due: step.cursor.after_due, number: step.cursor.after_number })
+                    .filter(|key| key.due > 0);
+            let Some((key, message)) = queue.delayed().behind(after).next() else {
+                step.cursor.until_seq = Some(queue.next_seq());
+                break;
+            };
+            (step.cursor.after_due, step.cursor.after_number) = (key.due, key.number);
+            if !step.is_in_lane(message.properties.lane) || key.number >= step.cursor.end_delayed {
+                continue;
+            }
+            let at = (step.queue, Space::Delayed);
+            match self.reader.read_message(at, key.number, |stored| {
+                (step.matches(stored), Fields::of(stored).id().map(MessageId))
+            })? {
+                Some((true, id)) => step.delayed.push((key, id)),
+                // A damaged message has a lane, and matches no filter.
+                None if step.search.is_none() => step.delayed.push((key, None)),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn choose_queued(&mut self, step: &mut PurgeStep) -> Result<(), Fault> {
+        let Some(until) = step.cursor.until_seq else { return Ok(()) };
+        while !step.is_enough() {
+            let messages = self.planner().purged_queue(step).messages();
+            let Some(seq) = messages.next_at(step.cursor.from_seq).filter(|seq| *seq < until)
+            else {
+                step.cursor.from_seq = until;
+                break;
+            };
+            step.cursor.from_seq = seq + 1;
+            if step.queue.is_records() {
+                step.read += 1;
+                let is_chosen =
+                    self.reader.read_message((step.queue, Space::Live), seq, |stored| {
+                        step.selects_record(stored)
+                    })? == Some(true);
+                step.seqs.extend(is_chosen.then_some(seq));
+                continue;
+            }
+            if !step
+                .is_in_lane(messages.get(seq).expect("a stored message has facts").properties.lane)
+            {
+                continue;
+            }
+            let (was_queued, began_ms) = (seq < step.cursor.end_seq, step.cursor.began_ms);
+            let is_chosen = was_queued && step.search.is_none()
+                || self.reader.read_message((step.queue, Space::Live), seq, |stored| {
+                    (was_queued
+                        || wire::Delivered::decode(stored)
+                            .is_ok_and(|it| it.published_at_ms < began_ms))
+                        && step.matches(stored)
+                })? == Some(true);
+            step.seqs.extend(is_chosen.then_some(seq));
+        }
+        Ok(())
+    }
+}
+
+impl<'a> Planner<'a> {
+    fn purged_queue(&self, step: &PurgeStep) -> &'a Queue {
+        self.view.state.queue(step.queue).expect("this step has found it")
     }
 }

@@ -4,13 +4,13 @@
 use qwerq_proto::{ErrorCode, excerpt, wire};
 
 use crate::session::Action;
-use crate::shard::admin::Admin;
-use crate::shard::admin::access::audit::value;
+use crate::shard::admin::committer::Committer;
+use crate::shard::audit::value;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::queue_of;
 use crate::shard::publish::ties::wire_parts;
 
-impl Admin<'_> {
+impl Committer<'_> {
     pub(in crate::shard) fn release_set(
         &mut self,
         request: &wire::SetRelease,

@@ -17,14 +17,15 @@ use qwerq_proto::queue_option::Scope;
 use qwerq_proto::wire::control::Change;
 use qwerq_proto::{ErrorCode, LANE_BYTES_MAX, secret, wire};
 
-use super::lanes::check_has_lanes;
 use super::own_options;
 use crate::session::action_of_control;
-use crate::shard::admin::Admin;
-use crate::shard::admin::access::audit::value;
-use crate::shard::admin::groups::filter::{check_filters_together, expression_of};
+use crate::shard::admin::Planner;
+use crate::shard::admin::committer::Committer;
+use crate::shard::admin::groups::filter::check_filters_together;
+use crate::shard::audit::value;
 use crate::shard::connections::reply::Handled;
-use crate::shard::format;
+use crate::shard::inspect::controls::expression_of;
+use crate::shard::inspect::lanes::check_has_lanes;
 use crate::shard::lookup::{check_name, queue_of, start_of};
 use crate::timestamp;
 
@@ -79,7 +80,7 @@ fn request_for(queue: &str, update: &wire::GroupUpdate) -> Result<wire::Control,
     })
 }
 
-impl Admin<'_> {
+impl Committer<'_> {
     /// CONTROL.
     pub(in crate::shard) fn control(
         &mut self,
@@ -87,9 +88,9 @@ impl Admin<'_> {
     ) -> Handled<wire::Controlled> {
         // A new group begins behind what was published before.
         self.commit()?;
-        let (request, note) = self.with_stored_lane(request);
+        let (request, note) = self.planner().with_stored_lane(request);
         let (mut plans, mut notes) =
-            self.plan_controls(&request.queue, Some(&request), &request.others)?;
+            self.planner().plan_controls(&request.queue, Some(&request), &request.others)?;
         notes.extend(note);
         let pause = plans[0].reply.pause.take();
         for Plan { creation, change, .. } in plans {
@@ -102,14 +103,16 @@ impl Admin<'_> {
         self.commit()?;
         Ok(wire::Controlled { pause, notes })
     }
+}
 
+impl Planner<'_> {
     /// Checks the changes of a preview. Gives the options that the queue would have, if they
     /// change, and the notes.
     pub(in crate::shard) fn check_change(
         &self,
         request: &wire::ChangePreview,
     ) -> Result<(Option<QueueOptions>, Vec<String>), wire::Error> {
-        let queue = queue_of(self.state(), &request.queue)?;
+        let queue = queue_of(self.view.state, &request.queue)?;
         let options =
             request.options.as_ref().map(|given| self.plan_update(queue, given)).transpose()?;
         Ok((options, self.plan_controls(&request.queue, None, &request.groups)?.1))
@@ -126,7 +129,7 @@ impl Admin<'_> {
             .iter()
             .map(|update| request_for(queue, update))
             .collect::<Result<Vec<_>, _>>()?;
-        let queue = queue_of(self.state(), queue)?;
+        let queue = queue_of(self.view.state, queue)?;
         let (mut plans, mut notes, mut names) = (Vec::new(), Vec::new(), BTreeSet::new());
         // The filter that each changed or new group has afterwards.
         let (mut filters, mut created) = (BTreeMap::new(), 0);
@@ -156,7 +159,7 @@ impl Admin<'_> {
         filter: Option<&str>,
         request: &wire::Control,
     ) -> Result<Plan, wire::Error> {
-        let (lane, now) = (request.lane.as_deref(), self.clock().now());
+        let (lane, now) = (request.lane.as_deref(), self.view.clock.now());
         if let Some(lane) = lane {
             check_lane(queue, lane)?;
         }
@@ -187,7 +190,7 @@ impl Admin<'_> {
             notes.extend(self.warnings_of_filter(queue, expression));
         }
         let reply =
-            wire::Controlled { pause: self.pause_on_wire(&request.group, after.pause), notes };
+            wire::Controlled { pause: self.view.pause_on_wire(&request.group, after.pause), notes };
         Ok(Plan { creation: None, change: (!bodies.is_empty()).then_some((bodies, record)), reply })
     }
 
@@ -199,16 +202,11 @@ impl Admin<'_> {
         before: Own,
         after: Own,
     ) -> Result<Control, wire::Error> {
-        format::check(
-            self.parts(),
-            self.state(),
-            after.options.format(),
-            "a pause, or an option of a group or a lane",
-        )?;
+        self.formats.check(after.options.format(), "a pause, or an option of a group or a lane")?;
         Ok(match request.lane.as_deref() {
             Some(lane) => {
                 if before == Own::default() {
-                    check_room(controls, request, self.clock().now())?;
+                    check_room(controls, request, self.view.clock.now())?;
                 }
                 Control::Lane(LaneException {
                     name: lane.to_owned(),
@@ -247,10 +245,10 @@ impl Admin<'_> {
                 ))
                 .detail("queue", of)),
             (None, Some(start)) => {
-                let mut body = self.state().create_group(
+                let mut body = self.view.state.create_group(
                     queue.id,
                     name,
-                    start_of(queue, self.clock(), Some(start)),
+                    start_of(queue, self.view.clock, Some(start)),
                 );
                 let Body::GroupCreated { group, .. } = &mut body else {
                     unreachable!("it creates a group")
@@ -268,7 +266,8 @@ impl Admin<'_> {
         after: Own,
     ) -> wire::AuditRecord {
         let until = |own: Own| {
-            self.pause_on_wire("", own.pause)
+            self.view
+                .pause_on_wire("", own.pause)
                 .map_or_else(String::new, |pause| timestamp::until(pause.until_ms))
         };
         let mut values = own_options::differences(before.options, after.options);
@@ -296,6 +295,7 @@ impl Admin<'_> {
             Some(Change::Resume(_)) => self.other_pauses(queue, request),
             Some(Change::Pause(pause)) => {
                 let replaced = self
+                    .view
                     .pause_on_wire("", before.pause)
                     .filter(|former| former.until_ms.or(pause.for_ms).is_some());
                 let replaced = replaced.map(|former| {
@@ -335,8 +335,8 @@ impl Admin<'_> {
         let others = of_all_lanes
             .chain(of_lanes)
             .filter(|(group, of_lane, _)| (*group, *of_lane) != (request.group.as_str(), lane));
-        let mut notes =
-            others.filter_map(|(group, lane, pause)| self.pause_note(queue, group, lane, pause));
+        let mut notes = others
+            .filter_map(|(group, lane, pause)| self.view.pause_note(queue, group, lane, pause));
         let mut first: Vec<_> = notes.by_ref().take(NOTED_PAUSES_MAX).collect();
         first.extend(notes.next().map(|_| {
             "there are more pauses; `qwer-q group list` and `qwer-q lane list` show them".to_owned()

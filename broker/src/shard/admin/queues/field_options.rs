@@ -9,7 +9,7 @@ use qwerq_contracts::Contract;
 use qwerq_core::{Queue, QueueOptions};
 use qwerq_proto::{ErrorCode, FIND_RULE, LANE_RULE, wire};
 
-use crate::shard::admin::Admin;
+use crate::shard::admin::Planner;
 
 /// An option that names a field, and the words about it.
 struct FieldOption {
@@ -54,7 +54,7 @@ fn set_in(options: &QueueOptions) -> impl Iterator<Item = (&'static FieldOption,
         .filter(|(_, path)| !path.is_empty())
 }
 
-impl Admin<'_> {
+impl Planner<'_> {
     /// Checks the fields that an update names.
     pub(in crate::shard::admin) fn check_field_options(
         &self,
@@ -73,7 +73,7 @@ impl Admin<'_> {
         path: &str,
     ) -> Result<(), wire::Error> {
         let (name, contract, what) =
-            (&queue.name, self.parts().registry.get(&queue.name), option.name);
+            (&queue.name, self.view.parts.registry.get(&queue.name), option.name);
         let Some(active) = contract.as_ref().and_then(|contract| contract.active()) else {
             // The path that the queue was created with may be corrected before the first version
             // comes.
@@ -102,7 +102,7 @@ impl Admin<'_> {
         queue: &Queue,
         version: u32,
     ) -> Result<(), wire::Error> {
-        let contract = self.parts().registry.get(&queue.name);
+        let contract = self.view.parts.registry.get(&queue.name);
         let version = contract.as_ref().and_then(|contract| contract.version(version));
         version.map_or(Ok(()), |version| check_keeps_fields(queue, &version.contract))
     }

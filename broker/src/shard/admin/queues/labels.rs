@@ -2,26 +2,19 @@
 //!
 //! A label means nothing to the broker. `manage.rs` checks the options.
 
-use std::sync::Arc;
-
 use qwerq_core::options::Labels;
 use qwerq_core::{Body, Format, Queue, QueueOptions};
 use qwerq_proto::{ErrorCode, excerpt, wire};
 
 use crate::limits::{LABEL_BYTES_MAX, LABELS_MAX};
-use crate::policies::QueueView;
-use crate::queue_options::{merged, options_on_wire};
-use crate::session::local::{QueueChange, QueueNames};
-
-use crate::shard::admin::Admin;
+use crate::queue_options::merged;
+use crate::session::local::QueueChange;
+use crate::shard::admin::Planner;
+use crate::shard::admin::committer::Committer;
 use crate::shard::connections::reply::Handled;
-use crate::shard::format::{check, check_options};
 use crate::shard::lookup::{check_new_queue, queue_of};
 
-/// Names that one turn lists.
-const NAMES_AT_ONCE: usize = 4_096;
-
-impl Admin<'_> {
+impl Committer<'_> {
     pub(in crate::shard) fn create_with_labels(
         &mut self,
         change: &QueueChange,
@@ -34,14 +27,14 @@ impl Admin<'_> {
             return Err(ErrorCode::QueueExists.with(text).detail("queue", &change.name).into());
         }
         let options = merged(&self.parts().config.queue_defaults, &change.options, true)?;
-        self.check_dead_letter_queue(&change.name, &options.dead_letter_queue)?;
+        self.planner().check_dead_letter_queue(&change.name, &options.dead_letter_queue)?;
         // The first fetch with receipts would need a commit for the key.
-        let options = self.with_labels(
+        let options = self.planner().with_labels(
             QueueOptions { receipt_key: Some(rand::random()), ..options },
             &change.labels,
         )?;
         self.commit_alone(self.state().create_queue(&change.name, options))?;
-        self.follow_policy(&change.name);
+        self.planner().follow_policy(&change.name);
         Ok(wire::Done::default())
     }
 
@@ -52,18 +45,21 @@ impl Admin<'_> {
         // Messages that were sent before it are to get a longer time to live, too.
         self.commit()?;
         let queue = queue_of(self.state(), &change.name)?;
-        let options =
-            self.with_labels(self.plan_update(queue, &change.options)?, &change.labels)?;
+        let options = self
+            .planner()
+            .with_labels(self.planner().plan_update(queue, &change.options)?, &change.labels)?;
         let (updated, extended) = (
             Body::QueueUpdated { queue: queue.id, options },
-            self.plan_ttl_extension(queue, change)?,
+            self.planner().plan_ttl_extension(queue, change)?,
         );
         extended.into_iter().for_each(|body| self.push(body));
         self.commit_change(updated)?;
-        self.follow_policy(&change.name);
+        self.planner().follow_policy(&change.name);
         Ok(wire::Done::default())
     }
+}
 
+impl Planner<'_> {
     /// A time to live that a front end sets also reaches the stored messages, unless it is shorter
     /// than before.
     fn plan_ttl_extension(
@@ -81,12 +77,7 @@ impl Admin<'_> {
         if queue.stored_messages() == 0 {
             return Ok(None);
         }
-        match check(
-            self.parts(),
-            self.state(),
-            Format::V0_1_1,
-            "a longer time to live for stored messages",
-        ) {
+        match self.formats.check(Format::V0_1_1, "a longer time to live for stored messages") {
             Ok(()) => Ok(Some(Body::TtlExtended { queue: queue.id, ttl_ms })),
             Err(error) if (1..ttl_ms).contains(&queue.options.message_ttl_ms) => Err(error),
             // Programs set the same value at each start, also while a node runs an older version.
@@ -107,44 +98,8 @@ impl Admin<'_> {
             };
         }
         check_labels(&options.labels)?;
-        check_options(self.parts(), self.state(), &options)?;
+        self.formats.check_options(&options)?;
         Ok(options)
-    }
-
-    /// The view of a queue. Only a node that `leads` hears of changes, so only that one keeps it
-    /// for later requests.
-    pub(in crate::shard) fn view_of(&self, name: &str, leads: bool) -> Option<Arc<QueueView>> {
-        let queue = self.state().queue_named(name)?;
-        let view = Arc::new(QueueView {
-            name: Arc::clone(&queue.name),
-            created_at_ms: self.clock().wall_at(queue.created_at),
-            options: options_on_wire(&queue.options, self.parts().config.schema_mode),
-            labels: queue.options.labels.clone(),
-        });
-        if leads {
-            self.parts().policies.views.add(Arc::clone(&view));
-        }
-        Some(view)
-    }
-
-    /// The next names, whoever may see them. Empty: there are no more.
-    pub(in crate::shard) fn names(&self, wanted: &QueueNames) -> Vec<Arc<str>> {
-        let (state, QueueNames { prefix, after, .. }) = (self.state(), wanted);
-        let has_prefix = |queue: &&Queue| queue.name.starts_with(prefix);
-        let queues: Box<dyn Iterator<Item = &Queue>> = match &wanted.dead_letter_queue {
-            Some(target) => Box::new(state.dead_letter_sources(target).filter(has_prefix)),
-            None => Box::new(
-                state
-                    .queue_named(prefix)
-                    .into_iter()
-                    .chain(state.queues_after(after.max(prefix)).take_while(has_prefix)),
-            ),
-        };
-        queues
-            .filter(|queue| *queue.name > **after)
-            .take(NAMES_AT_ONCE)
-            .map(|queue| Arc::clone(&queue.name))
-            .collect()
     }
 }
 
@@ -167,17 +122,6 @@ pub(in crate::shard::admin) fn changed_labels(
     Ok(removed
         .chain(update.labels.iter().map(|label| (label.name.clone(), Some(label.value.clone()))))
         .collect())
-}
-
-/// `None`: the queue has no label.
-pub(in crate::shard::admin) fn labels_on_wire(queue: &Queue) -> Option<wire::QueueLabels> {
-    let labels: Vec<_> = queue
-        .options
-        .labels
-        .iter()
-        .map(|(name, value)| wire::Header { name: name.clone(), value: value.clone() })
-        .collect();
-    (!labels.is_empty()).then(|| wire::QueueLabels { queue: queue.name.to_string(), labels })
 }
 
 fn check_labels(labels: &Labels) -> Result<(), wire::Error> {

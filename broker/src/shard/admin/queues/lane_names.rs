@@ -11,12 +11,12 @@ use qwerq_proto::queue_option::given;
 use qwerq_proto::wire::control::Change;
 use qwerq_proto::{excerpt, wire};
 
-use crate::shard::admin::Admin;
+use crate::shard::admin::Planner;
 
 /// Values of an enum that a note lists.
 const LISTED_MAX: usize = 10;
 
-impl Admin<'_> {
+impl Planner<'_> {
     /// The request with its lane as messages have it, and a note if the name is not that of a lane.
     pub(in crate::shard::admin) fn with_stored_lane(
         &self,
@@ -28,7 +28,7 @@ impl Admin<'_> {
 
     /// The lane that the messages of a queue have, for a name as people write it.
     pub(in crate::shard::admin) fn lane_of_messages(&self, queue: &Queue, name: &str) -> String {
-        let contract = self.parts().registry.get(&queue.name);
+        let contract = self.view.parts.registry.get(&queue.name);
         let lane = contract.and_then(|contract| {
             contract.active()?.contract.lane_field(&queue.options.lane_by).ok()?.lane_named(name)
         });
@@ -37,8 +37,9 @@ impl Admin<'_> {
 
     /// `None`: the request needs no other lane and no note.
     fn stored_lane(&self, request: &wire::Control) -> Option<(String, String)> {
-        let (name, queue) = (request.lane.as_deref()?, self.state().queue_named(&request.queue)?);
-        let (path, contract) = (&queue.options.lane_by, self.parts().registry.get(&queue.name)?);
+        let (name, queue) =
+            (request.lane.as_deref()?, self.view.state.queue_named(&request.queue)?);
+        let (path, contract) = (&queue.options.lane_by, self.view.parts.registry.get(&queue.name)?);
         let field = contract.active()?.contract.lane_field(path).ok()?;
         let (lane, shown) = (field.lane_named(name), excerpt(name));
         // An exception may be older than `lane_by`, and must stay removable.
@@ -74,7 +75,7 @@ impl Admin<'_> {
             return false;
         };
         match &request.change {
-            Some(Change::Resume(_)) => exception.pause.holds(self.clock().now()),
+            Some(Change::Resume(_)) => exception.pause.holds(self.view.clock.now()),
             Some(Change::Update(changes)) => {
                 exception.limits != OwnLimits::default()
                     && changes.set.as_ref().is_none_or(|set| given(set).is_empty())

@@ -2,10 +2,8 @@
 //! limits.
 
 pub(super) mod control;
-pub(super) mod controls_view;
 pub(super) mod field_options;
 pub(super) mod labels;
 pub(super) mod lane_names;
-pub(super) mod lanes;
 pub(in crate::shard) mod manage;
 pub(super) mod own_options;

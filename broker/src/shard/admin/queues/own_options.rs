@@ -8,32 +8,9 @@ use qwerq_proto::controls::INHERIT;
 use qwerq_proto::queue_option::{Scope, given};
 use qwerq_proto::{ErrorCode, excerpt, wire};
 
-use crate::queue_options::{rate_on_wire, read_rate};
-use crate::shard::admin::access::audit::value;
-
-/// The options that have an own value.
-pub(in crate::shard::admin) fn on_wire(options: GroupOptions) -> wire::QueueOptions {
-    let GroupOptions {
-        limits,
-        lane_limits,
-        max_deliveries,
-        retry_backoff_ms,
-        visibility_timeout_ms,
-    } = options;
-    wire::QueueOptions {
-        max_in_flight: limits.max_in_flight,
-        rate: limits.rate.map(rate_on_wire),
-        lane_max_in_flight: lane_limits.max_in_flight,
-        lane_rate: lane_limits.rate.map(rate_on_wire),
-        burst: limits.burst,
-        lane_burst: lane_limits.burst,
-        max_deliveries,
-        retry_backoff_first_ms: retry_backoff_ms.map(|(first, _)| first),
-        retry_backoff_max_ms: retry_backoff_ms.map(|(_, max)| max),
-        visibility_timeout_ms,
-        ..wire::QueueOptions::default()
-    }
-}
+use crate::queue_options::read_rate;
+use crate::shard::audit::value;
+use crate::shard::inspect::controls::own_options_on_wire;
 
 /// `before` with the changes. If they give half of a retry backoff, the other half is the one of
 /// `queue_backoff_ms`.
@@ -43,7 +20,8 @@ pub(in crate::shard::admin) fn changed(
     changes: &wire::OptionChanges,
     queue_backoff_ms: (u64, u64),
 ) -> Result<GroupOptions, wire::Error> {
-    let (mut options, mut set) = (on_wire(before), changes.set.clone().unwrap_or_default());
+    let (mut options, mut set) =
+        (own_options_on_wire(before), changes.set.clone().unwrap_or_default());
     for name in &changes.inherit {
         let option = scope
             .options()
@@ -95,7 +73,7 @@ pub(in crate::shard::admin) fn differences(
     before: GroupOptions,
     after: GroupOptions,
 ) -> Vec<wire::AuditValue> {
-    let sides = [before, after].map(|options| given(&on_wire(options)));
+    let sides = [before, after].map(|options| given(&own_options_on_wire(options)));
     let differences = Scope::Group.options().filter_map(|option| {
         let [before, after] = sides.each_ref().map(|own| {
             let found = own.iter().find(|(other, _)| other.name == option.name);

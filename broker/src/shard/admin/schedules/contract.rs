@@ -12,7 +12,7 @@ use qwerq_core::options::Rules;
 use qwerq_proto::{ErrorCode, SCHEDULE_RULE, printable, wire};
 
 use crate::runtime;
-use crate::shard::admin::Admin;
+use crate::shard::admin::Planner;
 
 /// The most schedules that one answer names.
 const NAMED_MAX: usize = 20;
@@ -24,7 +24,7 @@ const RULES_TIME: Duration = Duration::from_millis(200);
 const INSTEAD: &str = "give the schedule a message that both versions accept, or delete it and \
     create it again afterwards";
 
-impl Admin<'_> {
+impl Planner<'_> {
     /// A finding for each schedule whose message a contract refuses under `rules`, unless the queue
     /// checks in that way already.
     pub(in crate::shard::admin) fn schedules_broken_by(
@@ -40,10 +40,10 @@ impl Admin<'_> {
         {
             return Vec::new();
         }
-        let unknown = self.parts().policies.unknown(&queue.name);
-        let (began, now_ms) = (runtime::now(), self.clock().wall());
+        let unknown = self.view.parts.policies.unknown(&queue.name);
+        let (began, now_ms) = (runtime::now(), self.view.clock.wall());
         let findings =
-            self.state().schedules().of(queue.id, "").filter_map(|((_, name), schedule)| {
+            self.view.state.schedules().of(queue.id, "").filter_map(|((_, name), schedule)| {
                 let payload = &schedule.definition.message.payload;
                 let violation = match rules == Rules::Enforce && runtime::since(began) < RULES_TIME
                 {
@@ -96,7 +96,7 @@ impl Admin<'_> {
         queue: &Queue,
         version: u32,
     ) -> Result<(), wire::Error> {
-        let contract = self.parts().registry.get(&queue.name);
+        let contract = self.view.parts.registry.get(&queue.name);
         let version = contract.as_ref().and_then(|contract| contract.version(version));
         version.map_or(Ok(()), |version| {
             self.check_accepts_schedules(queue, &version.contract, queue.options.rules)

@@ -10,11 +10,9 @@ use qwerq_core::Millis;
 use qwerq_core::schedule::{Definition, Jitter, Missed, Times, Timing};
 use qwerq_proto::{ErrorCode, duration, excerpt, wire};
 
+use crate::calendar::{Calendar, zone};
+use crate::shard::audit::value;
 use crate::shard::publish::scheduled::{item_of, template_of};
-use crate::shard::schedules::calendar::Calendar;
-use crate::shard::schedules::zone;
-
-use crate::shard::admin::access::audit::value;
 
 /// A second to ten years.
 const INTERVALS_MS: RangeInclusive<u64> = 1_000..=3_650 * 24 * 60 * 60 * 1_000;

@@ -7,37 +7,19 @@ use qwerq_core::Body;
 use qwerq_core::schedule::{Change, Definition, Key, Run, Schedule};
 use qwerq_proto::{ErrorCode, excerpt, size, wire};
 
+use super::definition::{audited, definition_of};
+use crate::calendar::Calendar;
 use crate::limits::{SCHEDULES_BYTES_MAX, SCHEDULES_MAX};
 use crate::session::Action;
 use crate::shard::Fault;
-use crate::shard::format;
+use crate::shard::admin::Planner;
+use crate::shard::admin::committer::Committer;
+use crate::shard::audit::value;
+use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::{check_name, queue_of};
 use crate::shard::publish::scheduled::check_message;
-use crate::shard::schedules::calendar::Calendar;
 
-use super::definition::{audited, definition_of};
-use crate::shard::admin::Admin;
-use crate::shard::admin::access::audit::value;
-use crate::shard::connections::reply::Handled;
-
-impl Admin<'_> {
-    /// A schedule by its queue and name, or the error that its requester gets.
-    pub(in crate::shard::admin) fn schedule_of(
-        &self,
-        queue: &str,
-        name: &str,
-    ) -> Result<(Key, &Schedule), wire::Error> {
-        let key = (queue_of(self.state(), queue)?.id, name.into());
-        let schedule = self.state().schedules().get(&key).ok_or_else(|| {
-            let text = format!(
-                "queue `{queue}` has no schedule `{}`; see `qwer-q schedule list -q {queue}`",
-                excerpt(name)
-            );
-            ErrorCode::ScheduleNotFound.with(text).detail("queue", queue)
-        })?;
-        Ok((key, schedule))
-    }
-
+impl Committer<'_> {
     pub(in crate::shard) fn schedule_create(
         &mut self,
         set: &wire::ScheduleSet,
@@ -67,7 +49,7 @@ impl Admin<'_> {
                     .into());
             }
         } else {
-            check_message(self.parts(), self.state(), queue, &definition.message)?;
+            check_message(self.parts(), self.formats(), queue, &definition.message)?;
             let values = audited(None, Some(&definition));
             self.change_schedule(
                 Action::ScheduleCreate,
@@ -76,7 +58,7 @@ impl Admin<'_> {
                 values,
             )?;
         }
-        Ok(self.current_schedule(&key))
+        Ok(self.view().current_schedule(&key))
     }
 
     /// Checks all that needs no queue, so that a wrong request creates none.
@@ -93,14 +75,12 @@ impl Admin<'_> {
             self.may_create_queue(&set.queue)?;
         }
         let definition = definition_of(set, None, self.clock().wall())?;
-        if self.schedule_of(&set.queue, &set.name).is_err() {
-            format::check(
-                self.parts(),
-                self.state(),
+        if self.view().schedule_of(&set.queue, &set.name).is_err() {
+            self.formats().check(
                 definition.jitter.format(),
                 if definition.jitter.max_ms == 0 { "a schedule" } else { "a jitter" },
             )?;
-            self.check_room_for_schedule(&definition, None)?;
+            self.planner().check_room_for_schedule(&definition, None)?;
         }
         Ok(definition)
     }
@@ -110,14 +90,14 @@ impl Admin<'_> {
         set: &wire::ScheduleSet,
     ) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
-        let (key, known) = self.schedule_of(&set.queue, &set.name)?;
+        let (key, known) = self.view().schedule_of(&set.queue, &set.name)?;
         let (wall, before) = (self.clock().wall(), &*known.definition);
         let definition = definition_of(set, Some(before), wall)?;
-        format::check(self.parts(), self.state(), definition.jitter.format(), "a jitter")?;
-        self.check_room_for_schedule(&definition, Some(before))?;
+        self.formats().check(definition.jitter.format(), "a jitter")?;
+        self.planner().check_room_for_schedule(&definition, Some(before))?;
         check_message(
             self.parts(),
-            self.state(),
+            self.formats(),
             queue_of(self.state(), &set.queue)?,
             &definition.message,
         )?;
@@ -126,35 +106,7 @@ impl Admin<'_> {
             let change = known.update(definition, times_of(known).as_ref(), wall);
             self.change_schedule(Action::ScheduleUpdate, &key, change, values)?;
         }
-        Ok(self.current_schedule(&key))
-    }
-
-    /// Checks the limits of all schedules together. Memory and each start have them all.
-    fn check_room_for_schedule(
-        &self,
-        new: &Definition,
-        replaced: Option<&Definition>,
-    ) -> Result<(), wire::Error> {
-        let schedules = self.state().schedules();
-        if replaced.is_none() && schedules.count() >= SCHEDULES_MAX {
-            let text = format!(
-                "the broker has {SCHEDULES_MAX} schedules, which is the most; delete some, or let \
-                 one message start several jobs"
-            );
-            return Err(ErrorCode::InvalidArgument.with(text).detail("limit", SCHEDULES_MAX));
-        }
-        if schedules.bytes() - replaced.map_or(0, |replaced| replaced.message.bytes())
-            + new.message.bytes()
-            > SCHEDULES_BYTES_MAX
-        {
-            let most = size::format(SCHEDULES_BYTES_MAX as u64);
-            let text = format!(
-                "the messages of all schedules may have {most} together; delete some, or make \
-                 their messages smaller"
-            );
-            return Err(ErrorCode::InvalidArgument.with(text).detail("limit", SCHEDULES_BYTES_MAX));
-        }
-        Ok(())
+        Ok(self.view().current_schedule(&key))
     }
 
     pub(in crate::shard) fn schedule_pause(
@@ -162,11 +114,11 @@ impl Admin<'_> {
         request: &wire::ScheduleName,
     ) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
-        let (key, known) = self.schedule_of(&request.queue, &request.name)?;
+        let (key, known) = self.view().schedule_of(&request.queue, &request.name)?;
         if !known.is_paused {
             self.change_schedule(Action::SchedulePause, &key, Change::Pause, Vec::new())?;
         }
-        Ok(self.current_schedule(&key))
+        Ok(self.view().current_schedule(&key))
     }
 
     pub(in crate::shard) fn schedule_resume(
@@ -174,12 +126,12 @@ impl Admin<'_> {
         request: &wire::ScheduleName,
     ) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
-        let (key, known) = self.schedule_of(&request.queue, &request.name)?;
+        let (key, known) = self.view().schedule_of(&request.queue, &request.name)?;
         if known.is_paused {
             let change = known.resume(times_of(known).as_ref(), self.clock().wall());
             self.change_schedule(Action::ScheduleResume, &key, change, Vec::new())?;
         }
-        Ok(self.current_schedule(&key))
+        Ok(self.view().current_schedule(&key))
     }
 
     pub(in crate::shard) fn schedule_delete(
@@ -187,7 +139,7 @@ impl Admin<'_> {
         request: &wire::ScheduleName,
     ) -> Handled<wire::Done> {
         self.commit()?;
-        let (key, known) = self.schedule_of(&request.queue, &request.name)?;
+        let (key, known) = self.view().schedule_of(&request.queue, &request.name)?;
         let values = audited(Some(&*known.definition), None);
         self.change_schedule(Action::ScheduleDelete, &key, Change::Delete, values)?;
         Ok(wire::Done::default())
@@ -199,11 +151,11 @@ impl Admin<'_> {
         request: &wire::ScheduleName,
     ) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
-        let (key, _) = self.schedule_of(&request.queue, &request.name)?;
+        let (key, _) = self.view().schedule_of(&request.queue, &request.name)?;
         self.push_run(Run::by_hand(key.clone(), self.clock().wall()))?;
         let position = self.state().queue(key.0).expect("a schedule has its queue").next_seq();
         self.commit_with_record(Action::ScheduleRun, &key, vec![value("position", "", position)])?;
-        Ok(self.current_schedule(&key))
+        Ok(self.view().current_schedule(&key))
     }
 
     fn change_schedule(
@@ -233,6 +185,36 @@ impl Admin<'_> {
             ..wire::AuditRecord::default()
         });
         self.commit()
+    }
+}
+
+impl Planner<'_> {
+    /// Checks the limits of all schedules together. Memory and each start have them all.
+    fn check_room_for_schedule(
+        &self,
+        new: &Definition,
+        replaced: Option<&Definition>,
+    ) -> Result<(), wire::Error> {
+        let schedules = self.view.state.schedules();
+        if replaced.is_none() && schedules.count() >= SCHEDULES_MAX {
+            let text = format!(
+                "the broker has {SCHEDULES_MAX} schedules, which is the most; delete some, or let \
+                 one message start several jobs"
+            );
+            return Err(ErrorCode::InvalidArgument.with(text).detail("limit", SCHEDULES_MAX));
+        }
+        if schedules.bytes() - replaced.map_or(0, |replaced| replaced.message.bytes())
+            + new.message.bytes()
+            > SCHEDULES_BYTES_MAX
+        {
+            let most = size::format(SCHEDULES_BYTES_MAX as u64);
+            let text = format!(
+                "the messages of all schedules may have {most} together; delete some, or make \
+                 their messages smaller"
+            );
+            return Err(ErrorCode::InvalidArgument.with(text).detail("limit", SCHEDULES_BYTES_MAX));
+        }
+        Ok(())
     }
 }
 

@@ -2,6 +2,5 @@
 
 pub(super) mod contract;
 pub(super) mod definition;
-pub(super) mod info;
 pub(super) mod manage;
 pub mod preview;

@@ -7,10 +7,10 @@ use qwerq_core::schedule::Timing;
 use qwerq_proto::wire;
 
 use super::definition::definition_of;
+use crate::calendar::expression::warning_of;
 use crate::limits;
 use crate::metrics::now_ms;
 use crate::shard::publish::scheduled::{item_of, size_of_run};
-use crate::shard::schedules::expression::warning_of;
 
 /// The most bytes that the filters of one queue's groups have together.
 pub const GROUP_FILTERS_BYTES_MAX: usize = limits::GROUP_FILTERS_BYTES_MAX;

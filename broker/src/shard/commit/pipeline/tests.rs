@@ -364,7 +364,7 @@ async fn acks_with_records_overlap_also_while_old_records_go() {
         shard
             .state
             .queue_named("orders")
-            .and_then(|queue| shard.records_info(queue))
+            .and_then(|queue| shard.view().records_info(queue))
             .map(|info| info.count)
     };
     (0..3).for_each(|at| acknowledge(&mut stepped, at));

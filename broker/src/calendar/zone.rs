@@ -1,0 +1,62 @@
+//! Time zones by name, from the database in the binary. The host's database is never read, so all
+//! nodes of one version agree.
+//!
+//! This module knows no schedule. Read on in `calendar.rs`.
+
+use jiff::Timestamp;
+use jiff::tz::{TimeZone, TimeZoneDatabase};
+use qwerq_core::Millis;
+use qwerq_proto::excerpt;
+
+/// No name is longer.
+const NAME_BYTES_MAX: usize = 64;
+
+/// How alike a suggestion is at least, from 0 to 1.
+const ALIKE_MIN: f32 = 0.7;
+
+/// Finds a zone by its name, in any case. The error is a sentence for the user.
+pub(crate) fn find(name: &str) -> Result<TimeZone, String> {
+    let found = Some(name.trim())
+        .filter(|name| name.len() <= NAME_BYTES_MAX)
+        .and_then(|name| TimeZoneDatabase::bundled().get(name).ok());
+    found
+        .filter(|zone| !zone.is_unknown())
+        .ok_or_else(|| format!("the broker knows no time zone `{}`", excerpt(name)))
+}
+
+/// What to write instead of an unknown name. It compares whole names and their cities.
+pub(crate) fn advice(name: &str) -> String {
+    let wanted = excerpt(name.trim()).to_ascii_lowercase().replace(' ', "_");
+    let database = TimeZoneDatabase::bundled();
+    let names: Vec<_> = database.available().map(|name| name.as_str().to_owned()).collect();
+    let compared = |name: &str| {
+        let is_city = !wanted.contains('/');
+        name.rsplit('/').next().filter(|_| is_city).unwrap_or(name).to_ascii_lowercase()
+    };
+    // `UTC+2` is like `Etc/GMT+2`, which is two hours behind UTC.
+    let forms: Vec<_> = names
+        .iter()
+        .filter(|_| !wanted.contains(|c: char| c.is_ascii_digit()))
+        .map(|name| compared(name))
+        .collect();
+    let closest = similar::get_close_matches(
+        wanted.as_str(),
+        &forms.iter().map(String::as_str).collect::<Vec<_>>(),
+        1,
+        ALIKE_MIN,
+    )
+    .pop();
+    match names.iter().find(|name| Some(compared(name).as_str()) == closest) {
+        Some(name) => format!("did you mean {name}?"),
+        None => "use a name of the IANA database, such as Europe/Berlin or UTC".to_owned(),
+    }
+}
+
+/// A time in a zone, such as `2026-12-01T03:00:00+01:00`.
+pub(crate) fn local(zone: &TimeZone, at: Millis) -> String {
+    let at = i64::try_from(at)
+        .ok()
+        .and_then(|at| Timestamp::from_millisecond(at).ok())
+        .unwrap_or(Timestamp::MAX);
+    format!("{:.0}", at.display_with_offset(zone.to_offset(at)))
+}

@@ -1,0 +1,177 @@
+//! The two clocks of a shard. The core counts in logical time. Logical time never goes back,
+//! includes the time that the machine sleeps, and ignores steps of the wall clock. So a wrong wall
+//! clock ends no lease and lets no message expire. Users give and see wall-clock times.
+//!
+//! The clock records each change of the offset between the two, so that it can convert in both
+//! directions. The state stores the offsets for the next run of the broker, and for the next
+//! leader.
+
+use std::time::Duration;
+
+use qwerq_core::{Millis, State};
+
+use crate::runtime;
+
+/// A smaller change of the offset is no step. Reading two clocks takes less, and a gradual
+/// correction moves both clocks.
+const STEP_MS: u64 = 100;
+
+/// A wait does not count the time that the machine sleeps, so the shard reads the logical clock at
+/// least this often.
+const LOOK_AGAIN: Duration = Duration::from_secs(1);
+
+/// Gives `now`.
+#[derive(Debug, Clone)]
+pub(crate) struct Clock {
+    /// What the steady clock showed at `base`.
+    started: Duration,
+    base: Millis,
+    /// By logical time: from then on the wall clock was so many milliseconds ahead. There is one
+    /// for each time.
+    ahead: Vec<(Millis, i64)>,
+}
+
+impl Clock {
+    /// Continues after the last recorded time, with the last recorded offset.
+    pub(crate) fn after(state: &State) -> Clock {
+        Clock::starting(state.clock(), state.wall_clock(), wall_clock())
+    }
+
+    fn starting(recorded: Millis, known: &[(Millis, i64)], wall: Millis) -> Clock {
+        let ahead: Vec<_> = [(0, 0)].iter().chain(known).copied().collect();
+        let last = ahead.last().expect("there is the first").1;
+        // A clock that was set back may be correct again, or this may be another node. Logical time
+        // must not jump by that difference. Every time of this run is later than all times of
+        // earlier runs, because message ids depend on that.
+        let base = wall.saturating_add_signed(-last.max(0)).max(recorded + 1);
+        Clock { started: runtime::steady(), base, ahead }
+    }
+
+    pub(crate) fn now(&self) -> Millis {
+        self.base + millis(runtime::steady().saturating_sub(self.started))
+    }
+
+    /// What the wall clock shows.
+    pub(crate) fn wall(&self) -> Millis {
+        self.wall_at(self.now())
+    }
+
+    /// What the wall clock showed at a logical time, or will show.
+    pub(crate) fn wall_at(&self, at: Millis) -> Millis {
+        let known = self.ahead.partition_point(|(since, _)| *since <= at);
+        at.saturating_add_signed(self.ahead[known - 1].1)
+    }
+
+    /// When the wall clock will show a time, if nobody sets it meanwhile.
+    pub(crate) fn when(&self, wall: Millis) -> Millis {
+        wall.saturating_add_signed(-self.is_ahead())
+    }
+
+    /// When the wall clock first showed a time, or a later one.
+    pub(crate) fn since(&self, wall: Millis) -> Millis {
+        let ends = self.ahead.iter().skip(1).map(|(since, _)| *since).chain([Millis::MAX]);
+        let mut shown = self
+            .ahead
+            .iter()
+            .zip(ends)
+            .map(|((since, ahead), end)| (wall.saturating_add_signed(-ahead).max(*since), end));
+        shown.find(|(at, end)| at < end).map_or(Millis::MAX, |(at, _)| at)
+    }
+
+    /// How long to wait for a logical time before reading the clock again.
+    pub(crate) fn until(&self, at: Millis) -> Duration {
+        Duration::from_millis(at.saturating_sub(self.now())).min(LOOK_AGAIN)
+    }
+
+    /// Lets logical time pass at once. It is as if the wall clock had been set back by as much.
+    #[cfg(test)]
+    pub(crate) fn skip(&mut self, ms: Millis) {
+        self.base += ms;
+        self.ahead.push((self.now(), self.is_ahead() - ms.cast_signed()));
+    }
+
+    fn is_ahead(&self) -> i64 {
+        self.ahead.last().expect("there is one from the start").1
+    }
+
+    /// Compares the wall clock with the last offset. Returns the new offset if the clock was set.
+    pub(crate) fn follow(&mut self, now: Millis, wall: Millis) -> Option<i64> {
+        let ahead = difference(wall, now);
+        let is_set = ahead.abs_diff(self.is_ahead()) >= STEP_MS;
+        is_set.then(|| {
+            self.ahead.push((now, ahead));
+            ahead
+        })
+    }
+}
+
+/// The logical time of a broker that would start on this state now.
+pub(crate) fn logical_now(state: &State) -> Millis {
+    Clock::after(state).now()
+}
+
+pub(crate) fn wall_clock() -> Millis {
+    millis(runtime::wall())
+}
+
+fn millis(duration: Duration) -> Millis {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+fn difference(wall: Millis, logical: Millis) -> i64 {
+    wall.checked_signed_diff(logical).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    const HOUR: Millis = 3_600_000;
+
+    impl Clock {
+        /// Pretends that the wall clock has always been `ms` ahead of logical time.
+        pub(crate) fn set_offset(&mut self, ms: i64) {
+            self.ahead = vec![(0, ms)];
+        }
+    }
+
+    #[test]
+    fn a_step_of_the_wall_clock_changes_what_users_see_and_nothing_else() {
+        let mut clock = Clock::starting(0, &[], 10 * HOUR);
+        let (first, later) = (10 * HOUR + 10, 10 * HOUR + 15);
+        assert_eq!(clock.follow(first, first + 2), None, "that is what two looks take");
+        assert_eq!((clock.wall_at(first), clock.when(first + 50)), (first, first + 50));
+        let ahead = HOUR.cast_signed();
+        assert_eq!(clock.follow(later, later + HOUR), Some(ahead));
+        assert_eq!((clock.wall_at(first), clock.wall_at(later)), (first, later + HOUR));
+        assert_eq!(clock.when(later + HOUR + 2_000), later + 2_000);
+        let next = Clock::starting(later, &[(later, ahead)], later + HOUR + 7);
+        assert_eq!(next.base, later + 7, "the next run goes on with the same distance");
+        // What was shown is found again; what never was is where the clock was set.
+        for clock in [clock, next] {
+            assert_eq!(
+                (clock.since(first), clock.since(later + HOUR), clock.since(first + HOUR / 2)),
+                (first, later, later)
+            );
+        }
+    }
+
+    #[test]
+    fn a_clock_that_is_set_back_hides_nothing() {
+        let (set, now) = (10 * HOUR, 10 * HOUR + 500);
+        let clock = Clock::starting(now, &[(set, -HOUR.cast_signed())], now - HOUR + 5);
+        assert_eq!(
+            (clock.base, clock.since(9 * HOUR + 1), clock.since(set - 1)),
+            (now + 1, 9 * HOUR + 1, set - 1)
+        );
+        assert_eq!(clock.since(set + 7), set + 7 + HOUR, "the clock will show it in an hour");
+        // It is right again, or another node's is.
+        assert_eq!(Clock::starting(now, &[(set, -HOUR.cast_signed())], now + 5).base, now + 5);
+        // It was set while the broker was down.
+        let mut clock = Clock::starting(10 * HOUR, &[], 9 * HOUR);
+        assert_eq!(clock.base, 10 * HOUR + 1);
+        assert_eq!(clock.follow(clock.base, 9 * HOUR), Some(-HOUR.cast_signed() - 1));
+        assert!(clock.until(u64::MAX) <= LOOK_AGAIN);
+    }
+}

@@ -1,0 +1,83 @@
+//! The headers that record where a dead letter came from and why it failed.
+
+use qwerq_core::Millis;
+use qwerq_core::stored::header;
+
+use crate::limits::DEAD_LETTER_TEXT_BYTES_MAX;
+use crate::timestamp;
+
+/// Why the message is a dead letter.
+pub(crate) const REASON: &str = "qwerq-reason";
+
+/// The error text of the consumer or of the broker.
+pub(crate) const ERROR: &str = "qwerq-error";
+
+/// Where the handler failed; absent: its client has not said.
+const STACK: &str = "qwerq-stack";
+
+/// The message's position in its queue; absent: it had none.
+pub(crate) const SOURCE_SEQ: &str = "qwerq-source-seq";
+
+/// The queue that it comes from.
+pub(crate) const SOURCE_QUEUE: &str = "qwerq-source-queue";
+
+/// Its deliveries that have ended, in that queue and in those whose dead letter it was before.
+pub(crate) const ATTEMPTS: &str = "qwerq-attempts";
+
+/// When the first of those in that queue ended.
+pub(crate) const FIRST_FAILED_AT: &str = "qwerq-first-failed-at";
+
+/// The queue whose contract the payload has, if that is neither the queue that holds it nor its
+/// source.
+pub(crate) const CONTRACT_QUEUE: &str = "qwerq-contract-queue";
+
+/// The group that a redrive returns it to. Absent: all groups. Empty: none, because all groups had
+/// settled the message.
+pub(crate) const GROUP: &str = "qwerq-group";
+
+/// When it became a dead letter.
+pub(crate) const FAILED_AT: &str = "qwerq-failed-at";
+
+/// What a dead letter's headers say; times are those of the wall clock.
+pub(crate) struct Cause<'a> {
+    pub(crate) reason: &'a str,
+    pub(crate) error: &'a str,
+    pub(crate) stack: &'a str,
+    pub(crate) queue: &'a str,
+    pub(crate) seq: Option<u64>,
+    pub(crate) group: Option<&'a str>,
+    pub(crate) attempts: u32,
+    pub(crate) first_at: Millis,
+    pub(crate) now: Millis,
+}
+
+impl Cause<'_> {
+    /// Appends the headers to a stored form. Returns how many bytes they add to the message's size.
+    pub(crate) fn append(&self, stored: &mut Vec<u8>) -> usize {
+        let mut size = 0;
+        let mut put = |name: &str, value: &str| {
+            header(stored, name, value);
+            size += name.len() + value.len();
+        };
+        put(REASON, self.reason);
+        put(ERROR, truncated(self.error));
+        put(SOURCE_QUEUE, self.queue);
+        if let Some(seq) = self.seq {
+            put(SOURCE_SEQ, &seq.to_string());
+        }
+        if let Some(group) = self.group {
+            put(GROUP, group);
+        }
+        put(ATTEMPTS, &self.attempts.to_string());
+        put(FIRST_FAILED_AT, &timestamp::format_ms(self.first_at));
+        put(FAILED_AT, &timestamp::format_ms(self.now));
+        if !self.stack.is_empty() {
+            put(STACK, truncated(self.stack));
+        }
+        size
+    }
+}
+
+pub(crate) fn truncated(text: &str) -> &str {
+    &text[..text.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)]
+}

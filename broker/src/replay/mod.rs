@@ -1,0 +1,63 @@
+//! Rebuilds the state from a data directory: loads the last checkpoint, applies journal entries, and builds the next checkpoint.
+//!
+//! The shard, `doctor` and `compaction` share this code. It has no access to sessions or dispatch.
+
+pub(crate) mod apply;
+pub(crate) mod checkpoint;
+pub(crate) mod damage;
+pub(crate) mod deleted_queues;
+pub(crate) mod locations;
+
+use std::path::Path;
+
+use qwerq_core::entry::ItemHead;
+use qwerq_core::{Entry, State};
+
+use crate::cluster;
+use crate::journal::{self, Record, ReplayError};
+use crate::store::{self, Location, Store, StoreError};
+use apply::apply_entry;
+use locations::Locations;
+
+/// Kinds of records from here on are a cluster's.
+pub(crate) const CLUSTER_KINDS: u8 = 64;
+
+/// A broker makes its store before its journal. A store that is gone must not be replaced by an
+/// empty one.
+pub(crate) fn refuse_lone_journal(data_dir: &Path) -> Result<(), StoreError> {
+    let path = data_dir.join("store").join(store::FILE);
+    if journal::has_segments(&data_dir.join("journal")) && store::has_nothing(&path) {
+        Err(StoreError::Gone { path })
+    } else {
+        Ok(())
+    }
+}
+
+/// The state as of the last checkpoint.
+pub(crate) fn load(store: &Store) -> Result<State, StoreError> {
+    let mut state = State::default();
+    store.load(
+        |key, value| if cluster::is_cluster_row(key) { Ok(()) } else { state.load(key, value) },
+    )?;
+    state.loaded();
+    Ok(state)
+}
+
+/// Applies a record of a lone broker's journal.
+pub(crate) fn replay(
+    state: &mut State,
+    locations: &mut Locations,
+    record: &Record<'_>,
+) -> Result<(), ReplayError> {
+    let entry = Entry::decode(record.kind, record.payload)?;
+    apply_entry(state, locations, entry.now, entry.body, |range| {
+        Location::within(record.position, record.payload, range)
+    });
+    Ok(())
+}
+
+/// A message that moves, in the form in which it arrives.
+pub(crate) struct MovedMessage {
+    pub(crate) head: ItemHead,
+    pub(crate) stored: Vec<u8>,
+}

@@ -1,0 +1,178 @@
+//! [`Committer`] runs the admin handlers that commit before they reply.
+//!
+//! A commit applies entries to every part of the shard, so no field can stay borrowed across it. These handlers therefore borrow a narrower view between commits. This is the only file in `admin/` that can reach the shard itself.
+
+use qwerq_core::dispatch::{GroupKey, Inapplicable, Intervention};
+use qwerq_core::schedule::Run;
+use qwerq_core::{Body, DelayedKey, DelayedMessage, QueueId, Seq, SessionId, State};
+use qwerq_proto::{ErrorCode, wire};
+
+use super::{Admin, Planner};
+use crate::clock::Clock;
+use crate::metrics::Outcome;
+use crate::shard::connections::reply::Handled;
+use crate::shard::context::RequestContext;
+use crate::shard::format::FormatGate;
+use crate::shard::inspect::{Reader, View};
+use crate::shard::records::Remarks;
+use crate::shard::{Command, Fault, Parts, Shard};
+use crate::store::Write;
+
+/// Commits on behalf of one request, and lends out views between commits.
+pub(in crate::shard) struct Committer<'a> {
+    shard: &'a mut Shard,
+    context: RequestContext,
+}
+
+impl Shard {
+    pub(in crate::shard) fn committer(&mut self, context: RequestContext) -> Committer<'_> {
+        Committer { shard: self, context }
+    }
+}
+
+impl Committer<'_> {
+    pub(super) fn state(&self) -> &State {
+        &self.shard.state
+    }
+
+    pub(super) fn clock(&self) -> &Clock {
+        &self.shard.clock
+    }
+
+    pub(super) fn parts(&self) -> &Parts {
+        &self.shard.parts
+    }
+
+    pub(super) fn view(&self) -> View<'_> {
+        self.shard.view()
+    }
+
+    pub(super) fn reader(&mut self) -> Reader<'_> {
+        self.shard.reader()
+    }
+
+    pub(super) fn planner(&self) -> Planner<'_> {
+        self.shard.planner(self.context)
+    }
+
+    pub(super) fn admin(&mut self) -> Admin<'_> {
+        self.shard.admin(self.context)
+    }
+
+    pub(super) fn formats(&self) -> FormatGate<'_> {
+        self.shard.formats(self.context)
+    }
+
+    pub(super) fn push_change(&mut self, body: Body) {
+        self.shard.audit_log(self.context).push_change(body);
+    }
+
+    pub(super) fn push_record(&mut self, record: wire::AuditRecord) {
+        self.shard.audit_log(self.context).push_record(record);
+    }
+
+    pub(super) fn note_attempt(&mut self, key: GroupKey, seq: Seq, how: &str, error: &str) {
+        self.shard.note_attempt(key, seq, how, error);
+    }
+
+    /// Makes the batch durable, applies it, and sends the replies that waited for it.
+    pub(super) fn commit(&mut self) -> Result<(), Fault> {
+        self.shard.commit()
+    }
+
+    /// Adds an entry to the batch, without an audit record. [`Self::push_change`] adds both.
+    pub(super) fn push(&mut self, body: Body) {
+        self.shard.log.push(self.shard.clock.now(), body);
+    }
+
+    /// Adds an operator's intervention to an empty batch. The caller commits it at once.
+    pub(super) fn propose_intervention(
+        &mut self,
+        key: GroupKey,
+        seq: Seq,
+        intervention: Intervention<'_>,
+    ) -> Result<Result<(), Inapplicable>, Fault> {
+        let now = self.clock().now();
+        let proposed =
+            self.shard.leader.dispatch.intervene(&self.shard.state, now, key, seq, intervention);
+        let outcome = proposed.map(|proposal| {
+            self.shard.propose_with(now, proposal, Remarks::error("dropped by an operator"))
+        });
+        // The entry must stand before its audit record, or a full batch could part them.
+        self.shard.write_endings()?;
+        self.shard.write_dead_letters()?;
+        Ok(outcome)
+    }
+
+    /// Adds the run of a schedule to an empty batch, unless its queue refuses the message.
+    pub(super) fn push_run(&mut self, run: Run) -> Result<(), wire::Error> {
+        let key = run.key.clone();
+        self.shard
+            .publish_run(run)
+            .inspect_err(|error| self.shard.note_run(&key, Outcome::Refused, error))
+    }
+
+    /// Adds the entry that lets a delayed message fall due now.
+    pub(super) fn push_due(
+        &mut self,
+        queue: QueueId,
+        key: DelayedKey,
+        message: DelayedMessage,
+    ) -> Handled<()> {
+        if !self.shard.has_room_for(Write::Move) {
+            return Err(ErrorCode::StorageFull
+                .with("the disk is full; free some space, then try again")
+                .into());
+        }
+        Ok(self.shard.move_due(self.shard.clock.now(), queue, &[(key, message)])?)
+    }
+
+    /// Whether the first use of a queue may create it.
+    pub(super) fn may_create_queue(&self, name: &str) -> Result<(), wire::Error> {
+        self.shard.may_create(self.context, name)
+    }
+
+    /// Adds a new queue to the batch. The shard carries out `command` again after the commit.
+    pub(super) fn wait_for_queue(
+        &mut self,
+        command: Command,
+        name: &str,
+        body: Body,
+    ) -> Result<(), Fault> {
+        self.shard.wait_for_queue(command, name, body)
+    }
+
+    /// Drops the counters and the history of a queue whose deletion is committed.
+    pub(super) fn forget_activity(&mut self, queue: QueueId) {
+        self.shard.activities.forget(queue);
+        self.shard.history.forget(queue);
+    }
+
+    /// Marks in the history that a version of a contract has become active.
+    pub(super) fn mark_contract(&mut self, queue: QueueId, version: u32) {
+        self.shard.mark_contract(queue, version);
+    }
+
+    /// Sends a connection an event about a change that is committed.
+    pub(super) fn notify(&mut self, session: SessionId, write: impl FnOnce(&mut Vec<u8>)) {
+        self.shard.send(session, write);
+    }
+
+    /// Tells consumers that their group or queue was deleted.
+    pub(super) fn end_subscriptions(&mut self) {
+        self.shard.end_subscriptions();
+    }
+
+    /// Commits a change and its audit record together with what is already in the batch.
+    pub(super) fn commit_change(&mut self, body: Body) -> Result<(), Fault> {
+        self.push_change(body);
+        self.commit()
+    }
+
+    /// Commits a change in a batch of its own. Later commands must see a change of a queue, a group
+    /// or a contract.
+    pub(super) fn commit_alone(&mut self, body: Body) -> Result<(), Fault> {
+        self.commit()?;
+        self.commit_change(body)
+    }
+}

@@ -1,0 +1,305 @@
+//! Finds the clients that a new version of a contract breaks. Each reading client is checked
+//! against the version that it was generated from, and against the fields that it declares.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use qwerq_contracts::compatibility::{Reader, Verdict, is_break};
+use qwerq_core::{Millis, Queue};
+use qwerq_proto::wire;
+
+use super::compatibility::Checked;
+use crate::shard::Protected;
+use crate::shard::admin::Planner;
+use crate::shard::clients::seen::{ClientName, Role, Seen};
+
+/// Maximum number of items that one message lists by name.
+const NAMED_MAX: usize = 20;
+
+/// The limit for all findings together, because the reply must fit into a frame. Each finding still
+/// names one client.
+const NAMED_IN_ALL_MAX: usize = 2_000;
+
+/// At most this many of the clients' versions are compared. Clients of other versions are checked
+/// against the active one.
+const VERSIONS_MAX: usize = 20;
+
+/// The clients of a queue that read its messages or replies.
+pub(in crate::shard) struct ReadingClients(Vec<(Seen, Reader)>);
+
+impl Planner<'_> {
+    /// The clients that read the queue. `known` is the candidate's version if it is registered
+    /// already.
+    pub(in crate::shard) fn reading_clients(
+        &self,
+        queue: &Queue,
+        known: Option<u32>,
+        now: Millis,
+    ) -> ReadingClients {
+        let schemas = queue.schemas();
+        let Some(active) = schemas.active() else { return ReadingClients(Vec::new()) };
+        let clients = self.view.clients_of(queue, now);
+        let mut versions: Vec<u32> =
+            clients.iter().map(|seen| seen.version).filter(|version| *version != 0).collect();
+        versions.sort_unstable_by(|a, b| b.cmp(a));
+        versions.dedup();
+        versions.truncate(VERSIONS_MAX);
+        let reader = |seen: Seen| {
+            let version =
+                if versions.contains(&seen.version) { seen.version } else { active.version };
+            let fields = seen.what.reads.as_ref().map(|fields| fields.to_vec());
+            (seen, Reader { version, replies: false, fields })
+        };
+        let has_reply = active.reply_type.is_some();
+        // A publisher may wait for the result of its message.
+        let reads_results =
+            |seen: &Seen| active.result_type.is_some() && seen.what.role == Role::Publish;
+        let reads = |seen: &Seen| {
+            (seen.what.role.reads(has_reply) || reads_results(seen)) && seen.is_service()
+        };
+        let readers = clients.into_iter().filter(reads).map(reader);
+        let readers = readers.map(|(seen, reader)| {
+            let replies = matches!(seen.what.role, Role::Call | Role::Publish);
+            (seen, Reader { replies, ..reader })
+        });
+        // The candidate cannot break a client that was generated from it.
+        ReadingClients(readers.filter(|(_, reader)| Some(reader.version) != known).collect())
+    }
+
+    /// Names the clients that the breaking changes affect: readers and writers of an old version.
+    /// It leaves out consumers that declare their fields and read no broken one. It leaves out
+    /// writers if only known clients are protected.
+    pub(in crate::shard) fn clients_hit(
+        &self,
+        queue: &Queue,
+        checked: &Checked,
+        protected: Protected,
+        now: Millis,
+    ) -> Option<String> {
+        let readers = checked.findings.iter().any(|finding| finding.breaks_old_readers);
+        let writers = protected == Protected::Everybody
+            && checked.findings.iter().any(|finding| finding.breaks_new_readers);
+        let has_reply = queue.schemas().active().is_some_and(|active| active.reply_type.is_some());
+        let spared =
+            |seen: &Seen| seen.what.reads.is_some() && !checked.broken.contains(&seen.client);
+        let reads = |seen: &Seen| {
+            readers && seen.what.role.reads(has_reply) && seen.is_service() && !spared(seen)
+        };
+        let hit = |seen: &Seen| reads(seen) || writers && seen.what.role.writes(has_reply);
+        let hit: Vec<_> = self.view.clients_of(queue, now).into_iter().filter(hit).collect();
+        let mut named: Vec<String> =
+            hit.iter().take(NAMED_MAX).map(|seen| seen.in_words(now)).collect();
+        if hit.len() > NAMED_MAX {
+            named.push(format!("{} more", hit.len() - NAMED_MAX));
+        }
+        (!named.is_empty()).then(|| named.join(", "))
+    }
+}
+
+impl ReadingClients {
+    /// What a verdict has to cover.
+    pub(in crate::shard) fn wanted(&self) -> Vec<Reader> {
+        let mut wanted: Vec<Reader> = self.0.iter().map(|(_, reader)| reader.clone()).collect();
+        wanted.sort_unstable();
+        wanted.dedup();
+        wanted
+    }
+
+    /// The names of all of them.
+    pub(in crate::shard) fn names(&self) -> Vec<String> {
+        let mut names: Vec<String> = self.0.iter().map(|(seen, _)| name_of(seen)).collect();
+        names.sort_unstable();
+        names.dedup();
+        names
+    }
+
+    /// Adds to each finding the clients that it breaks and those that it does not. Adds the
+    /// findings that only a client's version shows. Returns all clients that break.
+    pub(in crate::shard) fn check(
+        &self,
+        verdict: &Verdict,
+        queue: &Queue,
+        findings: &mut Vec<wire::SchemaFinding>,
+        now: Millis,
+    ) -> BTreeSet<ClientName> {
+        let is_refused = findings.iter().any(is_break);
+        let key = |finding: &wire::SchemaFinding| {
+            (finding.rule.clone(), finding.path.clone(), finding.after.clone())
+        };
+        let mut places = HashMap::new();
+        for (place, finding) in findings.iter().enumerate() {
+            places.entry(key(finding)).or_insert(place);
+        }
+        // Clients that read the same fields of the same version are one kind, and are checked once.
+        let kinds = self.wanted();
+        let kind_of = |reader: &Reader| {
+            kinds.binary_search(reader).expect("the kinds are those of these readers")
+        };
+        let clients: Vec<usize> = self.0.iter().map(|(_, reader)| kind_of(reader)).collect();
+        // For each finding: the kinds that it breaks, sorted.
+        let mut hit: Vec<Vec<usize>> = vec![Vec::new(); findings.len()];
+        for (kind, reader) in kinds.iter().enumerate() {
+            for broken in verdict.breaks(reader, queue.options.compatibility) {
+                let place = *places.entry(key(&broken)).or_insert_with(|| {
+                    // The queue's rule does not refuse it.
+                    let allowed = |finding| wire::SchemaFinding {
+                        breaks_new_readers: false,
+                        breaks_old_readers: false,
+                        ..finding
+                    };
+                    findings.push(if is_refused { broken } else { allowed(broken) });
+                    hit.push(Vec::new());
+                    findings.len() - 1
+                });
+                if hit[place].last() != Some(&kind) {
+                    hit[place].push(kind);
+                }
+            }
+        }
+        let named_max = (NAMED_IN_ALL_MAX / findings.len().max(1)).clamp(1, NAMED_MAX);
+        let mut sides: HashMap<&[usize], Sides> = HashMap::new();
+        for (finding, hit) in findings.iter_mut().zip(&hit) {
+            if hit.is_empty() && !is_break(finding) {
+                continue;
+            }
+            let sides =
+                sides.entry(hit.as_slice()).or_insert_with(|| self.sides(&clients, hit, named_max));
+            let client = |at: &usize, breaks| on_wire(&self.0[*at].0, finding, breaks, now);
+            let broken = sides.broken.iter().map(|at| client(at, true));
+            let named = broken.chain(sides.spared.iter().map(|at| client(at, false))).collect();
+            finding.further_clients = sides.further;
+            finding.clients = named;
+        }
+        findings.sort_by_key(|finding| !is_break(finding));
+        let broken: BTreeSet<usize> = hit.into_iter().flatten().collect();
+        let broken = self.0.iter().zip(&clients).filter(|(_, kind)| broken.contains(kind));
+        broken.map(|((seen, _), _)| seen.client.clone()).collect()
+    }
+
+    /// Splits the clients into those whose kind is in `hit` and the others. `clients` has the kind
+    /// of each client.
+    fn sides(&self, clients: &[usize], hit: &[usize], named_max: usize) -> Sides {
+        let mut broken: Vec<usize> =
+            (0..clients.len()).filter(|at| hit.binary_search(&clients[*at]).is_ok()).collect();
+        let name = |at: &usize| &*self.0[*at].0.client.name;
+        let names: HashSet<&str> = broken.iter().map(name).collect();
+        let spared =
+            (0..clients.len()).filter(|at| !names.contains(name(at))).take(named_max).collect();
+        let further = u32::try_from(broken.len().saturating_sub(named_max)).unwrap_or(u32::MAX);
+        broken.truncate(named_max);
+        Sides { broken, further, spared }
+    }
+}
+
+/// The clients that a finding names, by their indexes.
+struct Sides {
+    broken: Vec<usize>,
+    /// How many further clients break.
+    further: u32,
+    spared: Vec<usize>,
+}
+
+fn name_of(seen: &Seen) -> String {
+    match &*seen.client.version {
+        "" => seen.client.name.to_string(),
+        version => format!("{} {version}", seen.client.name),
+    }
+}
+
+fn on_wire(
+    seen: &Seen,
+    finding: &wire::SchemaFinding,
+    breaks: bool,
+    now: Millis,
+) -> wire::FindingClient {
+    // A type or a value is read through a field; what has changed is named by the finding then.
+    let is_field = finding.rule.starts_with("field-") || finding.rule.starts_with("oneof-");
+    let field = finding.path.rsplit('.').next().unwrap_or_default();
+    wire::FindingClient {
+        client: seen.client.name.to_string(),
+        client_version: seen.client.version.to_string(),
+        role: seen.what.role.word().to_owned(),
+        group: if let Role::Consume(group) = &seen.what.role {
+            group.clone()
+        } else {
+            String::new()
+        },
+        breaks,
+        reads: if breaks && is_field { field.to_owned() } else { String::new() },
+        connected: seen.connected,
+        unseen_ms: if seen.connected { 0 } else { now.saturating_sub(seen.last_ms) },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+    use protox::prost_reflect::prost_types::FileDescriptorProto;
+    use qwerq_contracts::compatibility::Candidate;
+    use qwerq_core::{Entry, QueueOptions, State};
+    use qwerq_proto::MAX_FRAME_BYTES;
+
+    use super::*;
+    use crate::shard::clients::seen::Use;
+
+    const FIELDS: usize = 500;
+    const CLIENTS: usize = 10_000;
+
+    fn version(version: u32, kind: &str) -> Candidate {
+        let fields: String =
+            (1..=FIELDS).map(|number| format!("  {kind} f{number} = {number};\n")).collect();
+        let text = format!("syntax = \"proto3\";\nmessage M {{\n{fields}}}\n");
+        let file: FileDescriptorProto =
+            protox::file::File::from_source("m.proto", &text).expect("it parses").into();
+        Candidate {
+            version,
+            message_type: "M".to_owned(),
+            reply_type: None,
+            result_type: None,
+            files: vec![file.encode_to_vec().into()],
+        }
+    }
+
+    /// One in two reads `f1` only.
+    fn client(queue: &Queue, number: usize) -> (Seen, Reader) {
+        let fields = number.is_multiple_of(2).then(|| vec!["f1".to_owned()]);
+        let reads = fields.as_deref().map(Into::into);
+        let what =
+            Use { queue: queue.id, role: Role::Consume("g".repeat(200)), contract: None, reads };
+        let client = ClientName { name: format!("{number:0200}").into(), version: "1.4".into() };
+        (
+            Seen { client, what, version: 1, connected: true, last_ms: 0 },
+            Reader { version: 1, replies: false, fields },
+        )
+    }
+
+    #[test]
+    fn an_answer_about_many_clients_and_fields_fits_into_a_frame_and_counts_them_all() {
+        let mut state = State::default();
+        let body = state.create_queue("orders", QueueOptions::default());
+        state.apply(Entry { now: 0, body });
+        let queue = state.queue_named("orders").expect("it was made");
+        let readers = ReadingClients((0..CLIENTS).map(|number| client(queue, number)).collect());
+        let verdict =
+            Verdict::check(&version(0, "string"), &[version(1, "int32")], &readers.wanted())
+                .expect("they can be compared");
+        let mut findings = verdict.findings(&[1], queue.options.compatibility);
+        let broken = readers.check(&verdict, queue, &mut findings, 0);
+        assert_eq!((broken.len(), findings.len()), (CLIENTS, FIELDS));
+        for finding in &findings {
+            let hit = if finding.path == "M.f1" { CLIENTS } else { CLIENTS / 2 };
+            let named = finding.clients.iter().filter(|client| client.breaks).count();
+            assert_eq!(named + finding.further_clients as usize, hit, "{}", finding.path);
+            assert!(
+                named > 0 && (finding.clients.len() > named) == (hit < CLIENTS),
+                "{}",
+                finding.path
+            );
+        }
+        let answer = wire::SchemaResponse { findings, ..wire::SchemaResponse::default() };
+        assert!(
+            answer.encoded_len() < MAX_FRAME_BYTES as usize / 2,
+            "{} bytes",
+            answer.encoded_len()
+        );
+    }
+}

@@ -1,0 +1,160 @@
+//! Creates, rotates, revokes and lists tokens. `crate::token` defines what is stored of a token.
+//! Connections look tokens up in a shared table, which this file keeps current.
+
+use qwerq_core::{Body, Format};
+use qwerq_proto::{ErrorCode, Opcode, encode_frame, wire};
+
+use super::committer::Committer;
+use super::{Admin, Planner};
+use crate::session::Requester;
+use crate::shard::connections::reply::{Handled, Reply};
+use crate::token::Record;
+
+/// Tokens that a broker can have.
+const TOKENS_MAX: usize = 10_000;
+
+impl Committer<'_> {
+    pub(in crate::shard) fn token_create(
+        &mut self,
+        requester: Requester,
+        create: &wire::TokenCreate,
+    ) -> Handled<wire::Done> {
+        let record = self.planner().new_token(requester, create)?;
+        self.store_token(&create.name, Some(&record))
+    }
+
+    pub(in crate::shard) fn token_rotate(
+        &mut self,
+        rotate: &wire::TokenRotate,
+    ) -> Handled<wire::Done> {
+        let record = self.planner().changeable(&rotate.name)?.rotate(rotate)?;
+        self.store_token(&rotate.name, Some(&record))
+    }
+
+    pub(in crate::shard) fn token_revoke(&mut self, name: &str) -> Handled<wire::Done> {
+        let record = self.planner().changeable(name)?;
+        if record.is_admins() && !self.planner().has_other_admin(name, &record) {
+            let text = format!(
+                "`{name}` is the last admin token that is valid for so long, and without one \
+                 nobody can manage tokens; create another one first, or start the broker with \
+                 --auth-token"
+            );
+            return Err(ErrorCode::InvalidArgument.with(text).into());
+        }
+        self.store_token(name, None)
+    }
+
+    /// Commits a token, or its removal. [`Admin::follow_tokens`] must run behind the reply, since
+    /// it may close the requester's connection.
+    fn store_token(&mut self, name: &str, record: Option<&Record>) -> Handled<wire::Done> {
+        self.commit_alone(Body::Token {
+            name: name.to_owned(),
+            facts: record.map(Record::stored),
+        })?;
+        Ok(wire::Done::default())
+    }
+}
+
+impl Planner<'_> {
+    fn new_token(
+        &self,
+        requester: Requester,
+        create: &wire::TokenCreate,
+    ) -> Result<Record, wire::Error> {
+        let by = self
+            .view
+            .sessions
+            .get(requester.session)
+            .map_or_else(String::new, |session| session.caller.who.to_string());
+        self.view.parts.tokens.check_new_name(&create.name)?;
+        let record = Record::create(create, by)?;
+        if self.token(&create.name).is_some()
+            || self.view.parts.tokens.declared(&create.name).is_some()
+        {
+            let text = format!(
+                "there is a token `{}` already; `qwer-q token rotate` gives it another secret",
+                create.name
+            );
+            return Err(ErrorCode::TokenExists.with(text).detail("token", &create.name));
+        }
+        if self.view.state.tokens().len() >= TOKENS_MAX {
+            return Err(ErrorCode::InvalidArgument.with(format!(
+                "there are {TOKENS_MAX} tokens already, which is the limit; revoke some"
+            )));
+        }
+        if self.view.parts.tokens.are_none() && !record.is_admins() {
+            return Err(ErrorCode::InvalidArgument.with(
+                "the first token must be an admin token, because from then on the broker refuses \
+                 everybody without one; or start the broker with --auth-token",
+            ));
+        }
+        if record.format() > Format::TOKENS {
+            self.formats.check(record.format(), "a token for one group")?;
+        } else if let Some(cluster) = &self.view.parts.cluster {
+            cluster.status().check_format(Format::TOKENS.0, "a token with rights")?;
+        }
+        Ok(record)
+    }
+
+    fn token(&self, name: &str) -> Option<Record> {
+        self.view.state.token(name).map(Record::read)
+    }
+
+    /// A token that requests may change.
+    fn changeable(&self, name: &str) -> Result<Record, wire::Error> {
+        if self.view.parts.tokens.declared(name).is_some() {
+            let text = format!(
+                "the token `{name}` is in the settings file of the broker; change it there, and \
+                 start the broker again"
+            );
+            return Err(ErrorCode::InvalidArgument.with(text).detail("token", name));
+        }
+        self.token(name).ok_or_else(|| self.view.parts.tokens.not_found(name))
+    }
+
+    fn has_other_admin(&self, name: &str, record: &Record) -> bool {
+        self.view.parts.tokens.has_auth_token()
+            || self
+                .view
+                .parts
+                .tokens
+                .all_declared()
+                .iter()
+                .any(|declared| declared.outlasts(record))
+            || self
+                .view
+                .state
+                .tokens()
+                .any(|(other, facts)| **other != *name && Record::read(facts).outlasts(record))
+    }
+}
+
+impl Admin<'_> {
+    /// Ends the connections whose token has expired.
+    pub(in crate::shard) fn expire_tokens(&mut self) {
+        if self.view.parts.tokens.until_next_end().is_some_and(|left| left.is_zero()) {
+            self.follow_tokens(&[]);
+        }
+    }
+
+    /// Updates these tokens in the shared table. Closes each connection whose token has ended,
+    /// after its waiting replies.
+    #[inline(never)]
+    pub(in crate::shard) fn follow_tokens(&mut self, changed: &[String]) {
+        self.view
+            .parts
+            .tokens
+            .update(changed.iter().map(|name| (name.as_str(), self.view.state.token(name))));
+        let ended = self.view.sessions.iter().filter_map(|(session, known)| {
+            let error = known.caller.who.check().err()?;
+            tracing::info!(session = session.0, caller = %known.caller, "a token has expired or was revoked, so its connection is closed");
+            Some((session, error))
+        });
+        for (session, error) in ended.collect::<Vec<_>>() {
+            let mut bytes = Vec::new();
+            encode_frame(&mut bytes, Opcode::Error, None, &error);
+            self.replies.push(Reply::Frames { session, bytes });
+            self.replies.push(Reply::End(session));
+        }
+    }
+}

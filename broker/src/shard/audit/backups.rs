@@ -1,0 +1,79 @@
+//! Backups in the audit trail. The trail also says when the last whole one was, so that time
+//! outlives a restart, and every node knows it.
+//!
+//! This file does not know how a backup is made: `storage/backup.rs` does that.
+
+use std::cell::Cell;
+
+use prost::Message;
+use qwerq_core::{Audited, State};
+use qwerq_proto::wire;
+
+use super::value;
+use crate::session::Action;
+use crate::shard::context::RequestContext;
+use crate::shard::{Fault, Shard};
+
+/// The action of a backup that its client has stored whole.
+const END: &str = "backup.end";
+
+impl Shard {
+    /// Commits the record of a backup that begins. Data leaves the broker from now on, even if the
+    /// backup never ends.
+    pub(in crate::shard) fn record_backup_begin(
+        &mut self,
+        context: RequestContext,
+    ) -> Result<(), Fault> {
+        self.commit_record(context, Action::Backup.name(), Vec::new())
+    }
+
+    /// Commits the record of a whole backup.
+    pub(in crate::shard) fn record_backup_end(
+        &mut self,
+        context: RequestContext,
+        bytes: u64,
+    ) -> Result<(), Fault> {
+        self.commit_record(context, END, vec![value("bytes", "", bytes)])
+    }
+
+    fn commit_record(
+        &mut self,
+        context: RequestContext,
+        action: &str,
+        values: Vec<wire::AuditValue>,
+    ) -> Result<(), Fault> {
+        self.commit()?;
+        self.audit_log(context).push_record(wire::AuditRecord {
+            action: action.to_owned(),
+            values,
+            ..wire::AuditRecord::default()
+        });
+        self.commit()
+    }
+}
+
+/// Finds the last whole backup in the trail, and looks at each record once.
+#[derive(Default)]
+pub(in crate::shard) struct LastBackup {
+    /// The records before this number were looked at.
+    seen: Cell<u64>,
+    at_ms: Cell<u64>,
+}
+
+impl LastBackup {
+    /// When it ended, in milliseconds since 1970. 0: there was none.
+    pub(in crate::shard) fn at_ms(&self, state: &State) -> u64 {
+        let seen = self.seen.replace(state.next_audited());
+        let new = state
+            .audited_before(u64::MAX)
+            .take_while(|(number, ..)| *number >= seen)
+            .filter(|(_, what, _)| *what == Audited::Change);
+        if let Some(record) = new
+            .filter_map(|(.., record)| wire::AuditRecord::decode(record).ok())
+            .find(|record| record.action == END)
+        {
+            self.at_ms.set(record.at_ms);
+        }
+        self.at_ms.get()
+    }
+}

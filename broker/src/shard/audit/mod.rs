@@ -1,0 +1,359 @@
+//! The audit trail: who has changed what, from where, and what came of it.
+//!
+//! A record goes into the same batch as its change, so that both are durable or neither is.
+//! Refusals are summed up first (`metrics/denied.rs`). The core decides how long records are kept.
+
+pub(super) mod backups;
+pub(super) mod denials;
+
+use std::collections::BTreeSet;
+
+use prost::Message;
+use qwerq_core::dispatch::GroupKey;
+use qwerq_core::options::SchemaMode;
+use qwerq_core::{Audited, Body, GroupEffect, Queue, QueueId, QueueOptions};
+use qwerq_proto::queue_option::given;
+use qwerq_proto::{Excerpt, excerpt, secret, wire};
+
+use super::commit::log::Log;
+use super::context::RequestContext;
+use super::inspect::View;
+use crate::queue_options::options_on_wire;
+use crate::session::{Action, Caller};
+use crate::timestamp;
+use crate::token::Record;
+
+/// Most bytes of a record. Its texts are cut, and values that do not fit go into further records.
+pub(in crate::shard) const RECORD_BYTES_MAX: usize = 4 << 10;
+
+/// Tag and length of a value in a record.
+const VALUE_TAGS_BYTES: usize = 3;
+
+/// The outcome of a change that succeeded.
+const DONE: &str = "done";
+
+/// A value that has changed; what was not there before, or is not any more, is empty.
+pub(in crate::shard) fn value(
+    name: &str,
+    before: impl ToString,
+    after: impl ToString,
+) -> wire::AuditValue {
+    wire::AuditValue { name: name.to_owned(), before: before.to_string(), after: after.to_string() }
+}
+
+/// The options and labels that differ, as users write them.
+fn changed(
+    before: &QueueOptions,
+    after: &QueueOptions,
+    schema_mode: SchemaMode,
+) -> Vec<wire::AuditValue> {
+    let written = |options| {
+        given(&options_on_wire(options, schema_mode))
+            .into_iter()
+            .map(|(option, value)| (option, option.kind.written(&value)))
+    };
+    let pairs =
+        written(before).zip(written(after)).filter(|((_, before), (_, after))| before != after);
+    let label = |options: &QueueOptions, name: &String| {
+        options.labels.get(name).map_or_else(String::new, |text| secret::hidden(text).to_string())
+    };
+    let names: BTreeSet<_> = before.labels.keys().chain(after.labels.keys()).collect();
+    let labels =
+        names.into_iter().filter(|name| before.labels.get(*name) != after.labels.get(*name));
+    let labels = labels.map(|name| {
+        value(&format!("label {}", secret::hidden(name)), label(before, name), label(after, name))
+    });
+    pairs
+        .map(|((option, before), (_, after))| value(option.name, before, after))
+        .chain(labels)
+        .collect()
+}
+
+/// What a new token may do, and until when.
+fn rights(name: &str, facts: &[u8]) -> Vec<wire::AuditValue> {
+    let token = Record::read(facts).to_wire(name, false);
+    let end = token.expires_at_ms.map(|end| value("expires_at", "", timestamp::format_ms(end)));
+    token.rights.iter().map(|right| value(&right.right, "", &right.queues)).chain(end).collect()
+}
+
+/// Cuts the texts of a record, and splits it if its values are too many. Every record passes
+/// through here, whoever has made it.
+fn bounded(mut record: wire::AuditRecord) -> Vec<wire::AuditRecord> {
+    let cut = |text: &mut String| *text = excerpt(text).into();
+    // No `..`: a new field must be bounded, too.
+    let wire::AuditRecord {
+        who,
+        from,
+        by,
+        client,
+        action,
+        queue,
+        subject,
+        outcome,
+        reason,
+        values,
+        number: _,
+        at_ms: _,
+        count: _,
+        until_ms: _,
+    } = &mut record;
+    [who, from, by, client, action, queue, subject, outcome].into_iter().for_each(cut);
+    *reason = Excerpt::<512>::from(reason.as_str()).into();
+    let values = std::mem::take(values);
+    let (mut full, mut last) = (Vec::new(), record.clone());
+    for mut value in values {
+        [&mut value.name, &mut value.before, &mut value.after].into_iter().for_each(cut);
+        if last.encoded_len() + value.encoded_len() + VALUE_TAGS_BYTES > RECORD_BYTES_MAX {
+            full.push(std::mem::replace(&mut last, record.clone()));
+        }
+        last.values.push(value);
+    }
+    full.push(last);
+    full
+}
+
+/// Adds changes to the batch together with their audit records.
+pub(super) struct AuditLog<'a> {
+    pub(super) view: View<'a>,
+    pub(super) log: &'a mut Log,
+    /// The request that the records are attributed to.
+    pub(super) context: RequestContext,
+}
+
+impl AuditLog<'_> {
+    /// Puts a change into the batch, and a record of it if it is one that operators make.
+    pub(in crate::shard) fn push_change(&mut self, body: Body) {
+        let record = self.record_of(&body);
+        self.log.push(self.view.clock.now(), body);
+        if let Some(record) = record {
+            self.push_record(record);
+        }
+    }
+
+    /// Puts a record of a change into the batch, which has the change too.
+    pub(in crate::shard) fn push_record(&mut self, record: wire::AuditRecord) {
+        let record = match self.context.session.and_then(|session| self.view.sessions.get(session))
+        {
+            Some(session) => wire::AuditRecord {
+                client: session.client.to_string(),
+                ..by(&session.caller, record)
+            },
+            None => wire::AuditRecord { who: "broker".to_owned(), ..record },
+        };
+        self.push_done(record);
+    }
+
+    /// Puts a record into the batch for a change that was made outside of the shard.
+    pub(in crate::shard) fn record_outside_change(
+        &mut self,
+        caller: &Caller,
+        record: wire::AuditRecord,
+    ) {
+        self.push_done(by(caller, record));
+    }
+
+    fn push_done(&mut self, record: wire::AuditRecord) {
+        self.push_audited(
+            Audited::Change,
+            wire::AuditRecord { at_ms: self.view.clock.wall(), outcome: DONE.to_owned(), ..record },
+        );
+    }
+
+    /// Puts a complete record into the batch.
+    pub(in crate::shard) fn push_audited(&mut self, what: Audited, record: wire::AuditRecord) {
+        for record in bounded(record) {
+            // Each record gets its own number, even for an older version that reads the entry.
+            let number = self.view.state.next_audited() + self.log.len() as u64;
+            self.log.push(
+                self.view.clock.now(),
+                Body::Audited { what, number, record: record.encode_to_vec() },
+            );
+        }
+    }
+
+    /// The record of an entry. `None`: such entries are not audited.
+    fn record_of(&self, body: &Body) -> Option<wire::AuditRecord> {
+        let schema_mode = self.view.parts.config.schema_mode;
+        let record = |action: &str, queue: &str, subject: String, values| wire::AuditRecord {
+            action: action.to_owned(),
+            queue: queue.to_owned(),
+            subject,
+            values,
+            ..wire::AuditRecord::default()
+        };
+        let about = |id: &QueueId,
+                     action: &str,
+                     tell: &dyn Fn(&Queue) -> (String, Vec<wire::AuditValue>)| {
+            let queue = self.view.state.queue(*id)?;
+            let (subject, values) = tell(queue);
+            Some(record(action, &queue.name, subject, values))
+        };
+        let active = |queue: &Queue| {
+            queue.schemas().active().map_or_else(String::new, |active| active.version.to_string())
+        };
+        match body {
+            Body::QueueCreated { name, options, .. } => {
+                let values = changed(&self.view.parts.config.queue_defaults, options, schema_mode);
+                let values = values
+                    .into_iter()
+                    .map(|value| wire::AuditValue { before: String::new(), ..value })
+                    .collect();
+                Some(record(Action::QueueCreate.name(), name, String::new(), values))
+            }
+            Body::QueueUpdated { queue, options } => {
+                about(queue, Action::QueueUpdate.name(), &|queue| {
+                    (String::new(), changed(&queue.options, options, schema_mode))
+                })
+                .filter(|record| !record.values.is_empty())
+            }
+            Body::QueueDeleted { queue } => about(queue, Action::QueueDelete.name(), &|queue| {
+                (String::new(), vec![value("messages", queue.stored_messages(), "")])
+            }),
+            Body::Purged { queue, .. } if queue.is_records() => {
+                about(&queue.owner(), Action::RecordsPurge.name(), &|_| {
+                    (
+                        String::new(),
+                        vec![value(
+                            "records",
+                            self.view.state.queue(*queue).map_or(0, Queue::stored_messages),
+                            0,
+                        )],
+                    )
+                })
+            }
+            Body::Purged { queue, .. } => about(queue, Action::QueuePurge.name(), &|queue| {
+                (String::new(), vec![value("messages", queue.stored_messages(), 0)])
+            }),
+            Body::GroupCreated { queue, name, floor, .. } => {
+                about(queue, Action::GroupCreate.name(), &|_| {
+                    (name.clone(), vec![value("position", "", floor)])
+                })
+            }
+            Body::GroupDeleted { queue, group } => {
+                about(queue, Action::GroupDelete.name(), &|queue| {
+                    let group = queue.groups().get(group);
+                    (
+                        group.map_or_else(String::new, |group| group.name.clone()),
+                        self.audited_effect(body),
+                    )
+                })
+            }
+            Body::Sought { queue, group, to } => about(queue, Action::Seek.name(), &|queue| {
+                let group = queue.groups().get(group);
+                let (name, floor) = group
+                    .map_or_else(Default::default, |group| (group.name.clone(), group.ack_floor()));
+                (name, [vec![value("position", floor, to)], self.audited_effect(body)].concat())
+            }),
+            Body::SchemaVersion { queue, record } => {
+                about(queue, Action::SchemaRegister.name(), &|queue| {
+                    (
+                        record.message_type.clone(),
+                        vec![value("version", active(queue), record.version)],
+                    )
+                })
+            }
+            Body::SchemaRefreshed { queue, record } => about(queue, "contract.refresh", &|_| {
+                (
+                    record.message_type.clone(),
+                    vec![value("version", record.version, record.version)],
+                )
+            }),
+            Body::SchemaActive { queue, version } => {
+                about(queue, Action::SchemaActivate.name(), &|queue| {
+                    (String::new(), vec![value("version", active(queue), version)])
+                })
+            }
+            Body::SchemaRetired { queue, version } => {
+                about(queue, Action::SchemaRetire.name(), &|_| {
+                    (format!("version {version}"), Vec::new())
+                })
+            }
+            Body::SchemaDeleted { queue } => about(queue, Action::SchemaDelete.name(), &|queue| {
+                (String::new(), vec![value("version", active(queue), "")])
+            }),
+            Body::Token { name, facts } => {
+                let (action, values) = match (facts, self.view.state.token(name)) {
+                    (None, _) => (Action::TokenRevoke, Vec::new()),
+                    (Some(_), Some(_)) => (Action::TokenRotate, Vec::new()),
+                    (Some(facts), None) => (Action::TokenCreate, rights(name, facts)),
+                };
+                Some(record(action.name(), "", name.clone(), values))
+            }
+            // Messages, what consumers do with them, and what the broker notes for itself.
+            Body::Epoch { .. }
+            | Body::Publish(_)
+            | Body::Settle(_)
+            | Body::Finished(_)
+            | Body::FilteredOut(_)
+            | Body::Rerouted(_)
+            | Body::AttemptEnded(_)
+            | Body::Floor { .. }
+            | Body::SchemaFile { .. }
+            | Body::Moved(_)
+            | Body::Schedule { .. }
+            | Body::Removed { .. }
+            | Body::Cancelled { .. }
+            | Body::SettledThrough { .. }
+            | Body::KeysForgotten { .. }
+            | Body::DelayedKeysForgotten { .. }
+            | Body::Leased(_)
+            | Body::TtlExtended { .. }
+            | Body::ExpiryPostponed { .. }
+            | Body::WallClock { .. }
+            | Body::ClientSeen { .. }
+            | Body::ClientsWatched
+            | Body::Audited { .. }
+            | Body::Skipped { .. } => None,
+            // `queues/control.rs` makes this record, because the entry does not say whether a lane
+            // was paused or updated.
+            Body::Controlled { .. } | Body::FilterSet { .. } => None,
+        }
+    }
+
+    /// Deletes a group that nobody has used for the queue's `group_expiry`. If messages go with it,
+    /// the log and the audit trail say so.
+    pub(in crate::shard) fn expire_group(&mut self, GroupKey { queue, group }: GroupKey) {
+        let body = Body::GroupDeleted { queue, group };
+        let Some(effect) =
+            self.view.effect_of(&body).filter(|effect| *effect != GroupEffect::default())
+        else {
+            return self.log.push(self.view.clock.now(), body);
+        };
+        let queue = self.view.state.queue(queue).expect("it has an effect");
+        let (queue, group) = (&*queue.name, &*queue.groups()[&group].name);
+        tracing::info!(
+            queue,
+            group,
+            effect.dropped,
+            effect.removed,
+            "a group has expired before it settled its messages (--group-expiry)"
+        );
+        if self.log.has_room(RECORD_BYTES_MAX) {
+            self.push_change(body)
+        } else {
+            self.log.push(self.view.clock.now(), body)
+        }
+    }
+
+    /// The same counts for the audit trail, without those that are 0.
+    pub(in crate::shard) fn audited_effect(&self, body: &Body) -> Vec<wire::AuditValue> {
+        let GroupEffect { dropped, removed, repeated } =
+            self.view.effect_of(body).unwrap_or_default();
+        let counts = [("dropped", dropped), ("removed", removed), ("repeated", repeated)];
+        counts
+            .into_iter()
+            .filter(|(_, count)| *count > 0)
+            .map(|(name, count)| value(name, "", count))
+            .collect()
+    }
+}
+
+/// Adds the caller to a record.
+fn by(caller: &Caller, record: wire::AuditRecord) -> wire::AuditRecord {
+    wire::AuditRecord {
+        who: caller.who.to_string(),
+        from: caller.peer.to_string(),
+        by: caller.way.to_string(),
+        ..record
+    }
+}

@@ -1,0 +1,5 @@
+//! Tracks which clients use each queue and which clients hold leases.
+
+pub(super) mod holders;
+pub(super) mod seen;
+pub(super) mod stored;

@@ -1,0 +1,480 @@
+//! Who publishes to a queue, consumes from it, calls it and serves it, and the contract that each
+//! was generated from.
+//!
+//! The list is in memory. `stored.rs` stores it for the next run, and `impact.rs` checks a new
+//! version against it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use qwerq_core::{Millis, Queue, QueueId, SessionId};
+use qwerq_proto::{COMMAND_LINE, excerpt, wire};
+use rustc_hash::FxHashMap;
+
+use super::stored::{StoredClients, is_same_day};
+use crate::calls::CallUse;
+use crate::clock::Clock;
+use crate::shard::Shard;
+use crate::shard::connections::reply::Handled;
+use crate::shard::inspect::View;
+use crate::shard::lookup::queue_of;
+
+/// How long a client that is gone is remembered.
+pub(in crate::shard) const REMEMBERED_MS: Millis = 30 * 24 * 60 * 60 * 1_000;
+
+/// Clients that are gone are remembered up to this many; the one that is gone for longest is
+/// forgotten first.
+pub(in crate::shard) const REMEMBERED_MAX: usize = 10_000;
+
+/// The most fields that a consumer may declare, and their bytes. A consumer that declares more
+/// counts as reading all fields.
+pub(in crate::shard) const READS_MAX: (usize, usize) = (100, 2_048);
+
+/// How a client uses a queue.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(in crate::shard) struct Use {
+    pub(in crate::shard) queue: QueueId,
+    pub(in crate::shard) role: Role,
+    /// The fingerprint that it declares; `None`: none, or something that is not one.
+    pub(in crate::shard) contract: Option<[u8; 32]>,
+    /// The fields that a consumer reads; `None`: all.
+    pub(in crate::shard) reads: Option<Arc<[String]>>,
+}
+
+/// A client's name and version, from its HELLO.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(in crate::shard) struct ClientName {
+    pub(in crate::shard) name: Arc<str>,
+    /// Empty: it has said none.
+    pub(in crate::shard) version: Arc<str>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(in crate::shard) enum Role {
+    Publish,
+    /// For this group.
+    Consume(String),
+    Call,
+    Serve,
+}
+
+impl Role {
+    pub(in crate::shard) fn word(&self) -> &'static str {
+        match self {
+            Role::Publish => "publish",
+            Role::Consume(_) => "consume",
+            Role::Call => "call",
+            Role::Serve => "serve",
+        }
+    }
+
+    /// Whether a client in this role reads what another one writes. If calls have replies, both
+    /// sides read and write.
+    pub(in crate::shard) fn reads(&self, has_reply: bool) -> bool {
+        match self {
+            Role::Publish => false,
+            Role::Consume(_) | Role::Serve => true,
+            Role::Call => has_reply,
+        }
+    }
+
+    pub(in crate::shard) fn writes(&self, has_reply: bool) -> bool {
+        match self {
+            Role::Consume(_) => false,
+            Role::Publish | Role::Call => true,
+            Role::Serve => has_reply,
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Connected {
+    who: ClientName,
+    /// Its uses, each with the time of the last one.
+    uses: FxHashMap<Use, Millis>,
+}
+
+/// The clients of all queues.
+#[derive(Debug, Default)]
+pub(in crate::shard) struct Clients {
+    connected: FxHashMap<SessionId, Connected>,
+    gone: BTreeMap<(Use, ClientName), Millis>,
+    /// Which of them are stored.
+    pub(in crate::shard) noted: StoredClients,
+}
+
+impl Clients {
+    pub(in crate::shard) fn opened(&mut self, session: SessionId, name: &str, version: &str) {
+        let who =
+            ClientName { name: Arc::from(&*excerpt(name)), version: Arc::from(&*excerpt(version)) };
+        self.connected.insert(session, Connected { who, uses: FxHashMap::default() });
+        // Calls do not pass through the shard, so it must ask for them.
+        self.noted.look_soon();
+    }
+
+    pub(in crate::shard) fn published(
+        &mut self,
+        session: SessionId,
+        queue: QueueId,
+        contract: &[u8],
+        now: Millis,
+    ) {
+        self.used(
+            session,
+            Use { queue, role: Role::Publish, contract: contract.try_into().ok(), reads: None },
+            now,
+        );
+    }
+
+    /// A group that has no name is that of a reader with a position of its own.
+    pub(in crate::shard) fn consumed(
+        &mut self,
+        session: SessionId,
+        queue: QueueId,
+        group: &str,
+        made_for: MadeFor<'_>,
+        now: Millis,
+    ) {
+        let MadeFor { contract, reads } = made_for;
+        let role = Role::Consume(group.to_owned());
+        self.used(
+            session,
+            Use { queue, role, contract: contract.try_into().ok(), reads: reads.and_then(fields) },
+            now,
+        );
+    }
+
+    fn used(&mut self, session: SessionId, what: Use, now: Millis) {
+        let Some(client) = self.connected.get_mut(&session) else { return };
+        let is_full = client.uses.len() >= REMEMBERED_MAX;
+        match client.uses.get_mut(&what) {
+            Some(last) if is_same_day(*last, now) => *last = now,
+            // A client can name another contract with each request.
+            None if is_full => self.noted.forgot(now),
+            _ => {
+                self.noted.saw(&what, &client.who, now);
+                client.uses.insert(what, now);
+            }
+        }
+    }
+
+    /// Notes that a connection has closed. `calls` are its uses as a caller or responder.
+    fn closed(&mut self, session: SessionId, calls: impl Iterator<Item = Use>, now: Millis) {
+        let Some(mut client) = self.connected.remove(&session) else { return };
+        for what in calls {
+            self.noted.saw(&what, &client.who, now);
+            client.uses.insert(what, now);
+        }
+        for (what, last) in client.uses {
+            // A consumer was there until now, a publisher when it last published.
+            let seen = if what.role == Role::Publish { last } else { now };
+            let known = self.gone.entry((what, client.who.clone())).or_default();
+            *known = seen.max(*known);
+        }
+        if self.gone.len() > REMEMBERED_MAX {
+            self.forget(now);
+        }
+    }
+
+    /// Restores a stored client.
+    pub(in crate::shard) fn remember(&mut self, what: Use, who: ClientName, last: Millis) {
+        self.gone.insert((what, who), last);
+    }
+
+    /// Every use except calls, with its client and its last time. A client with several connections
+    /// appears several times.
+    pub(in crate::shard) fn all(
+        &self,
+        now: Millis,
+    ) -> impl Iterator<Item = (&Use, &ClientName, Millis)> {
+        let gone = self.gone.iter().map(|((what, who), last)| (what, who, *last));
+        let connected = self.connected.values().flat_map(move |client| {
+            let seen =
+                move |what: &Use, last: Millis| if what.role == Role::Publish { last } else { now };
+            client.uses.iter().map(move |(what, last)| (what, &client.who, seen(what, *last)))
+        });
+        gone.chain(connected)
+    }
+
+    /// The name of the responder of a queue that left last, and when it left.
+    pub(in crate::shard) fn last_responder(&self, queue: QueueId) -> Option<(&str, Millis)> {
+        self.last_gone(queue, &Role::Serve)
+    }
+
+    /// The same for any role.
+    pub(in crate::shard) fn last_gone(
+        &self,
+        queue: QueueId,
+        role: &Role,
+    ) -> Option<(&str, Millis)> {
+        let first =
+            (Use { queue, role: role.clone(), contract: None, reads: None }, ClientName::default());
+        let gone = self
+            .gone
+            .range(first..)
+            .take_while(|((what, _), _)| what.queue == queue && what.role == *role);
+        gone.map(|((_, who), seen)| (&*who.name, *seen)).max_by_key(|(_, seen)| *seen)
+    }
+
+    /// The name of a connection's client.
+    pub(in crate::shard) fn who(&self, session: SessionId) -> Option<&ClientName> {
+        self.connected.get(&session).map(|client| &client.who)
+    }
+
+    /// Forgets clients that have been gone for too long. If too many remain, it forgets the oldest
+    /// tenth, so that this runs seldom.
+    fn forget(&mut self, now: Millis) {
+        self.gone.retain(|_, seen| seen.saturating_add(REMEMBERED_MS) > now);
+        let surplus = self.gone.len().saturating_sub(REMEMBERED_MAX * 9 / 10);
+        if self.gone.len() <= REMEMBERED_MAX {
+            return;
+        }
+        let mut times: Vec<_> = self.gone.values().copied().collect();
+        let (_, last, _) = times.select_nth_unstable(surplus - 1);
+        let last = *last;
+        let mut left = surplus;
+        self.noted.forgot(now);
+        self.gone.retain(|_, seen| {
+            let goes = *seen <= last && left > 0;
+            left -= usize::from(goes);
+            !goes
+        });
+    }
+
+    /// The clients of a queue, sorted by name, including callers and responders. A client with
+    /// several connections appears once.
+    fn of(&self, queue: &Queue, calls: &[(SessionId, CallUse)], now: Millis) -> Vec<Seen> {
+        let mut clients: BTreeMap<(Use, ClientName), (bool, Millis)> = BTreeMap::new();
+        for ((what, who), seen) in &self.gone {
+            if what.queue == queue.id && seen.saturating_add(REMEMBERED_MS) > now {
+                clients.insert((what.clone(), who.clone()), (false, *seen));
+            }
+        }
+        for client in self.connected.values() {
+            for (what, last) in client.uses.iter().filter(|(what, _)| what.queue == queue.id) {
+                let seen = if what.role == Role::Publish { *last } else { now };
+                let entry = clients.entry((what.clone(), client.who.clone())).or_default();
+                *entry = (true, seen.max(entry.1));
+            }
+        }
+        for (session, call) in calls {
+            if let Some(client) = self.connected.get(session) {
+                clients.insert((Use::of_call(queue.id, *call), client.who.clone()), (true, now));
+            }
+        }
+        let seen =
+            |((what, client), (connected, last_ms)): ((Use, ClientName), (bool, Millis))| Seen {
+                version: what
+                    .contract
+                    .and_then(|contract| queue.schemas().by_fingerprint(&contract))
+                    .map_or(0, |record| record.version),
+                what,
+                client,
+                connected,
+                last_ms,
+            };
+        let mut clients: Vec<_> = clients.into_iter().map(seen).collect();
+        clients.sort_by(|a, b| (&a.client, &a.what).cmp(&(&b.client, &b.what)));
+        clients
+    }
+}
+
+/// A client with one of its uses of a queue.
+#[derive(Debug)]
+pub(in crate::shard) struct Seen {
+    pub(in crate::shard) client: ClientName,
+    pub(in crate::shard) what: Use,
+    /// The version that it declares; 0: none, or an unknown one.
+    pub(in crate::shard) version: u32,
+    pub(in crate::shard) connected: bool,
+    pub(in crate::shard) last_ms: Millis,
+}
+
+impl Seen {
+    /// Whether a new version must consider it. The command line counts only while it is connected.
+    pub(in crate::shard) fn is_service(&self) -> bool {
+        self.connected || &*self.client.name != COMMAND_LINE
+    }
+
+    fn on_wire(self, clock: &Clock) -> wire::SchemaClient {
+        wire::SchemaClient {
+            client: self.client.name.to_string(),
+            client_version: self.client.version.to_string(),
+            reads: self.what.reads.map(|fields| wire::Reads { fields: fields.to_vec() }),
+            role: self.what.role.word().to_owned(),
+            group: if let Role::Consume(group) = self.what.role { group } else { String::new() },
+            version: self.version,
+            contract: self
+                .what
+                .contract
+                .map(|contract| Bytes::copy_from_slice(&contract))
+                .unwrap_or_default(),
+            connected: self.connected,
+            last_seen_ms: clock.wall_at(self.last_ms),
+        }
+    }
+
+    pub(in crate::shard) fn in_words(&self, now: Millis) -> String {
+        let role = match &self.what.role {
+            Role::Publish => "publishes".to_owned(),
+            Role::Consume(group) if group.is_empty() => "consumes".to_owned(),
+            Role::Consume(group) => format!("consumes for {group}"),
+            Role::Call => "calls".to_owned(),
+            Role::Serve => "serves calls".to_owned(),
+        };
+        let version = if self.version == 0 {
+            "no known version".to_owned()
+        } else {
+            format!("version {}", self.version)
+        };
+        let seen = match self.connected {
+            true => "connected".to_owned(),
+            false => format!("last seen {} s ago", now.saturating_sub(self.last_ms) / 1_000),
+        };
+        format!("{} ({role}, {version}, {seen})", self.client.name)
+    }
+}
+
+impl Use {
+    pub(in crate::shard) fn of_call(queue: QueueId, call: CallUse) -> Use {
+        Use {
+            queue,
+            role: if call.serves { Role::Serve } else { Role::Call },
+            contract: call.contract,
+            reads: None,
+        }
+    }
+}
+
+/// The contract and the fields that a consumer declares.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::shard) struct MadeFor<'a> {
+    pub(in crate::shard) contract: &'a [u8],
+    pub(in crate::shard) reads: Option<&'a wire::Reads>,
+}
+
+fn fields(reads: &wire::Reads) -> Option<Arc<[String]>> {
+    let (count_max, bytes_max) = READS_MAX;
+    let bytes: usize = reads.fields.iter().map(String::len).sum();
+    (reads.fields.len() <= count_max && bytes <= bytes_max).then(|| reads.fields.as_slice().into())
+}
+
+impl Shard {
+    pub(in crate::shard) fn client_gone(&mut self, session: SessionId, now: Millis) {
+        let calls = self.parts.calls.take_uses(session).into_iter();
+        let calls: Vec<_> = calls
+            .filter_map(|(queue, call)| {
+                Some(Use::of_call(self.state.queue_named(&queue)?.id, call))
+            })
+            .collect();
+        self.leader.clients.closed(session, calls.into_iter(), now);
+    }
+}
+
+impl View<'_> {
+    pub(in crate::shard) fn clients_of(&self, queue: &Queue, now: Millis) -> Vec<Seen> {
+        self.clients.of(queue, &self.parts.calls.uses_of(&queue.name), now)
+    }
+
+    pub(in crate::shard) fn schema_clients(&self, name: &str) -> Handled<wire::SchemaClients> {
+        let clients = self.clients_of(queue_of(self.state, name)?, self.clock.now());
+        Ok(wire::SchemaClients {
+            clients: clients.into_iter().map(|seen| seen.on_wire(self.clock)).collect(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use qwerq_core::{Entry, QueueOptions, State};
+
+    use super::*;
+
+    #[test]
+    fn clients_are_known_while_connected_and_for_thirty_days_after() {
+        let mut state = State::default();
+        let body = state.create_queue("orders", QueueOptions::default());
+        state.apply(Entry { now: 0, body });
+        let queue = state.queue_named("orders").unwrap();
+        let mut clients = Clients::default();
+        clients.opened(SessionId(1), "shop", "");
+        clients.opened(SessionId(2), "billing", "1.4");
+        clients.published(SessionId(1), queue.id, &[7; 32], 1_000);
+        clients.consumed(SessionId(2), queue.id, "g", MadeFor::default(), 1_000);
+        let told = |clients: &Clients, now| -> Vec<String> {
+            let told = clients
+                .of(queue, &[], now)
+                .into_iter()
+                .map(|seen| seen.on_wire(&Clock::after(&state)));
+            told.map(|c| {
+                format!(
+                    "{} {} {} {} {}",
+                    c.client,
+                    c.role,
+                    c.contract.len(),
+                    c.connected,
+                    c.last_seen_ms
+                )
+            })
+            .collect()
+        };
+        assert_eq!(
+            told(&clients, 5_000),
+            ["billing consume 0 true 5000", "shop publish 32 true 1000"]
+        );
+        clients.closed(SessionId(1), [].into_iter(), 6_000);
+        clients.closed(SessionId(2), [].into_iter(), 6_000);
+        assert_eq!(
+            told(&clients, 7_000),
+            ["billing consume 0 false 6000", "shop publish 32 false 1000"]
+        );
+        assert_eq!(told(&clients, 5_000 + REMEMBERED_MS), ["billing consume 0 false 6000"]);
+    }
+
+    #[test]
+    fn callers_and_responders_are_clients_too() {
+        let mut state = State::default();
+        let body = state.create_queue("pricing", QueueOptions::default());
+        state.apply(Entry { now: 0, body });
+        let queue = state.queue_named("pricing").unwrap();
+        let mut clients = Clients::default();
+        clients.opened(SessionId(1), "shop", "");
+        clients.opened(SessionId(2), "desk", "");
+        let call = CallUse { serves: false, contract: Some([7; 32]) };
+        let serve = CallUse { serves: true, contract: None };
+        let live = [(SessionId(1), call), (SessionId(2), serve)];
+        let told = |clients: &Clients, live: &[(SessionId, CallUse)]| -> Vec<String> {
+            clients.of(queue, live, 9_000).iter().map(|seen| seen.in_words(9_000)).collect()
+        };
+        let connected = [
+            "desk (serves calls, no known version, connected)",
+            "shop (calls, no known version, connected)",
+        ];
+        assert_eq!(told(&clients, &live), connected);
+        clients.closed(SessionId(1), [Use::of_call(queue.id, call)].into_iter(), 5_000);
+        clients.closed(SessionId(2), [Use::of_call(queue.id, serve)].into_iter(), 6_000);
+        let gone = [
+            "desk (serves calls, no known version, last seen 3 s ago)",
+            "shop (calls, no known version, last seen 4 s ago)",
+        ];
+        assert_eq!(told(&clients, &[]), gone);
+    }
+
+    #[test]
+    fn no_more_are_remembered_than_fit() {
+        let mut clients = Clients::default();
+        for number in 0..REMEMBERED_MAX as u64 + 5 {
+            clients.opened(SessionId(number), &format!("client {number}"), "");
+            clients.published(SessionId(number), QueueId(0), b"", number);
+            clients.closed(SessionId(number), [].into_iter(), number);
+        }
+        assert!((REMEMBERED_MAX * 9 / 10..=REMEMBERED_MAX).contains(&clients.gone.len()));
+        let first = clients.gone.values().min().copied();
+        assert_eq!(
+            first,
+            Some((REMEMBERED_MAX + 5 - clients.gone.len()) as u64),
+            "those who are gone for longest are forgotten"
+        );
+    }
+}

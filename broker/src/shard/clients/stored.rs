@@ -1,0 +1,370 @@
+//! Stores the known clients for the next run and the next leader. Each client has a row, which is
+//! written again on each day on which the client is seen. The list may be incomplete, so call
+//! `why_unknown` before you rely on it.
+//!
+//! The rows are written every few seconds, not with each message. A client that comes and goes just
+//! before a crash may be missing. docs/adr/0031 says more.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use prost::Message;
+use qwerq_core::{Body, ClientKey, Millis, Queue, QueueId, SessionId, State};
+use qwerq_proto::{duration, name, wire};
+use rustc_hash::FxHashMap;
+use sha2::{Digest as _, Sha256};
+
+use super::seen::{ClientName, Clients, READS_MAX, REMEMBERED_MAX, REMEMBERED_MS, Role, Use};
+use crate::runtime;
+use crate::shard::Shard;
+use crate::shard::inspect::View;
+
+const DAY_MS: Millis = 24 * 60 * 60 * 1_000;
+
+/// How long newly seen clients are collected before their rows are written.
+const COLLECTING: Duration = Duration::from_secs(10);
+
+/// Rows that a turn writes; if there are more, the next one goes on.
+const ROWS_AT_ONCE: usize = 100;
+
+/// A row has no more than this: a group's name, what a consumer reads, and what a client calls
+/// itself.
+const ROW_BYTES_MAX: usize = 4 << 10;
+
+/// The fields that a consumer reads are in it with their lengths, and there are a few numbers. A
+/// client's name and its version are excerpts of 256 bytes.
+const _: () =
+    assert!(256 * 2 + name::NAME_BYTES_MAX + READS_MAX.1 + 2 * READS_MAX.0 + 200 <= ROW_BYTES_MAX);
+
+/// The key of the row which says that the broker had to forget clients.
+const FORGOTTEN: ClientKey = [0xff; 16];
+
+/// The stored row of a client.
+#[derive(Clone, PartialEq, Message)]
+struct ClientRow {
+    #[prost(uint32, tag = "1")]
+    queue: u32,
+    /// 0: publishes, 1: consumes, 2: calls, 3: serves.
+    #[prost(uint32, tag = "2")]
+    role: u32,
+    #[prost(string, tag = "3")]
+    group: String,
+    #[prost(string, tag = "4")]
+    client: String,
+    #[prost(string, tag = "5")]
+    client_version: String,
+    #[prost(bytes = "vec", tag = "6")]
+    contract: Vec<u8>,
+    #[prost(message, optional, tag = "7")]
+    reads: Option<wire::Reads>,
+    #[prost(uint64, tag = "8")]
+    last: u64,
+}
+
+impl ClientRow {
+    fn new(what: &Use, who: &ClientName, last: Millis) -> ClientRow {
+        let (role, group) = match &what.role {
+            Role::Publish => (0, ""),
+            Role::Consume(group) => (1, group.as_str()),
+            Role::Call => (2, ""),
+            Role::Serve => (3, ""),
+        };
+        ClientRow {
+            queue: what.queue.0,
+            role,
+            group: group.to_owned(),
+            client: who.name.to_string(),
+            client_version: who.version.to_string(),
+            contract: what.contract.map(|contract| contract.to_vec()).unwrap_or_default(),
+            reads: what.reads.as_ref().map(|fields| wire::Reads { fields: fields.to_vec() }),
+            last,
+        }
+    }
+
+    fn into_use(self) -> (Use, ClientName, Millis) {
+        let role = match self.role {
+            0 => Role::Publish,
+            1 => Role::Consume(self.group),
+            2 => Role::Call,
+            _ => Role::Serve,
+        };
+        let reads = self.reads.map(|reads| reads.fields.into());
+        let what = Use {
+            queue: QueueId(self.queue),
+            role,
+            contract: self.contract.as_slice().try_into().ok(),
+            reads,
+        };
+        (
+            what,
+            ClientName { name: self.client.into(), version: self.client_version.into() },
+            self.last,
+        )
+    }
+
+    /// The row's key. It depends on everything but the time.
+    fn key(&self) -> ClientKey {
+        let hash = Sha256::digest(ClientRow { last: 0, ..self.clone() }.encode_to_vec());
+        hash[..16].try_into().expect("a hash has 32 bytes")
+    }
+}
+
+/// Which clients are stored, and which are still to be stored.
+#[derive(Debug, Default)]
+pub(in crate::shard) struct StoredClients {
+    /// The day of each one's row; 0: it is still to be written.
+    days: FxHashMap<(Use, ClientName), Millis>,
+    /// Whose rows are to be written, and when they were last seen.
+    news: BTreeMap<(Use, ClientName), Millis>,
+    /// When the first of the waiting rows was noted.
+    since: Option<Instant>,
+    /// The last turn could not write all rows.
+    has_more: bool,
+    /// The day on which all were looked at last.
+    looked: Millis,
+    /// When some had to be forgotten last.
+    forgotten: Option<Millis>,
+    /// `forgotten` has changed and is not stored yet.
+    forgot: bool,
+}
+
+impl StoredClients {
+    /// Notes a use. Its row is written at most once a day.
+    pub(in crate::shard) fn saw(&mut self, what: &Use, who: &ClientName, at: Millis) {
+        let client = (what.clone(), who.clone());
+        match self.days.get(&client) {
+            Some(day) if *day >= at / DAY_MS => return,
+            Some(_) => {}
+            None if self.days.len() >= REMEMBERED_MAX => return self.forgot(at),
+            None => drop(self.days.insert(client.clone(), 0)),
+        }
+        let last = self.news.entry(client).or_default();
+        *last = at.max(*last);
+        self.look_soon();
+    }
+
+    /// Starts the timer, because there may be rows to write.
+    pub(in crate::shard) fn look_soon(&mut self) {
+        self.since.get_or_insert_with(runtime::now);
+    }
+
+    /// Records that a client which was last seen at that time is forgotten.
+    pub(in crate::shard) fn forgot(&mut self, at: Millis) {
+        if self.forgotten.is_none_or(|known| known / DAY_MS < at / DAY_MS) {
+            self.forgot = true;
+            self.look_soon();
+        }
+        self.forgotten = self.forgotten.max(Some(at));
+    }
+
+    /// How long until rows are written, if any wait.
+    pub(in crate::shard) fn until_due(&self) -> Option<Duration> {
+        if self.has_more {
+            return Some(Duration::ZERO);
+        }
+        self.since.map(|since| COLLECTING.saturating_sub(runtime::since(since)))
+    }
+}
+
+/// Whether both times are of one day, by the logical clock.
+pub(in crate::shard) fn is_same_day(one: Millis, other: Millis) -> bool {
+    one / DAY_MS == other / DAY_MS
+}
+
+impl Clients {
+    /// The clients that the last run, or the last leader, knew.
+    pub(in crate::shard) fn known(state: &State) -> Clients {
+        let mut clients = Clients::default();
+        for (key, facts) in state.clients_seen() {
+            // A newer version may have written what this one does not read; then the client is
+            // unknown until it comes back.
+            let Ok(facts) = ClientRow::decode(facts) else { continue };
+            if *key == FORGOTTEN {
+                clients.noted.forgotten = Some(facts.last);
+                continue;
+            }
+            let (what, who, last) = facts.into_use();
+            // A row counts toward the limit until it expires, even if its queue was deleted.
+            clients.noted.days.insert((what.clone(), who.clone()), last / DAY_MS);
+            if state.queue(what.queue).is_some() {
+                clients.remember(what, who, last);
+            }
+        }
+        clients
+    }
+}
+
+impl Shard {
+    /// Puts the clients that were seen today for the first time into the batch, now and then.
+    pub(in crate::shard) fn note_clients(&mut self, now: Millis) {
+        let is_new_day = !is_same_day(self.leader.clients.noted.looked, now);
+        // A leader that stops may have no quorum left. The next leader notes the clients that
+        // connect to it.
+        let is_last = self.stopping && self.in_cluster.is_none();
+        let is_due =
+            is_new_day || is_last || self.leader.clients.noted.until_due() == Some(Duration::ZERO);
+        if !is_due || !self.log.has_room(ROWS_AT_ONCE * ROW_BYTES_MAX) {
+            return;
+        }
+        let mut noted = std::mem::take(&mut self.leader.clients.noted);
+        if !noted.has_more {
+            let calls = self
+                .state
+                .queues()
+                .filter(|queue| has_reply(queue))
+                .flat_map(|queue| self.view().calls_of(queue));
+            calls
+                .filter_map(|(session, what)| Some((what, self.leader.clients.who(session)?)))
+                .for_each(|(what, who)| noted.saw(&what, who, now));
+        }
+        if is_new_day {
+            noted
+                .days
+                .retain(|_, day| *day == 0 || *day + REMEMBERED_MS / DAY_MS + 1 >= now / DAY_MS);
+            // A client that has been connected since yesterday may send nothing that reaches the
+            // shard.
+            self.leader.clients.all(now).for_each(|(what, who, last)| noted.saw(what, who, last));
+            noted.looked = now;
+        }
+        let mut written = 0;
+        while (written < ROWS_AT_ONCE || is_last)
+            && self.log.has_room(ROW_BYTES_MAX)
+            && let Some(((what, who), last)) = noted.news.pop_first()
+        {
+            let facts = ClientRow::new(&what, &who, last);
+            noted.days.insert((what, who), last / DAY_MS);
+            self.log.push(
+                self.clock.now(),
+                Body::ClientSeen { client: facts.key(), facts: facts.encode_to_vec() },
+            );
+            written += 1;
+        }
+        if std::mem::take(&mut noted.forgot) {
+            let facts = ClientRow { last: noted.forgotten.unwrap_or(now), ..ClientRow::default() };
+            self.log.push(
+                self.clock.now(),
+                Body::ClientSeen { client: FORGOTTEN, facts: facts.encode_to_vec() },
+            );
+        }
+        noted.has_more = !noted.news.is_empty();
+        noted.since = None;
+        self.leader.clients.noted = noted;
+    }
+}
+
+impl View<'_> {
+    fn calls_of(&self, queue: &Queue) -> Vec<(SessionId, Use)> {
+        let calls = self.parts.calls.uses_of(&queue.name).into_iter();
+        calls.map(|(session, call)| (session, Use::of_call(queue.id, call))).collect()
+    }
+
+    /// Why the broker may not know all clients of the last 30 days; `None`: it does.
+    pub(in crate::shard) fn why_unknown(&self, now: Millis) -> Option<String> {
+        let enough = Millis::try_from(self.parts.config.clients_known_after.as_millis())
+            .unwrap_or(Millis::MAX);
+        match (self.state.clients_watched_since(), self.clients.noted.forgotten) {
+            (_, Some(at)) if at.saturating_add(REMEMBERED_MS) > now => Some(format!(
+                "there were more than {REMEMBERED_MAX} clients in the last 30 days, and the \
+                 broker had to forget some"
+            )),
+            (Some(since), _) if since.saturating_add(enough) <= now => None,
+            (since, _) => {
+                let known = in_words(now.saturating_sub(since.unwrap_or(now)));
+                Some(format!(
+                    "the broker has noted its clients for {known}, and relies on them after {}",
+                    duration::format_ms(enough)
+                ))
+            }
+        }
+    }
+}
+
+/// A time in whole days, hours or minutes.
+fn in_words(ms: Millis) -> String {
+    let minutes = ms / 60_000;
+    match (minutes / (24 * 60), minutes / 60, minutes) {
+        (0, 0, 0) => "less than a minute".to_owned(),
+        (0, 0, minutes) => format!("{minutes}m"),
+        (0, hours, _) => format!("{hours}h"),
+        (days, _, _) => format!("{days}d"),
+    }
+}
+
+fn has_reply(queue: &Queue) -> bool {
+    queue.schemas().active().is_some_and(|active| active.reply_type.is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shard::Shard;
+    use crate::shard::tests::Stepped;
+
+    #[test]
+    fn a_client_is_news_once_a_day_and_beyond_the_bound_it_is_forgotten() {
+        let mut noted = StoredClients::default();
+        let what = Use { queue: QueueId(1), role: Role::Publish, contract: None, reads: None };
+        let who = |number: usize| ClientName {
+            name: format!("client {number}").into(),
+            version: "".into(),
+        };
+        for number in 0..=REMEMBERED_MAX {
+            noted.saw(&what, &who(number), 5 * DAY_MS);
+        }
+        assert_eq!((noted.news.len(), noted.forgotten), (REMEMBERED_MAX, Some(5 * DAY_MS)));
+        noted.news.clear();
+        noted.days.values_mut().for_each(|day| *day = 5);
+        noted.saw(&what, &who(0), 6 * DAY_MS - 1);
+        assert!(noted.news.is_empty());
+        noted.saw(&what, &who(0), 6 * DAY_MS);
+        assert_eq!(noted.news.len(), 1);
+    }
+
+    #[test]
+    fn the_next_run_knows_every_client_and_for_how_long_it_can_rely_on_that() {
+        let data = tempfile::tempdir().expect("a folder");
+        let mut stepped = Stepped::start(data.path());
+        stepped.publish(1, "orders", wire::PublishItem::default());
+        stepped.turn();
+        let shard = &mut stepped.shard;
+        let (queue, now) =
+            (shard.state.queue_named("orders").expect("it was made").id, shard.clock.now());
+        let reads = Some(["total".to_owned()].as_slice().into());
+        let what = Use {
+            queue,
+            role: Role::Consume("billing".to_owned()),
+            contract: Some([7; 32]),
+            reads,
+        };
+        // More than one turn writes.
+        for number in 0..=ROWS_AT_ONCE {
+            let who = ClientName { name: format!("client {number}").into(), version: "1.4".into() };
+            shard.leader.clients.remember(what.clone(), who, now);
+        }
+        shard.leader.clients.noted.looked = 0;
+        stepped.turn();
+        assert!(stepped.shard.leader.clients.noted.has_more);
+        stepped.turn();
+        drop(stepped);
+
+        let mut shard = Stepped::start(data.path()).shard;
+        let known = shard
+            .leader
+            .clients
+            .all(now)
+            .filter(|(known, who, last)| (*known, &*who.version, *last) == (&what, "1.4", now))
+            .count();
+        assert_eq!(known, ROWS_AT_ONCE + 1);
+        let because = |shard: &mut Shard, at| shard.view().why_unknown(at).unwrap_or_default();
+        assert!(
+            because(&mut shard, now).contains("less than a minute, and relies on them after 30d"),
+            "{}",
+            because(&mut shard, now)
+        );
+        let later = shard.clock.now() + REMEMBERED_MS;
+        assert_eq!(because(&mut shard, later), "");
+        shard.leader.clients.noted.forgot(later);
+        assert!(because(&mut shard, later).contains("had to forget some"));
+        assert_eq!(because(&mut shard, later + REMEMBERED_MS), "");
+    }
+}

@@ -1,0 +1,245 @@
+//! The failed attempts of messages that are not settled: when, at which consumer, how and why. Only
+//! the leader has them, in memory.
+//!
+//! A message keeps its last attempts. If all of them together take too much, the queue that has
+//! most loses those of its newest messages, because the oldest ones block others. A queue without
+//! failures costs one look-up for each entry. `list.rs` shows them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use qwerq_core::dispatch::GroupKey;
+use qwerq_core::entry::{Cause, Origin, Rerouted};
+use qwerq_core::{Applied, Group, GroupId, Proposal, QueueId, Seq, State};
+use qwerq_proto::{Excerpt, wire};
+
+use crate::shard::Shard;
+
+/// Failed attempts that one message keeps.
+const PER_MESSAGE_MAX: usize = 10;
+
+/// The memory of all failed attempts.
+const BYTES_MAX: usize = 8 << 20;
+
+/// About what an attempt takes besides its texts, with its share of the tree.
+const ATTEMPT_BYTES: usize = 256;
+
+/// Bytes of a consumer's reason that are kept.
+const ERROR_BYTES_MAX: usize = 512;
+
+/// The failed attempts of all queues.
+#[derive(Debug, Default)]
+pub(in crate::shard) struct FailedAttempts {
+    queues: BTreeMap<QueueId, OfQueue>,
+    /// The same queues by their bytes.
+    by_size: BTreeSet<(usize, QueueId)>,
+    bytes: usize,
+}
+
+#[derive(Debug, Default)]
+struct OfQueue {
+    messages: BTreeMap<(Seq, GroupId), Vec<wire::FailedAttempt>>,
+    bytes: usize,
+}
+
+fn bytes_of(attempts: &[wire::FailedAttempt]) -> usize {
+    attempts
+        .iter()
+        .map(|attempt| ATTEMPT_BYTES + attempt.consumer.len() + attempt.error.len())
+        .sum()
+}
+
+impl OfQueue {
+    fn add(&mut self, message: (Seq, GroupId), attempt: wire::FailedAttempt) {
+        let attempts = self.messages.entry(message).or_default();
+        self.bytes -= bytes_of(attempts);
+        if attempts.len() == PER_MESSAGE_MAX {
+            attempts.remove(0);
+        }
+        attempts.reserve_exact(1);
+        attempts.push(attempt);
+        self.bytes += bytes_of(attempts);
+    }
+
+    /// Forgets the messages from `first` through `last` that have ended for their group.
+    fn forget(&mut self, first: Seq, last: Seq, has_ended: impl Fn(Seq, GroupId) -> bool) {
+        let range = (first, GroupId(0))..=(last, GroupId(u32::MAX));
+        let gone = self.messages.extract_if(range, |(seq, group), _| has_ended(*seq, *group));
+        self.bytes -= gone.map(|(_, attempts)| bytes_of(&attempts)).sum::<usize>();
+    }
+}
+
+impl FailedAttempts {
+    /// The failed attempts of a message, the oldest first.
+    pub(in crate::shard) fn of(&self, key: GroupKey, seq: Seq) -> &[wire::FailedAttempt] {
+        self.queues
+            .get(&key.queue)
+            .and_then(|queue| queue.messages.get(&(seq, key.group)))
+            .map_or(&[], Vec::as_slice)
+    }
+
+    fn add(&mut self, key: GroupKey, seq: Seq, attempt: wire::FailedAttempt) {
+        self.queues.entry(key.queue).or_default();
+        self.change(key.queue, |queue| queue.add((seq, key.group), attempt));
+        while self.bytes > BYTES_MAX
+            && let Some(&(_, largest)) = self.by_size.last()
+        {
+            self.change(largest, |queue| {
+                queue.bytes -=
+                    queue.messages.pop_last().map_or(0, |(_, attempts)| bytes_of(&attempts))
+            });
+        }
+    }
+
+    /// Changes the attempts of a queue, if it has any, and keeps the sums right.
+    fn change(&mut self, id: QueueId, change: impl FnOnce(&mut OfQueue)) {
+        let Some(queue) = self.queues.get_mut(&id) else { return };
+        let before = queue.bytes;
+        change(queue);
+        if queue.bytes == before {
+            return;
+        }
+        self.bytes = self.bytes - before + queue.bytes;
+        self.by_size.remove(&(before, id));
+        if queue.bytes == 0 {
+            self.queues.remove(&id);
+        } else {
+            self.by_size.insert((queue.bytes, id));
+        }
+    }
+
+    /// Forgets the messages that an entry has settled or removed. A group that is moved forgets
+    /// all, as it forgets their numbers.
+    pub(in crate::shard) fn applied(&mut self, state: &State, applied: &Applied) {
+        if self.queues.is_empty() {
+            return;
+        }
+        let group_of =
+            |queue, group| state.queue(queue).and_then(|queue| queue.groups().get(&group));
+        let is_settled = |queue| {
+            move |seq, group| group_of(queue, group).is_none_or(|group| group.is_settled(seq))
+        };
+        let (id, seqs) = match applied {
+            Applied::Settled(settle)
+            | Applied::FilteredOut(settle)
+            | Applied::Rerouted(Rerouted { from: settle, .. }) => (settle.queue, &settle.seqs),
+            Applied::Removed { queue, seqs, .. }
+            | Applied::Moved {
+                origin:
+                    Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. },
+                ..
+            } => (*queue, seqs),
+            Applied::Floored { queue: id, to, .. } => {
+                return self.change(*id, |queue| queue.forget(0, *to, is_settled(*id)));
+            }
+            Applied::SettledThrough(id, group) => {
+                let floor = group_of(*id, *group).map_or(0, Group::ack_floor);
+                return self.change(*id, |queue| queue.forget(0, floor, is_settled(*id)));
+            }
+            Applied::Queue(id) | Applied::Group(id, _) => {
+                return self.change(*id, |queue| queue.forget(0, Seq::MAX, is_settled(*id)));
+            }
+            Applied::Sought(id, moved) => {
+                return self
+                    .change(*id, |queue| queue.forget(0, Seq::MAX, |_, group| group == *moved));
+            }
+            _ => return,
+        };
+        self.change(id, |queue| {
+            // Usually far fewer messages have failed than an entry settles.
+            if queue.messages.len() <= seqs.len() {
+                queue.forget(0, Seq::MAX, is_settled(id));
+            } else {
+                seqs.iter().for_each(|seq| queue.forget(*seq, *seq, is_settled(id)));
+            }
+        });
+    }
+}
+
+impl Shard {
+    /// Keeps the failed attempt that a proposal ends, if its message is tried again. `error` is the
+    /// consumer's reason.
+    #[inline]
+    pub(in crate::shard) fn note_failure(&mut self, proposal: &Proposal, error: &str) {
+        if let Proposal::AttemptEnded { group, ended } = proposal {
+            let how = match ended.cause {
+                Cause::Nack => "nack",
+                Cause::Expired => "timeout",
+                Cause::Disconnected => "disconnect",
+            };
+            self.note_attempt(*group, ended.seq, how, error);
+        }
+    }
+
+    /// Keeps the running attempt of a message as a failed one. Its lease lasts until its end is
+    /// durable, so it still names the consumer.
+    pub(in crate::shard) fn note_attempt(
+        &mut self,
+        key: GroupKey,
+        seq: Seq,
+        how: &str,
+        error: &str,
+    ) {
+        let Some(holding) = self.leader.dispatch.holding(key, seq) else { return };
+        let attempt = wire::FailedAttempt {
+            attempt: holding.attempt,
+            at_ms: self.clock.wall(),
+            consumer: self.view().holder_name(&holding).to_owned(),
+            how: how.to_owned(),
+            error: Excerpt::<ERROR_BYTES_MAX>::from(error).into(),
+        };
+        self.leader.failed_attempts.add(key, seq, attempt);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use qwerq_core::QueueOptions;
+    use qwerq_core::entry::Entry;
+
+    use super::*;
+
+    fn key(queue: u32) -> GroupKey {
+        GroupKey { queue: QueueId(queue), group: GroupId(0) }
+    }
+
+    fn attempt(attempt: u32) -> wire::FailedAttempt {
+        wire::FailedAttempt {
+            attempt,
+            error: "e".repeat(ERROR_BYTES_MAX),
+            ..wire::FailedAttempt::default()
+        }
+    }
+
+    #[test]
+    fn a_message_keeps_its_last_attempts() {
+        let mut failed = FailedAttempts::default();
+        (1..=25).for_each(|number| failed.add(key(0), 7, attempt(number)));
+        assert!(failed.of(key(0), 7).iter().map(|kept| kept.attempt).eq(16..=25));
+        assert_eq!(failed.bytes, bytes_of(failed.of(key(0), 7)));
+    }
+
+    #[test]
+    fn a_noisy_queue_loses_its_own_newest_messages() {
+        let mut failed = FailedAttempts::default();
+        failed.add(key(0), 5, attempt(1));
+        (0..30_000).for_each(|seq| failed.add(key(1), seq, attempt(1)));
+        (0..100).for_each(|seq| failed.add(key(2), seq, attempt(1)));
+        assert!(failed.bytes <= BYTES_MAX && failed.bytes > BYTES_MAX / 2);
+        let kept = [(0, 5), (1, 0), (1, 29_999), (2, 0), (2, 99)]
+            .map(|(queue, seq)| failed.of(key(queue), seq).len());
+        assert_eq!(kept, [1, 1, 0, 1, 1]);
+    }
+
+    #[test]
+    fn nothing_stays_of_a_group_that_is_moved_or_a_queue_that_is_gone() {
+        let (mut state, mut failed) = (State::default(), FailedAttempts::default());
+        state.apply(Entry { now: 1, body: state.create_queue("q", QueueOptions::default()) });
+        state.apply(Entry { now: 1, body: state.create_group(QueueId(0), "g", 0) });
+        (0..2).for_each(|queue| failed.add(key(queue), 0, attempt(1)));
+        failed.applied(&state, &Applied::Queue(QueueId(0)));
+        assert_eq!(failed.queues.len(), 2, "new options end nothing");
+        failed.applied(&state, &Applied::Sought(QueueId(0), GroupId(0)));
+        failed.applied(&state, &Applied::Queue(QueueId(1)));
+        assert_eq!((failed.bytes, failed.queues.len(), failed.by_size.len()), (0, 0, 0));
+    }
+}

@@ -1,0 +1,120 @@
+//! SCHEMA_GET and SCHEMA_LIST: describes the registered contract versions.
+
+use bytes::Bytes;
+use qwerq_contracts::descriptor_set;
+use qwerq_core::{Queue, SchemaRecord};
+use qwerq_proto::{ErrorCode, wire};
+
+use super::View;
+use crate::session::Requester;
+use crate::shard::connections::reply::Handled;
+use crate::shard::lookup::queue_of;
+
+impl View<'_> {
+    pub(in crate::shard) fn schema_get(
+        &self,
+        get: &wire::SchemaGet,
+    ) -> Handled<wire::SchemaResponse> {
+        let queue = queue_of(self.state, &get.queue)?;
+        let schemas = queue.schemas();
+        let record = match (<&[u8; 32]>::try_from(get.fingerprint.as_ref()), get.version) {
+            (Ok(fingerprint), _) => schemas.by_fingerprint(fingerprint),
+            (Err(_), 0) => schemas.active(),
+            (Err(_), version) => schemas.version(version),
+        };
+        let record = record.ok_or_else(|| no_such_version(queue, get.version))?;
+        Ok(wire::SchemaResponse {
+            version: Some(version_on_wire(queue, record)),
+            descriptor_set: descriptor_set(&self.schema_files(record)).into(),
+            sources: record.sources.iter().map(|(path, text)| self.source(path, text)).collect(),
+            existed: true,
+            ..wire::SchemaResponse::default()
+        })
+    }
+
+    pub(in crate::shard) fn schema_list(
+        &self,
+        requester: Requester,
+        list: &wire::SchemaList,
+    ) -> Handled<wire::SchemaListResponse> {
+        let who = self.who(requester)?;
+        let queues =
+            self.state.queues().filter(|queue| list.queue.is_empty() || *queue.name == *list.queue);
+        let queues = queues.filter(|queue| who.knows(&queue.name));
+        let versions = queues
+            .flat_map(|queue| {
+                let all = queue.schemas().versions().iter();
+                all.filter(|record| {
+                    list.all_versions
+                        || queue
+                            .schemas()
+                            .active()
+                            .is_some_and(|active| active.version == record.version)
+                })
+                .map(|record| version_on_wire(queue, record))
+            })
+            .collect();
+        Ok(wire::SchemaListResponse { versions })
+    }
+
+    pub(in crate::shard) fn source(&self, path: &str, text: &[u8; 32]) -> wire::SourceFile {
+        let text = self.state.schema_file(text).expect("the state holds the texts of its versions");
+        wire::SourceFile {
+            path: path.to_owned(),
+            text: String::from_utf8_lossy(&text.bytes).into_owned(),
+        }
+    }
+
+    /// The raw files of a version; they are shared, not copied.
+    pub(in crate::shard) fn schema_files(&self, record: &SchemaRecord) -> Vec<Bytes> {
+        let files = record.files.iter().map(|hash| {
+            let file =
+                self.state.schema_file(hash).expect("the state holds the files of its versions");
+            Bytes::from_owner(std::sync::Arc::clone(&file.bytes))
+        });
+        files.collect()
+    }
+}
+
+/// The queue has no such version; 0 stands for the active one, or for one by fingerprint.
+pub(in crate::shard) fn no_such_version(queue: &Queue, version: u32) -> wire::Error {
+    let versions = queue.schemas().versions();
+    let text = match (versions.first(), versions.last(), version) {
+        (Some(first), Some(last), 0) => {
+            format!(
+                "queue `{}` has no version with this fingerprint; it has {} to {}",
+                queue.name, first.version, last.version
+            )
+        }
+        (Some(first), Some(last), version) => {
+            format!(
+                "queue `{}` has no version {version}; it has {} to {}",
+                queue.name, first.version, last.version
+            )
+        }
+        _ => format!(
+            "queue `{0}` has no contract; register one: qwer-q contract register -q {0} -p FILE \
+             -m TYPE",
+            queue.name
+        ),
+    };
+    ErrorCode::SchemaNotFound.with(text).detail("queue", &queue.name)
+}
+
+pub(in crate::shard) fn version_on_wire(
+    queue: &Queue,
+    record: &SchemaRecord,
+) -> wire::SchemaVersion {
+    wire::SchemaVersion {
+        queue: queue.name.to_string(),
+        version: record.version,
+        message_type: record.message_type.clone(),
+        reply_type: record.reply_type.clone().unwrap_or_default(),
+        result_type: record.result_type.clone().unwrap_or_default(),
+        fingerprint: Bytes::copy_from_slice(&record.fingerprint),
+        registered_at_ms: record.registered_at,
+        registered_by: record.registered_by.clone(),
+        active: queue.schemas().active().is_some_and(|active| active.version == record.version),
+        retired: queue.schemas().is_retired(record.version),
+    }
+}

@@ -1,0 +1,116 @@
+//! Shows pauses and own options: CONTROLS_GET, and the sentences about pauses in other replies.
+//! Logical times become wall-clock times here.
+//!
+//! It only reads. `control.rs` makes the changes.
+
+use qwerq_core::controls::{Controls, GroupOptions, Pause};
+use qwerq_core::dispatch::GroupKey;
+use qwerq_core::{Group, Queue};
+use qwerq_proto::controls::named;
+use qwerq_proto::{excerpt, wire};
+
+use super::View;
+use crate::limits::GROUP_CONTROLS_LISTED_MAX;
+use crate::queue_options::rate_on_wire;
+use crate::shard::connections::reply::Handled;
+use crate::shard::lookup::queue_of;
+use crate::timestamp;
+
+impl View<'_> {
+    /// CONTROLS_GET.
+    pub(in crate::shard) fn controls_get(&self, queue: &str) -> Handled<wire::Controls> {
+        Ok(self.controls_of(queue_of(self.state, queue)?))
+    }
+
+    /// The pauses of a queue and its groups, and the groups' own options and filters.
+    pub(in crate::shard) fn controls_of(&self, queue: &Queue) -> wire::Controls {
+        let now = self.clock.now();
+        let all = queue
+            .groups()
+            .values()
+            .filter_map(|group| Some((group, queue.controls(Some(group.id))?)));
+        let is_set = |group: &Group, own: &Controls| {
+            own.pause.holds(now)
+                || own.options != GroupOptions::default()
+                || group.filter().is_some()
+        };
+        let mut set: Vec<_> = all.filter(|(group, own)| is_set(group, own)).collect();
+        set.sort_by_key(|(group, _)| &group.name);
+        let groups = set.into_iter().take(GROUP_CONTROLS_LISTED_MAX).map(|(group, own)| {
+            let (unevaluated, error) =
+                self.filters.groups.trouble(GroupKey { queue: queue.id, group: group.id });
+            wire::GroupControls {
+                name: group.name.clone(),
+                pause: self.pause_on_wire(&group.name, own.pause),
+                options: Some(own_options_on_wire(own.options)),
+                filter: expression_of(Some(group)).to_owned(),
+                filtered: group.filter().map_or(0, |filter| filter.filtered),
+                unevaluated,
+                filter_error: error.map(|error| excerpt(&error.message).into()).unwrap_or_default(),
+            }
+        });
+        wire::Controls {
+            queue: queue.name.to_string(),
+            pause: self.pause_on_wire("", queue.usual_rules().pause()),
+            groups: groups.collect(),
+        }
+    }
+
+    /// A pause that was set for `group`, or with an empty name for all groups. `None`: it has
+    /// ended.
+    pub(in crate::shard) fn pause_on_wire(&self, group: &str, pause: Pause) -> Option<wire::Pause> {
+        let until_ms = (pause != Pause::UNTIL_RESUMED).then(|| self.clock.wall_at(pause.0));
+        pause.holds(self.clock.now()).then(|| wire::Pause { group: group.to_owned(), until_ms })
+    }
+
+    /// The sentence that a pause still holds, and how to end it. `None`: it has ended.
+    pub(in crate::shard) fn pause_note(
+        &self,
+        queue: &Queue,
+        group: &str,
+        lane: Option<&str>,
+        pause: Pause,
+    ) -> Option<String> {
+        let (queue, until) =
+            (&queue.name, timestamp::until(self.pause_on_wire(group, pause)?.until_ms));
+        let command = match (group, lane) {
+            ("", None) => format!("`qwer-q queue resume {queue}`"),
+            (_, None) => format!("`qwer-q group resume {group} -q {queue}`"),
+            ("", Some(_)) => "`qwer-q lane resume` without -g".to_owned(),
+            (_, Some(_)) => format!("`qwer-q lane resume` with -g {group}"),
+        };
+        Some(format!(
+            "{} is still paused {until}; {command} ends that pause",
+            named(queue, group, lane)
+        ))
+    }
+}
+
+/// The filter of a group. Empty: it has none.
+pub(in crate::shard) fn expression_of(group: Option<&Group>) -> &str {
+    group.and_then(Group::filter).map_or("", |filter| &filter.expression)
+}
+
+/// The options that have an own value.
+pub(in crate::shard) fn own_options_on_wire(options: GroupOptions) -> wire::QueueOptions {
+    let GroupOptions {
+        limits,
+        lane_limits,
+        max_deliveries,
+        retry_backoff_ms,
+        visibility_timeout_ms,
+    } = options;
+    wire::QueueOptions {
+        max_in_flight: limits.max_in_flight,
+        rate: limits.rate.map(rate_on_wire),
+        lane_max_in_flight: lane_limits.max_in_flight,
+        lane_rate: lane_limits.rate.map(rate_on_wire),
+        burst: limits.burst,
+        lane_burst: lane_limits.burst,
+        max_deliveries,
+        retry_backoff_first_ms: retry_backoff_ms.map(|(first, _)| first),
+        retry_backoff_max_ms: retry_backoff_ms.map(|(_, max)| max),
+        visibility_timeout_ms,
+        ..wire::QueueOptions::default()
+    }
+}

@@ -1,0 +1,67 @@
+//! The troubles of filters: messages that match no group, and messages that a filter cannot
+//! evaluate.
+
+use qwerq_core::Queue;
+use qwerq_core::dispatch::GroupKey;
+use qwerq_core::options::OnUnmatched;
+
+use crate::quantity::{age, counted};
+use crate::shard::filters::matcher::Matcher;
+use crate::shard::inspect::View;
+use crate::shard::inspect::controls::expression_of;
+use crate::troubles::{Report, remedy};
+
+impl View<'_> {
+    pub(super) fn unmatched(&self, report: &mut Report, queue: &Queue) {
+        let dropped = self.figures(queue, true).activity.unmatched_dropped;
+        report.since(self.clock.wall_at(dropped.first_at)).detail("unmatched", dropped.count);
+        report.text(" has dropped ").figure(counted(dropped.count, "message", "messages"));
+        report.end_title(": ").text(format!(
+            "the filter of no group matched. The last one came {} ago.",
+            age(self.ago_ms(dropped.last_at))
+        ));
+        match queue.options.on_unmatched {
+            OnUnmatched::Drop => report.remedy(remedy::keep_unmatched(&queue.name)),
+            OnUnmatched::Dlq => report.text(" It keeps such messages now."),
+        };
+        report.remedy(remedy::filters(&queue.name));
+    }
+
+    pub(super) fn unevaluated(&self, report: &mut Report, queue: &Queue) {
+        let all = self.figures(queue, true).activity.unevaluated;
+        report.since(self.clock.wall_at(all.first_at)).detail("unevaluated", all.count);
+        let troubles = queue.groups().values().map(|group| {
+            (self.filters.groups.trouble(GroupKey { queue: queue.id, group: group.id }), group)
+        });
+        let worst =
+            troubles.filter(|((count, _), _)| *count > 0).max_by_key(|((count, _), _)| *count);
+        let Some(((count, error), group)) = worst else {
+            report
+                .text(" had filters that could not evaluate ")
+                .figure(counted(all.count, "message", "messages"));
+            report
+                .end_title(". ")
+                .text("Their groups got them. Those filters are gone.")
+                .remedy(remedy::filters(&queue.name));
+            return;
+        };
+        report
+            .in_group(&group.name, true)
+            .text(" gets messages that its filter cannot evaluate")
+            .end_title(": ");
+        report.figure(counted(count, "message", "messages")).text(" so far.");
+        let matcher = error
+            .is_none()
+            .then(|| {
+                Matcher::new(&self.parts.registry, &queue.name, expression_of(Some(group))).ok()
+            })
+            .flatten();
+        if let Some(why) = error
+            .map(|error| &error.message)
+            .or(matcher.as_ref().and_then(|matcher| matcher.warnings().first()))
+        {
+            report.text(" The cause may be this: ").error(why).text(".");
+        }
+        report.remedy(remedy::filters(&queue.name));
+    }
+}

@@ -1,0 +1,256 @@
+//! The causes of a group's troubles: no consumer, a handler that hangs, a blocked key, a message
+//! that keeps failing, and a limit.
+
+use qwerq_core::dispatch::{GroupKey, Obstacle, Scope, Symptom, SymptomKind};
+use qwerq_core::stored::Fields;
+use qwerq_core::{Group, GroupId, Queue, QueueId, Seq, Space};
+
+use super::arrival;
+use crate::quantity::{age, counted};
+use crate::shard::Fault;
+use crate::shard::clients::seen::Role;
+use crate::shard::inspect::{Reader, View};
+use crate::troubles::{Report, remedy};
+
+impl Reader<'_> {
+    pub(super) fn symptom(
+        &mut self,
+        report: &mut Report,
+        id: QueueId,
+        group: GroupId,
+        symptom: Symptom,
+    ) -> Result<(), Fault> {
+        let key = GroupKey { queue: id, group };
+        let head = (symptom.kind == SymptomKind::AtLimit)
+            .then(|| self.view.dispatch.explain_group(self.view.state, self.view.clock.now(), key));
+        let seq = match symptom.kind {
+            SymptomKind::Hanging { seq, .. } | SymptomKind::BlockedKeys { seq, .. } => Some(seq),
+            _ => head.as_ref().and_then(|head| head.seq),
+        };
+        let (ordering_key, lane) = self.key_and_lane(id, seq)?;
+        let queue = self.view.troubled(id);
+        let (group, age_ms) = (&queue.groups()[&group], symptom.age_ms);
+        report
+            .in_group(&group.name, queue.groups().len() > 1)
+            .since(self.view.clock.wall_at(symptom.since));
+        match symptom.kind {
+            SymptomKind::NoConsumer { waiting } => {
+                self.view.no_consumer(report, queue, group, waiting, age_ms)
+            }
+            SymptomKind::Hanging { seq } => {
+                self.view.hanging(report, queue, group, (seq, &ordering_key), age_ms)
+            }
+            SymptomKind::BlockedKeys { seq, behind, keys } => {
+                report
+                    .text(" has its key ")
+                    .name(&ordering_key)
+                    .text(" stuck for ")
+                    .figure(age(age_ms))
+                    .end_title(": ");
+                report.detail("key", &ordering_key).detail("behind", behind).detail("keys", keys);
+                self.view.failure(report, queue, group, seq);
+                report.text(format!(
+                    " {} for it.",
+                    counted(behind, "message waits", "messages wait")
+                ));
+                if keys > 1 {
+                    report.text(format!(
+                        " {} stuck too.",
+                        counted(keys - 1, "more key is", "more keys are")
+                    ));
+                    report.remedy(remedy::messages("retrying", &queue.name, &group.name));
+                }
+            }
+            SymptomKind::Failing { seq } => {
+                let failed = group
+                    .attempts()
+                    .values()
+                    .filter(|tried| tried.ended > 0 && !tried.snoozed)
+                    .count() as u64;
+                report.text(" has retried a message for ").figure(age(age_ms)).end_title(": ");
+                self.view.failure(report, queue, group, seq);
+                if failed > 1 {
+                    report.text(format!(
+                        " {} failed too.",
+                        counted(failed - 1, "more message has", "more messages have")
+                    ));
+                    report.remedy(remedy::messages("retrying", &queue.name, &group.name));
+                }
+            }
+            SymptomKind::Late => self.view.late(report, queue, group, age_ms),
+            SymptomKind::AtLimit => {
+                let obstacle = head.map_or(Obstacle::Ready, |head| head.obstacle);
+                at_limit(
+                    report.text(" has a backlog of ").figure(age(age_ms)).end_title(": "),
+                    queue,
+                    group,
+                    obstacle,
+                    &lane,
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// The ordering key and the lane of a message. Only its stored form has their names.
+    fn key_and_lane(&mut self, id: QueueId, seq: Option<Seq>) -> Result<(String, String), Fault> {
+        let has_names = |seq: &Seq| {
+            self.view
+                .troubled(id)
+                .messages()
+                .get(*seq)
+                .is_some_and(|facts| facts.properties.key | facts.properties.lane != 0)
+        };
+        let Some(seq) = seq.filter(has_names) else { return Ok(Default::default()) };
+        let names = |stored: &[u8]| {
+            (Fields::of(stored).ordering_key().to_owned(), Fields::of(stored).lane().to_owned())
+        };
+        Ok(self.read_message((id, Space::Live), seq, names)?.unwrap_or_default())
+    }
+}
+
+impl View<'_> {
+    fn no_consumer(
+        &self,
+        report: &mut Report,
+        queue: &Queue,
+        group: &Group,
+        waiting: u64,
+        age_ms: u64,
+    ) {
+        report.text(" has had no consumer for ").figure(age(age_ms)).end_title(": ").text(counted(
+            waiting,
+            "message waits",
+            "messages wait",
+        ));
+        let oldest = arrival(queue, group.ack_floor()).map(|oldest| age(self.ago_ms(oldest)));
+        if let Some(oldest) = oldest.filter(|oldest| waiting > 1 && *oldest != age(age_ms)) {
+            report.text(format!(", the oldest for {oldest}"));
+        }
+        let connected = self
+            .dispatch
+            .last_consumer(GroupKey { queue: queue.id, group: group.id })
+            .and_then(|last| self.client_name(last));
+        let gone = || {
+            self.clients
+                .last_gone(queue.id, &Role::Consume(group.name.clone()))
+                .map(|(name, _)| name)
+        };
+        match (connected, connected.or_else(gone)) {
+            (Some(_), Some(last)) => report
+                .text(". The last consumer was ")
+                .client(last)
+                .text(", which is still connected."),
+            (None, Some(last)) => {
+                report.text(". The last consumer was ").client(last).text("; start it again.")
+            }
+            (_, None) => report.text(". The broker knows of none so far; start one."),
+        };
+        report
+            .detail("waiting", waiting)
+            .remedy(remedy::peek(&queue.name))
+            .remedy(remedy::delete_group(&queue.name, &group.name));
+    }
+
+    fn hanging(
+        &self,
+        report: &mut Report,
+        queue: &Queue,
+        group: &Group,
+        (seq, key): (Seq, &str),
+        age_ms: u64,
+    ) {
+        let holding = self.dispatch.holding(GroupKey { queue: queue.id, group: group.id }, seq);
+        report
+            .text(" has a handler that hangs")
+            .end_title(": ")
+            .client(holding.map_or("", |holding| self.holder_name(&holding)));
+        report.at(holding.map_or("", |holding| self.client_address(holding.session)));
+        report.text(format!(" has held message {seq}"));
+        if !key.is_empty() {
+            report.text(" of key ").name(key).detail("key", key);
+        }
+        report.text(" for ").figure(age(age_ms)).text(", and keeps extending its lease.");
+        let behind =
+            self.dispatch.waiting_behind(GroupKey { queue: queue.id, group: group.id }, seq);
+        if behind > 0 {
+            report
+                .text(format!(
+                    " {} for it in that consumer.",
+                    counted(behind, "message waits", "messages wait")
+                ))
+                .detail("behind", behind);
+        }
+        report.text(" Restart that consumer, or take the message from it.");
+        report.detail("seq", seq);
+        for verb in ["retry", "reject", "show"] {
+            report.remedy(remedy::message(verb, &queue.name, &group.name, seq));
+        }
+    }
+
+    /// Ends a sentence with how a message has failed, and adds what can be done with it.
+    fn failure(&self, report: &mut Report, queue: &Queue, group: &Group, seq: Seq) {
+        let attempts = group.attempts().get(&seq).map_or(1, |tried| tried.ended);
+        report
+            .text(format!(
+                "message {seq} has failed {}",
+                counted(attempts.into(), "attempt", "attempts")
+            ))
+            .detail("seq", seq);
+        if let Some(last) =
+            self.failed_attempts.of(GroupKey { queue: queue.id, group: group.id }, seq).last()
+        {
+            report
+                .text(if attempts == 1 { " in " } else { ", the last in " })
+                .client(&last.consumer);
+            match (last.how.as_str(), last.error.as_str()) {
+                ("timeout", "") => report.text(", whose lease expired"),
+                ("disconnect", "") => report.text(", whose connection ended"),
+                (_, "") => report.text(", without a reason"),
+                (_, error) => report.text(" with ").quote(error),
+            };
+        }
+        report.text(".");
+        for verb in ["reject", "retry", "drop"] {
+            report.remedy(remedy::message(verb, &queue.name, &group.name, seq));
+        }
+    }
+}
+
+fn at_limit(report: &mut Report, queue: &Queue, group: &Group, obstacle: Obstacle, lane: &str) {
+    // A fast rate often allows a delivery at this very moment.
+    let obstacle = match (obstacle, queue.rules(group).limits().rate) {
+        (
+            found @ (Obstacle::AtLimit { .. }
+            | Obstacle::OverRate { .. }
+            | Obstacle::PausedByOperator { .. }),
+            _,
+        ) => found,
+        (_, Some(rate)) => Obstacle::OverRate { scope: Scope::Group, rate, remaining_ms: 0 },
+        (_, None) => Obstacle::OtherLanes { ahead: 0, in_flight: 0 },
+    };
+    let (scope, limit) = match obstacle {
+        Obstacle::AtLimit { scope, limit, .. } => {
+            (scope, format!("may have only {} in flight", counted(limit, "message", "messages")))
+        }
+        Obstacle::OverRate { scope, rate, .. } => (
+            scope,
+            format!("is limited to {}", qwerq_proto::rate::format(rate.count, rate.span_ms)),
+        ),
+        Obstacle::PausedByOperator { scope, .. } => (scope, "is paused".to_owned()),
+        _ => (Scope::Group, "is held back by its limits".to_owned()),
+    };
+    match scope {
+        Scope::Queue | Scope::Group => report.text("the group"),
+        Scope::Lane | Scope::LaneOfQueue if lane.is_empty() => report.text("the unnamed lane"),
+        Scope::Lane | Scope::LaneOfQueue => {
+            report.text("the lane ").name(lane).detail("lane", lane)
+        }
+    };
+    report.text(format!(" {limit}."));
+    if let Some(remedy) =
+        remedy::of_obstacle(&obstacle, &queue.name, &group.name, group.ack_floor(), lane)
+    {
+        report.remedy(remedy);
+    }
+}

@@ -1,0 +1,124 @@
+//! Why a group has a backlog: whether it grows, how long its consumers take for a message, and how
+//! many of them it needs.
+
+use qwerq_core::dispatch::{Consumer, GroupKey};
+use qwerq_core::{Group, Queue};
+
+use crate::quantity::{age, count, counted};
+use crate::shard::inspect::View;
+use crate::shard::inspect::diagnosis::explanation::duration;
+use crate::troubles::{Report, remedy};
+
+impl View<'_> {
+    pub(super) fn late(&self, report: &mut Report, queue: &Queue, group: &Group, age_ms: u64) {
+        let key = GroupKey { queue: queue.id, group: group.id };
+        let settled = self.dispatch.recent_settlements(key);
+        let span_ms = self.ago_ms(settled.since).max(1);
+        let arrived =
+            queue.messages().first_since(settled.since).map_or(0, |first| queue.next_seq() - first);
+        // The broker does not know how many of the new messages are for a group with a filter.
+        let has_trend = settled.count > 0 && group.filter().is_none();
+        report.text(" has a backlog of ").figure(age(age_ms)).detail("waiting", queue.lag(group));
+        if has_trend && arrived != settled.count {
+            let trend = if arrived > settled.count { "grows" } else { "shrinks" };
+            report.text(format!(
+                ", which {trend} by {}",
+                rate(arrived.abs_diff(settled.count), span_ms)
+            ));
+        }
+        report.end_title(": ");
+        let is_of_group =
+            |consumer: &Consumer| consumer.queue == queue.id && consumer.group == Some(group.id);
+        let consumers: Vec<_> = self
+            .dispatch
+            .consumers()
+            .filter(is_of_group)
+            .filter(|consumer| !consumer.subscription.is_pull())
+            .collect();
+        match (consumers.is_empty(), settled.mean_held_ms()) {
+            (false, _) => self.pace_of(report, &consumers),
+            (true, Some(held_ms)) => drop(report.text(format!(
+                "its consumers take {} from delivery to settlement.",
+                duration(held_ms)
+            ))),
+            (true, None) => drop(report.text("no consumer has settled a message yet.")),
+        }
+        if self.dispatch.is_held_up_by_keys(key) {
+            report
+                .text(" Its messages wait for their ordering keys, so more consumers do not help.");
+        } else if has_trend && arrived > settled.count && !consumers.is_empty() {
+            let needed = (arrived * consumers.len() as u64).div_ceil(settled.count);
+            report
+                .text(format!(" It needs {} such consumers.", count(needed)))
+                .detail("consumers_needed", needed);
+        }
+        report.remedy(remedy::explain(&queue.name, &group.name)).remedy(remedy::messages(
+            "in-flight",
+            &queue.name,
+            &group.name,
+        ));
+    }
+
+    /// Names the slowest consumer, and says how long it takes.
+    fn pace_of(&self, report: &mut Report, consumers: &[Consumer]) {
+        let Some(slowest) =
+            consumers.iter().max_by_key(|consumer| consumer.settled.mean_worked_ms())
+        else {
+            return;
+        };
+        report.client(self.client_name(slowest.subscription.session).unwrap_or_default());
+        if consumers.len() > 1 {
+            report.at(self.client_address(slowest.subscription.session));
+            report.text(format!(
+                ", the slowest of {},",
+                counted(consumers.len() as u64, "consumer", "consumers")
+            ));
+        }
+        match slowest.settled.mean_worked_ms() {
+            _ if slowest.bounds.messages == 0 => report.text(" asks for no messages."),
+            _ if slowest.silent => report.text(" has let a lease expire, and does not answer."),
+            None => report.text(" has settled no message yet."),
+            Some(ms) => {
+                let at_once = match slowest.concurrency.min(slowest.bounds.messages) {
+                    0 | 1 => "one".to_owned(),
+                    many => count(many.into()),
+                };
+                report
+                    .text(format!(" takes {} a message, {at_once} at a time.", duration(ms)))
+                    .detail("handler_ms", ms)
+            }
+        };
+    }
+}
+
+/// `4.5 a second`, `12 a minute`.
+fn rate(messages: u64, span_ms: u64) -> String {
+    let tenths = |unit_ms: u64| messages.saturating_mul(10 * unit_ms) / span_ms;
+    let units = [(1_000, "a second"), (60_000, "a minute")];
+    let (unit_ms, unit) = units
+        .into_iter()
+        .find(|(unit_ms, _)| tenths(*unit_ms) >= 10)
+        .unwrap_or((3_600_000, "an hour"));
+    match tenths(unit_ms) {
+        few @ ..100 => format!("{}.{} {unit}", few / 10, few % 10),
+        many => format!("{} {unit}", count(many / 10)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rate_has_a_unit_in_which_it_is_at_least_one() {
+        for (messages, text) in [
+            (270, "4.5 a second"),
+            (90_000, "1,500 a second"),
+            (12, "12 a minute"),
+            (1, "1.0 a minute"),
+        ] {
+            assert_eq!(rate(messages, 60_000), text);
+        }
+        assert_eq!(rate(1, 600_000), "6.0 an hour");
+    }
+}

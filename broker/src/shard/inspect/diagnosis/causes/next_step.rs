@@ -1,0 +1,159 @@
+//! Adds to the answers of EXPLAIN what STATUS knows about the same queue, and the command that
+//! helps.
+
+use std::collections::BTreeMap;
+
+use qwerq_core::dispatch::{Head, Obstacle, SymptomKind};
+use qwerq_core::{QueueId, Seq};
+use qwerq_proto::wire;
+
+use crate::shard::Fault;
+use crate::shard::inspect::Reader;
+use crate::troubles::{self, Surroundings, Trouble, remedy};
+
+/// The most explanations of one reply that get the cause of a trouble. The others get only the next
+/// step for their obstacle.
+const CAUSES_MAX: usize = 10;
+
+impl Reader<'_> {
+    /// `heads` has the obstacle of each group, and `lanes` the lanes of their messages.
+    /// `is_about_groups`: no message or key was named.
+    pub(in crate::shard) fn add_next_steps(
+        &mut self,
+        id: QueueId,
+        explanations: &mut [wire::Explanation],
+        (heads, lanes): (&BTreeMap<String, Head>, &BTreeMap<Seq, String>),
+        is_about_groups: bool,
+    ) -> Result<(), Fault> {
+        let queue = self.view.troubled(id);
+        let surroundings = Surroundings::of_refusals(&self.view.parts.metrics, &queue.name);
+        let (name, found) = (
+            queue.name.clone(),
+            troubles::troubles(&self.view.figures(queue, true), None, &surroundings).troubles,
+        );
+        let of_publishers =
+            found.iter().find(|trouble| is_about_groups && is_of_publishers(**trouble));
+        let of_publishers =
+            of_publishers.map(|trouble| self.cause(id, *trouble)).transpose()?.flatten();
+        let of_sets = found
+            .iter()
+            .find(|trouble| is_about_groups && matches!(trouble, Trouble::StuckSets(_)));
+        let of_sets = of_sets.map(|trouble| self.cause(id, *trouble)).transpose()?.flatten();
+        let mut of_groups = BTreeMap::<String, Vec<Trouble>>::new();
+        for trouble in found {
+            if let Trouble::Group(group, _) = trouble {
+                of_groups
+                    .entry(self.view.troubled(id).groups()[&group].name.clone())
+                    .or_default()
+                    .push(trouble);
+            }
+        }
+        let mut causes = 0;
+        for (at, explanation) in explanations.iter_mut().enumerate() {
+            let head = heads
+                .get(&explanation.group)
+                .filter(|head| head.obstacle.name() == explanation.cause);
+            explanation.next = match (head, explanation.cause.as_str()) {
+                (Some(head @ Head { seq: Some(seq), obstacle }), _) => {
+                    let lane =
+                        root(head).0.and_then(|seq| lanes.get(&seq)).map_or("", String::as_str);
+                    remedy::of_obstacle(obstacle, &name, &explanation.group, *seq, lane)
+                }
+                (_, "dead-lettered") => Some(remedy::dead_letters_by_error(&name)),
+                (_, "no-group") => Some(remedy::peek(&name)),
+                _ => None,
+            };
+            let of_group = of_groups.get(&explanation.group).map_or(&[][..], Vec::as_slice);
+            // What an operator has set keeps its own next step, whatever else is wrong with the
+            // group.
+            let other = |head: &Head| {
+                of_group.first().filter(|_| is_about_groups && !is_set_by_operator(root(head).1))
+            };
+            let trouble = head.and_then(|head| {
+                of_group.iter().find(|trouble| explains(**trouble, head)).or_else(|| other(head))
+            });
+            let mut has_trouble = false;
+            if let Some(trouble) = trouble.filter(|_| causes < CAUSES_MAX) {
+                causes += 1;
+                if let Some(cause) = self.cause(id, *trouble)? {
+                    add(explanation, &cause, true);
+                    has_trouble = true;
+                }
+            }
+            if let Some(cause) = &of_publishers {
+                if explanation.cause == Obstacle::Idle.name()
+                    && cause.kind == Trouble::Refused(0).kind()
+                {
+                    explanation.cause.clone_from(&cause.kind);
+                    explanation.text = format!(
+                        "group `{}` has settled every message that was accepted",
+                        explanation.group
+                    );
+                }
+                if at < CAUSES_MAX {
+                    add(explanation, cause, !has_trouble);
+                }
+            }
+            if let Some(cause) = of_sets.as_ref().filter(|_| at < CAUSES_MAX) {
+                let is_idle = explanation.next.is_none() || explanation.cause == "no-group";
+                add(explanation, cause, is_idle && !has_trouble && of_publishers.is_none());
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_of_publishers(trouble: Trouble) -> bool {
+    matches!(
+        trouble,
+        Trouble::Refused(_) | Trouble::UnregisteredContract(_) | Trouble::InvalidMessages(_)
+    )
+}
+
+fn is_set_by_operator(obstacle: &Obstacle) -> bool {
+    matches!(
+        obstacle,
+        Obstacle::PausedByOperator { .. } | Obstacle::AtLimit { .. } | Obstacle::OverRate { .. }
+    )
+}
+
+/// The message that is in the way in the end, and its obstacle.
+fn root(head: &Head) -> (Option<Seq>, &Obstacle) {
+    match &head.obstacle {
+        Obstacle::KeyBlocked { by, because } => (Some(*by), because),
+        obstacle => (head.seq, obstacle),
+    }
+}
+
+/// Whether a trouble of a group is the reason for an obstacle in it.
+fn explains(trouble: Trouble, head: &Head) -> bool {
+    let (Trouble::Group(_, symptom), (of, obstacle)) = (trouble, root(head)) else { return false };
+    let are_busy = matches!(
+        obstacle,
+        Obstacle::NoCredit(_)
+            | Obstacle::SilentConsumers(_)
+            | Obstacle::LowerPriority { .. }
+            | Obstacle::OtherLanes { .. }
+    );
+    match symptom.kind {
+        SymptomKind::NoConsumer { .. } => *obstacle == Obstacle::NoConsumer,
+        SymptomKind::Hanging { seq, .. } => of == Some(seq) || are_busy,
+        SymptomKind::BlockedKeys { seq, .. } | SymptomKind::Failing { seq } => of == Some(seq),
+        SymptomKind::Late => are_busy,
+        SymptomKind::AtLimit => is_set_by_operator(obstacle),
+    }
+}
+
+/// Appends the sentences of a trouble. With `is_main` the trouble also gives its details and the
+/// next step.
+fn add(explanation: &mut wire::Explanation, cause: &wire::Trouble, is_main: bool) {
+    let stop = if explanation.text.ends_with('.') { "" } else { "." };
+    explanation.text = format!("{}{stop} {}", explanation.text, troubles::sentence(cause));
+    if is_main {
+        explanation.details.insert("trouble".to_owned(), cause.kind.clone());
+        explanation
+            .details
+            .extend(cause.since_ms.map(|since| ("since_ms".to_owned(), since.to_string())));
+        explanation.next = cause.remedies.iter().find(|remedy| remedy.action != "explain").cloned();
+    }
+}

@@ -1,0 +1,343 @@
+//! The troubles of a whole queue: refusals, dead letters, a pause, a limit of its size, no group,
+//! no responder, and a schedule that waits.
+
+use std::sync::Arc;
+
+use qwerq_core::controls::Pause;
+use qwerq_core::stored::Fields;
+use qwerq_core::{Queue, QueueId, Space};
+use qwerq_proto::error_kind::Tally;
+use qwerq_proto::wire;
+
+use super::arrival;
+use crate::dead_letter::{ERROR, REASON, SOURCE_QUEUE};
+use crate::quantity::{age, bytes, count, counted};
+use crate::shard::Fault;
+use crate::shard::inspect::{Reader, View};
+use crate::shard::schedules::{overdue_schedule, schedules_ahead};
+use crate::troubles::{Report, Trouble, describe_publishers, remedy};
+
+/// How many of the newest dead letters are read to find their most frequent error.
+const SAMPLE_MAX: u64 = 50;
+
+/// How many bytes of them are read at most. The first one is read whatever its size.
+const SAMPLE_BYTES_MAX: u64 = 256 << 10;
+
+impl View<'_> {
+    pub(super) fn publishers(&self, report: &mut Report, queue: &Queue, trouble: Trouble) {
+        let (option, limit) = nearest_limit(queue);
+        let (refusals, raise) = (
+            self.parts.metrics.refusals_of(&queue.name),
+            remedy::raise(&queue.name, option, limit),
+        );
+        describe_publishers(
+            report,
+            trouble,
+            (&self.figures(queue, true), &refusals),
+            Some(raise),
+            self.clock.wall(),
+        );
+    }
+
+    pub(super) fn no_responder(&self, report: &mut Report, queue: &Queue) {
+        match self.clients.last_responder(queue.id) {
+            Some((client, left)) => {
+                report
+                    .text(" has had no responder for ")
+                    .figure(age(self.ago_ms(left)))
+                    .end_title(": ");
+                report
+                    .text("its calls fail. The last responder was ")
+                    .client(client)
+                    .text("; start it again.")
+                    .since(self.clock.wall_at(left))
+            }
+            None => report
+                .text(" has ")
+                .figure("no responder")
+                .end_title(": ")
+                .text("its calls fail. Start one."),
+        };
+        report.remedy(remedy::of_queue("schema-clients", "Show its clients", &queue.name));
+    }
+
+    pub(super) fn paused(&self, report: &mut Report, queue: &Queue) {
+        let now = self.clock.now();
+        let mut groups =
+            queue.groups().values().filter(|group| queue.rules(group).pause().holds(now));
+        let group = groups.next().filter(|_| !queue.usual_rules().pause().holds(now));
+        let (pause, waiting, oldest) = match group {
+            Some(group) => {
+                report
+                    .in_group(&group.name, true)
+                    .remedy(remedy::resume_group(&queue.name, &group.name));
+                (queue.rules(group).pause(), queue.lag(group), arrival(queue, group.ack_floor()))
+            }
+            None => {
+                report.remedy(remedy::of_queue("queue-resume", "Resume", &queue.name));
+                let floor =
+                    queue.groups().values().map(qwerq_core::Group::ack_floor).min().unwrap_or(0);
+                let waiting = queue
+                    .groups()
+                    .values()
+                    .map(|group| queue.lag(group))
+                    .max()
+                    .unwrap_or(queue.messages().count());
+                (queue.usual_rules().pause(), waiting, arrival(queue, floor))
+            }
+        };
+        report.text(" is ").figure("paused");
+        if pause != Pause::UNTIL_RESUMED {
+            report.text(format!(" for another {}", age(pause.0.saturating_sub(now))));
+        }
+        // The time of the pause is not stored. What matters is since when messages wait.
+        if let Some(oldest) = oldest.filter(|_| waiting > 0) {
+            report.end_title(": ").text(format!(
+                "{}, the oldest for {}",
+                counted(waiting, "message waits", "messages wait"),
+                age(self.ago_ms(oldest))
+            ));
+            report.since(self.clock.wall_at(oldest));
+        }
+        report.text(".");
+        if let others @ 1.. = group.map_or(0, |_| groups.count() as u64) {
+            report.text(format!(
+                " {} paused too.",
+                counted(others, "more group is", "more groups are")
+            ));
+        }
+    }
+
+    pub(super) fn near_full(&self, report: &mut Report, queue: &Queue, percent: u64) {
+        report.text(" is ").figure(if percent >= 100 {
+            "full".to_owned()
+        } else {
+            format!("{percent}% full")
+        });
+        let (option, limit) = nearest_limit(queue);
+        report.end_title(": ").text(match option {
+            "max_bytes" => format!(
+                "it has {}, and refuses publishes at {}.",
+                bytes(queue.stored_bytes()),
+                bytes(limit)
+            ),
+            _ => {
+                format!(
+                    "it has {}, and refuses publishes at {}.",
+                    counted(queue.stored_messages(), "message", "messages"),
+                    count(limit)
+                )
+            }
+        });
+        if let Some(oldest) = arrival(queue, 0) {
+            report.text(format!(" The oldest message is {} old.", age(self.ago_ms(oldest))));
+        }
+        if let Some(newest) =
+            arrival(queue, queue.next_seq().saturating_sub(1)).filter(|_| percent >= 100)
+        {
+            report.since(self.clock.wall_at(newest));
+        }
+        report.remedy(remedy::raise(&queue.name, option, limit)).remedy(remedy::of_queue(
+            "explain",
+            "Explain",
+            &queue.name,
+        ));
+    }
+
+    pub(super) fn never_consumed(&self, report: &mut Report, queue: &Queue, waiting: u64) {
+        report
+            .text(" has never had a consumer")
+            .end_title(": ")
+            .figure(counted(waiting, "message waits", "messages wait"))
+            .detail("waiting", waiting);
+        if let Some(oldest) = arrival(queue, 0) {
+            report.text(format!(
+                "{} for {}",
+                if waiting == 1 { "" } else { ", the oldest" },
+                age(self.ago_ms(oldest))
+            ));
+            report.since(self.clock.wall_at(oldest));
+        }
+        report.text(". Start a consumer, or check the name of the queue in its publishers.");
+        report.remedy(remedy::peek(&queue.name)).remedy(remedy::of_queue(
+            "schema-clients",
+            "Show its clients",
+            &queue.name,
+        ));
+    }
+
+    pub(super) fn schedule_waits(&self, report: &mut Report, queue: &Queue, overdue_ms: u64) {
+        report.text(" has a schedule that is ").figure(format!("{} overdue", age(overdue_ms)));
+        match overdue_schedule(self.state, self.agenda, queue.id) {
+            Some((due, key, schedule)) => {
+                report.end_title(": ").name(&key.1).text(format!(
+                    " waits, because {}.",
+                    self.describe_schedule(key, schedule).cause_text
+                ));
+                report
+                    .since(due)
+                    .detail("schedule", &key.1)
+                    .remedy(remedy::schedule(&queue.name, &key.1))
+            }
+            None => report.text(".").remedy(remedy::of_queue(
+                "schedule-list",
+                "Show the schedules",
+                &queue.name,
+            )),
+        };
+    }
+
+    pub(super) fn clock_set_back(&self, report: &mut Report, queue: &Queue, ahead_ms: u64) {
+        let ahead = || schedules_ahead(self.state, queue.id, self.clock.wall());
+        report
+            .text(" has a schedule that ")
+            .figure(format!("rests for {}", age(ahead_ms)))
+            .end_title(": ")
+            .text("the clock was set back");
+        if let Some((_, key)) = ahead().max_by_key(|(ahead_ms, _)| *ahead_ms) {
+            report.text(", and ").name(&key.1).text(" waits for it").detail("schedule", &key.1);
+        }
+        report.text(".");
+        if let others @ 1.. = (ahead().count() as u64).saturating_sub(1) {
+            report.text(format!(
+                " {} too.",
+                counted(others, "more schedule rests", "more schedules rest")
+            ));
+        }
+        report.text(
+            " If the clock is right now, let the schedules begin anew. They may then \
+            publish a time again.",
+        );
+        report.remedy(remedy::update_schedules()).remedy(remedy::of_queue(
+            "schedule-list",
+            "Show the schedules",
+            &queue.name,
+        ));
+    }
+}
+
+impl Reader<'_> {
+    pub(super) fn stored_dead_letters(
+        &mut self,
+        report: &mut Report,
+        id: QueueId,
+        stored: u64,
+    ) -> Result<(), Fault> {
+        let queue = self.view.troubled(id);
+        let own =
+            self.view.state.queue_named(&queue.dlq_name()).filter(|own| own.stored_messages() > 0);
+        // The name by which `qwer-q dlq` finds them.
+        let name = match own {
+            Some(own) if !queue.options.dead_letter_queue.is_empty() => own.name.clone(),
+            Some(_) => queue.name.clone(),
+            None => self.source_of_oldest(id)?,
+        };
+        report
+            .text(" has ")
+            .figure(counted(stored, "dead letter", "dead letters"))
+            .detail("dead_letters", stored);
+        let queue = self.view.troubled(id);
+        let dlq = self
+            .view
+            .state
+            .queue_named(&queue.dlq_name())
+            .filter(|own| own.stored_messages() > 0)
+            .or(Some(queue));
+        if let Some((dlq, oldest)) = dlq.and_then(|dlq| Some((dlq.id, arrival(dlq, 0)?))) {
+            report.text(format!(
+                "{} {} old",
+                if stored == 1 { "," } else { ", the first" },
+                age(self.view.ago_ms(oldest))
+            ));
+            report.since(self.view.clock.wall_at(oldest));
+            let errors = self.newest_errors(dlq)?;
+            let read: u64 = errors.iter().map(|kind| kind.count).sum();
+            if let Some(wire::DeadLetterKind { count: times, example, reason, .. }) =
+                errors.into_iter().next()
+            {
+                match (read == stored, times == read) {
+                    (true, true) => report.end_title(": "),
+                    (true, false) => {
+                        report.end_title(". ").text(format!("{} failed with ", count(times)))
+                    }
+                    (false, _) => report.end_title(". ").text(format!(
+                        "{} of the last {} failed with ",
+                        count(times),
+                        count(read)
+                    )),
+                };
+                match reason.as_str() {
+                    _ if example.is_empty() => report.quote(&reason),
+                    "rejected" | "max-deliveries" => report.quote(&example),
+                    _ => report.text("\"").error(&example).text("\""),
+                };
+            }
+        }
+        report
+            .text(".")
+            .remedy(remedy::dead_letters_by_error(&name))
+            .remedy(remedy::redrive(&name));
+        Ok(())
+    }
+
+    /// The queue that the oldest message of a named dead letter queue comes from. If it is no dead
+    /// letter: the first one that names it.
+    fn source_of_oldest(&mut self, id: QueueId) -> Result<Arc<str>, Fault> {
+        let queue = self.view.troubled(id);
+        let first =
+            self.view.state.dead_letter_sources(&queue.name).next().unwrap_or(queue).name.clone();
+        let Some(seq) = queue.messages().next_at(0) else { return Ok(first) };
+        let source = self.read_message((id, Space::Live), seq, |stored| {
+            Fields::of(stored).header(SOURCE_QUEUE).map(Arc::from)
+        })?;
+        Ok(source.flatten().unwrap_or(first))
+    }
+
+    /// The kinds of errors among the newest dead letters, the most frequent first.
+    fn newest_errors(&mut self, id: QueueId) -> Result<Vec<wire::DeadLetterKind>, Fault> {
+        let dlq = self.view.troubled(id);
+        let messages = dlq.messages();
+        // If the newest ones were redriven or purged, the oldest ones stand for all.
+        let first = messages
+            .next_at(dlq.next_seq().saturating_sub(SAMPLE_MAX))
+            .filter(|_| messages.count() > SAMPLE_MAX);
+        let seqs = std::iter::successors(first.or_else(|| messages.next_at(0)), |seq| {
+            messages.next_at(seq + 1)
+        });
+        let seqs: Vec<_> = seqs.zip(0..SAMPLE_MAX).map(|(seq, _)| seq).collect();
+        let (mut errors, mut read_bytes) = (Tally::default(), 0);
+        for seq in seqs.into_iter().rev() {
+            self.read_message((id, Space::Live), seq, |stored| {
+                read_bytes += stored.len() as u64;
+                let header = |name| Fields::of(stored).header(name).unwrap_or_default().to_owned();
+                let (reason, example) = (header(REASON), header(ERROR));
+                let error = example.clone();
+                errors.add(wire::DeadLetterKind {
+                    reason,
+                    error,
+                    example,
+                    count: 1,
+                    first_ms: seq,
+                    last_ms: seq,
+                });
+            })?;
+            if read_bytes >= SAMPLE_BYTES_MAX {
+                break;
+            }
+        }
+        Ok(errors.finish().0)
+    }
+}
+
+/// The option that limits a queue first, and its value.
+fn nearest_limit(queue: &Queue) -> (&'static str, u64) {
+    let share = |value: u64, limit: u64| {
+        (u128::from(value) * 10_000).checked_div(limit.into()).unwrap_or(0)
+    };
+    let (max_messages, max_bytes) = (queue.options.max_messages, queue.options.max_bytes);
+    if share(queue.stored_bytes(), max_bytes) > share(queue.stored_messages(), max_messages) {
+        ("max_bytes", max_bytes)
+    } else {
+        ("max_messages", max_messages)
+    }
+}

@@ -1,0 +1,95 @@
+//! What STATUS and EXPLAIN report about a message that waits for parts.
+
+use qwerq_core::{DelayedKey, MissingParts, Queue};
+use qwerq_proto::wire;
+
+use crate::quantity::{age, counted};
+use crate::shard::inspect::View;
+use crate::shard::publish::ties::wire_parts;
+use crate::troubles::{Report, Trouble, remedy};
+
+impl View<'_> {
+    /// Describes the stuck set with the earliest deadline.
+    pub(super) fn sets_are_stuck(&self, report: &mut Report, queue: &Queue, sets: u64) {
+        report
+            .text(" has ")
+            .figure(counted(sets, "set", "sets"))
+            .text(" of parts that cannot complete")
+            .detail("sets", sets);
+        if let Some((waiting, missing)) = self.stuck_sets.of(queue).next() {
+            let delay_key = queue.delayed().delay_key(waiting);
+            report
+                .end_title(". ")
+                .text("In ")
+                .quote(delay_key)
+                .text(format!(", {}. ", absent(missing).join(" and ")));
+            report.text(format!(
+                "Publish the set again or release it; its deadline is in {}",
+                self.time_left(waiting)
+            ));
+            report
+                .detail("lost", missing.lost)
+                .detail("unpublished", missing.unpublished)
+                .remedy(remedy::release(&queue.name, delay_key));
+        }
+        report.text(".");
+    }
+
+    /// Rewrites the explanation of a delayed message if it waits for parts.
+    pub(in crate::shard) fn explain_set(
+        &self,
+        queue: &Queue,
+        waiting: DelayedKey,
+        explanation: &mut wire::Explanation,
+    ) {
+        let Some(parts) = queue.ties().set(waiting).as_ref().map(wire_parts) else { return };
+        let mut facts = vec![parts.summary()];
+        let mut details = vec![
+            ("parts", parts.count),
+            ("acknowledged", parts.acknowledged()),
+            ("failed", parts.failed()),
+        ];
+        let mut state = "waits for its parts";
+
+        if let Some(missing) = MissingParts::of(self.state, queue, waiting) {
+            facts.extend(absent(missing));
+            details.extend([("lost", missing.lost), ("unpublished", missing.unpublished)]);
+            let is_abandoned = || {
+                missing.unpublished > 0
+                    && self.stuck_sets.of(queue).any(|(stuck, _)| stuck == waiting)
+            };
+            if missing.lost > 0 || is_abandoned() {
+                state = "waits for a set that cannot complete";
+                explanation
+                    .details
+                    .insert("trouble".to_owned(), Trouble::StuckSets(1).kind().to_owned());
+                explanation.next =
+                    Some(remedy::release(&queue.name, queue.delayed().delay_key(waiting)));
+            }
+        }
+        explanation.text = format!(
+            "the message {state}: {}; its deadline is in {}",
+            facts.join(", "),
+            self.time_left(waiting)
+        );
+        explanation.details.extend(
+            details.into_iter().map(|(name, number)| (name.to_owned(), number.to_string())),
+        );
+    }
+
+    fn time_left(&self, waiting: DelayedKey) -> String {
+        age(waiting.due.saturating_sub(self.clock.now()))
+    }
+}
+
+/// One clause for each kind of part that no consumer will receive.
+fn absent(missing: MissingParts) -> Vec<String> {
+    let kinds = [
+        (missing.lost, "removed or skipped without being handled"),
+        (missing.unpublished, "not published"),
+    ];
+    let present = kinds.into_iter().filter(|(parts, _)| *parts > 0);
+    present
+        .map(|(parts, fate)| format!("{} {fate}", counted(parts.into(), "part was", "parts were")))
+        .collect()
+}

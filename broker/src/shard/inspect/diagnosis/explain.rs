@@ -1,0 +1,487 @@
+//! EXPLAIN: why a message, a key or a group does not move. The core knows the obstacle. To find a
+//! message by its id, or its dead letters, the shard must read stored messages. That search is a
+//! job.
+//!
+//! The sentences are in `explanation.rs`. `causes/next_step.rs` adds the troubles and the next
+//! step.
+
+use std::collections::BTreeMap;
+
+use prost::Message;
+use qwerq_core::dispatch::{GroupKey, Head, Obstacle};
+use qwerq_core::stored::{Fields, key_hash};
+use qwerq_core::{Candidates, DelayedKey, MessageId, Probe, Queue, QueueId, Seq, Space};
+use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, Opcode, wire};
+
+use super::explanation::{DeadLetter, Teller, finished, with_progress};
+use crate::dead_letter::{ERROR, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ};
+use crate::limits::KEY_BYTES_MAX;
+use crate::session::Requester;
+use crate::shard::Fault;
+use crate::shard::connections::reply::{self, Handled};
+use crate::shard::inspect::{Reader, Step, View, records};
+use crate::shard::jobs::budget::Meter;
+use crate::shard::lookup::{group_of, queue_of};
+
+/// The most records that one reply tells of.
+const RECORDS_MAX: usize = 100;
+
+/// An EXPLAIN whose message is being looked for.
+#[derive(Debug)]
+pub(in crate::shard) struct ExplainJob {
+    requester: Requester,
+    request: wire::Explain,
+    cursor: Cursor,
+    delayed: Option<DelayedKey>,
+    seq: Option<Seq>,
+    dead_letters: Vec<DeadLetter>,
+    /// The records of the id that is asked for, the newest first, without their messages' contents.
+    records: Vec<wire::Tracked>,
+    /// Bytes read that the budget has not counted yet.
+    bytes: usize,
+}
+
+/// Where the search goes on.
+#[derive(Debug, Clone, Copy)]
+enum Cursor {
+    /// Behind this delayed message.
+    Delayed(Option<DelayedKey>),
+    /// At this message of the queue.
+    Live(Seq),
+    /// At this dead letter.
+    DeadLetters(Seq),
+    /// Below this record.
+    Records(Seq),
+    /// Nowhere: all is found.
+    Done,
+}
+
+impl ExplainJob {
+    /// Looks at a stored message: whether it has the id that is asked for.
+    fn is_meant(&mut self, stored: &[u8]) -> bool {
+        self.bytes += stored.len();
+        has_id(stored, &self.request.id)
+    }
+}
+
+impl View<'_> {
+    pub(in crate::shard) fn explain(
+        &self,
+        requester: Requester,
+        request: wire::Explain,
+    ) -> Handled<ExplainJob> {
+        self.check_explain(&request)?;
+        let cursor = match (request.seq, request.id.is_empty()) {
+            (None, false) => Cursor::Delayed(None),
+            (Some(seq), _) => self.after_message(&request, seq),
+            (None, true) => Cursor::Done,
+        };
+        let job = ExplainJob {
+            requester,
+            seq: request.seq,
+            request,
+            cursor,
+            delayed: None,
+            dead_letters: Vec::new(),
+            records: Vec::new(),
+            bytes: 0,
+        };
+        Ok(job)
+    }
+
+    fn check_explain(&self, request: &wire::Explain) -> Result<(), wire::Error> {
+        if request.group.is_empty() {
+            queue_of(self.state, &request.queue)?;
+        } else {
+            group_of(self.state, &request.queue, &request.group)?;
+        }
+        let subjects = usize::from(!request.id.is_empty())
+            + usize::from(request.seq.is_some())
+            + usize::from(!request.ordering_key.is_empty());
+        if subjects > 1 {
+            return Err(ErrorCode::InvalidArgument.with(
+                "ask about a message by its id or its position, or about an ordering key, \
+                    not about several",
+            ));
+        }
+        if request.ordering_key.len() > KEY_BYTES_MAX {
+            let text = format!(
+                "an ordering key has at most {KEY_BYTES_MAX} bytes, this one {}",
+                request.ordering_key.len()
+            );
+            return Err(ErrorCode::InvalidArgument.with(text));
+        }
+        if !request.id.is_empty() && request.id.len() != MESSAGE_ID_BYTES {
+            return Err(ErrorCode::InvalidArgument.with(format!(
+                "a message id has {MESSAGE_ID_BYTES} bytes, this one {}",
+                request.id.len()
+            )));
+        }
+        Ok(())
+    }
+
+    /// Only a settled message can have a dead letter.
+    fn after_message(&self, request: &wire::Explain, seq: Seq) -> Cursor {
+        let Ok(queue) = queue_of(self.state, &request.queue) else { return Cursor::Done };
+        let mut groups = queue
+            .groups()
+            .values()
+            .filter(|group| request.group.is_empty() || request.group == group.name);
+        let is_gone =
+            queue.messages().get(seq).is_none() || groups.any(|group| group.is_settled(seq));
+        if is_gone && seq < queue.next_seq() { Cursor::DeadLetters(0) } else { Cursor::Done }
+    }
+
+    /// What is in the way in each group that is asked about, by the group's name.
+    fn heads(&self, id: QueueId, search: &ExplainJob) -> BTreeMap<String, Head> {
+        let (now, state, dispatch, request) =
+            (self.clock.now(), self.state, self.dispatch, &search.request);
+        let head = |key| match search.seq {
+            Some(seq) => {
+                Head { seq: Some(seq), obstacle: dispatch.explain_message(state, now, key, seq) }
+            }
+            None if request.ordering_key.is_empty() => dispatch.explain_group(state, now, key),
+            None => dispatch.explain_key(state, now, key, key_hash(&request.ordering_key)),
+        };
+        let groups = state.queue(id).expect("just looked up").groups().values();
+        let asked = groups.filter(|group| request.group.is_empty() || request.group == group.name);
+        asked
+            .map(|group| (group.name.clone(), head(GroupKey { queue: id, group: group.id })))
+            .collect()
+    }
+
+    fn explanations(
+        &self,
+        id: QueueId,
+        search: &ExplainJob,
+        heads: &BTreeMap<String, Head>,
+        lanes: &BTreeMap<Seq, String>,
+    ) -> Vec<wire::Explanation> {
+        let queue = self.state.queue(id).expect("just looked up");
+        let request = &search.request;
+        let client = |session| self.sessions.get(session).map_or("", |session| &*session.client);
+        let teller =
+            Teller { queue, now: self.clock.now(), clock: self.clock, client: &client, lanes };
+        if let Some(key) = search.delayed {
+            return vec![teller.delayed(key)];
+        }
+        let is_asked = |group: &str| request.group.is_empty() || request.group == group;
+        if search.seq.is_none() && !request.id.is_empty() {
+            let dead_letters = search
+                .dead_letters
+                .iter()
+                .filter(|dead_letter| dead_letter.group.as_deref().is_none_or(is_asked));
+            let is_told = |record: &wire::Tracked| {
+                search.dead_letters.iter().any(|letter| {
+                    letter.source_seq == seq_of(record)
+                        && letter.group.as_deref().unwrap_or_default() == record.group
+                })
+            };
+            let finished =
+                search.records.iter().rev().filter(|record| !is_told(record)).map(finished);
+            let mut told: Vec<_> = finished
+                .chain(dead_letters.map(|dead_letter| teller.dead_lettered(dead_letter)))
+                .collect();
+            if told.is_empty() {
+                let mut unknown = teller.unknown(&request.group, "with that id");
+                unknown.text.extend(self.reach_of_records(queue).map(|reach| format!("; {reach}")));
+                told.push(unknown);
+            }
+            return told;
+        }
+        if heads.is_empty() {
+            return vec![self.explain_without_group(&teller, queue, search)];
+        }
+        let explain = |(name, head): (&String, &Head)| {
+            let group = queue.group(name).expect("just listed");
+            let Some(seq) = search.seq else {
+                return if request.ordering_key.is_empty() {
+                    teller.group(
+                        name,
+                        head,
+                        self.dispatch.group_stats(GroupKey { queue: id, group: group.id }),
+                        queue.lag(group),
+                    )
+                } else {
+                    teller.key(name, &request.ordering_key, head)
+                };
+            };
+            match &head.obstacle {
+                Obstacle::Settled => {
+                    match search.dead_letters.iter().find(|dead_letter| {
+                        dead_letter.group.as_deref().is_none_or(|name| name == group.name)
+                    }) {
+                        Some(dead_letter) => teller.dead_lettered(dead_letter),
+                        None => match search.records.iter().find(|record| {
+                            record.group == group.name && seq_of(record) == Some(seq)
+                        }) {
+                            Some(record) => finished(record),
+                            None => teller.message(&group.name, seq, &Obstacle::Settled),
+                        },
+                    }
+                }
+                obstacle => {
+                    let holding =
+                        self.dispatch.holding(GroupKey { queue: id, group: group.id }, seq);
+                    with_progress(
+                        teller.message(name, seq, obstacle),
+                        holding.and_then(|holding| self.progress.of(&holding)),
+                    )
+                }
+            }
+        };
+        heads.iter().map(explain).collect()
+    }
+
+    fn explain_without_group(
+        &self,
+        teller: &Teller<'_>,
+        queue: &Queue,
+        search: &ExplainJob,
+    ) -> wire::Explanation {
+        match (search.seq, search.dead_letters.first()) {
+            (Some(_), Some(dead_letter)) => teller.dead_lettered(dead_letter),
+            (Some(seq), None) if queue.messages().get(seq).is_none() => {
+                teller.unknown("", &format!("at position {seq}"))
+            }
+            (seq, _) => teller.no_group(seq),
+        }
+    }
+}
+
+impl Reader<'_> {
+    /// One step of the job. It replies when the search has ended.
+    pub(in crate::shard) fn explain_step(
+        &mut self,
+        mut search: Box<ExplainJob>,
+        meter: &mut Meter,
+    ) -> Result<Step<ExplainJob>, Fault> {
+        let id = match queue_of(self.view.state, &search.request.queue) {
+            Ok(queue) => queue.id,
+            Err(error) => {
+                return Ok(Step::Done(reply::error(search.requester, &error)));
+            }
+        };
+        loop {
+            search.cursor = match search.cursor {
+                Cursor::Delayed(after) => self.look_at_delayed(id, after, &mut search)?,
+                Cursor::Live(seq) => self.look_at_message(id, seq, &mut search)?,
+                Cursor::DeadLetters(seq) => match self.look_at_dead_letter(id, seq, &mut search)? {
+                    Cursor::Done => Cursor::Records(Seq::MAX),
+                    next => next,
+                },
+                Cursor::Records(end) => self.look_at_records(id, end, &mut search)?,
+                Cursor::Done => break,
+            };
+            meter.count(std::mem::take(&mut search.bytes));
+            if meter.should_yield() {
+                return Ok(Step::Continue(search));
+            }
+        }
+        let heads = self.view.heads(id, &search);
+        let lanes = self.lanes_of(id, &heads)?;
+        let mut explanations = self.view.explanations(id, &search, &heads, &lanes);
+        let is_about_groups = search.seq.is_none()
+            && search.request.id.is_empty()
+            && search.request.ordering_key.is_empty();
+        self.add_next_steps(id, &mut explanations, (&heads, &lanes), is_about_groups)?;
+        if let (Some(waiting), [explanation]) = (search.delayed, &mut explanations[..]) {
+            self.view.explain_set(
+                self.view.state.queue(id).expect("just looked up"),
+                waiting,
+                explanation,
+            );
+        }
+        Ok(Step::Done(reply::frame(
+            search.requester,
+            Opcode::Explained,
+            &wire::Explained { explanations },
+        )))
+    }
+
+    fn look_at_delayed(
+        &mut self,
+        id: QueueId,
+        after: Option<DelayedKey>,
+        search: &mut ExplainJob,
+    ) -> Result<Cursor, Fault> {
+        let queue = self.view.state.queue(id).expect("just looked up");
+        let Some(key) = queue.delayed().after(after) else { return Ok(Cursor::Live(0)) };
+        if self.read_message((id, Space::Delayed), key.number, |stored| search.is_meant(stored))?
+            != Some(true)
+        {
+            return Ok(Cursor::Delayed(Some(key)));
+        }
+        search.delayed = Some(key);
+        Ok(Cursor::Done)
+    }
+
+    fn look_at_message(
+        &mut self,
+        id: QueueId,
+        from: Seq,
+        search: &mut ExplainJob,
+    ) -> Result<Cursor, Fault> {
+        let Some(seq) = self.view.state.queue(id).expect("just looked up").messages().next_at(from)
+        else {
+            return Ok(Cursor::DeadLetters(0));
+        };
+        if self.read_message((id, Space::Live), seq, |stored| search.is_meant(stored))?
+            != Some(true)
+        {
+            return Ok(Cursor::Live(seq + 1));
+        }
+        search.seq = Some(seq);
+        Ok(self.view.after_message(&search.request, seq))
+    }
+
+    fn look_at_dead_letter(
+        &mut self,
+        source: QueueId,
+        from: Seq,
+        search: &mut ExplainJob,
+    ) -> Result<Cursor, Fault> {
+        let source = self.view.state.queue(source).expect("just looked up");
+        let Some((dlq, base)) = self.view.holder(&source.name, from).filter(|_| !source.is_dlq())
+        else {
+            return Ok(Cursor::Done);
+        };
+        let (source, queue) = (source.name.to_string(), dlq.name.to_string());
+        let Some(seq) = dlq.messages().next_at(from - base) else {
+            return Ok(self
+                .view
+                .next_holder_at(&source, from)
+                .map_or(Cursor::Done, Cursor::DeadLetters));
+        };
+        let decode = |stored: &[u8]| {
+            let may_be_meant = search.is_meant(stored) || search.seq.is_some();
+            may_be_meant
+                .then(|| wire::Delivered::decode(stored).expect("what is stored was encoded by us"))
+        };
+        if let Some(delivered) = self.read_message((dlq.id, Space::Live), seq, decode)?.flatten() {
+            let header = |name: &str| {
+                delivered
+                    .headers
+                    .iter()
+                    .find(|header| header.name == name)
+                    .map(|header| header.value.clone())
+            };
+            let source_seq = header(SOURCE_SEQ).and_then(|text| text.parse().ok());
+            if header(SOURCE_QUEUE) == Some(source)
+                && (search.seq.is_none() || source_seq == search.seq)
+            {
+                let (group, reason) = (header(GROUP), header(REASON).unwrap_or_default());
+                search.dead_letters.push(DeadLetter {
+                    queue,
+                    seq,
+                    source_seq,
+                    group,
+                    reason,
+                    error: header(ERROR).unwrap_or_default(),
+                });
+            }
+        }
+        Ok(Cursor::DeadLetters(base + seq + 1))
+    }
+
+    /// Reads the newest record below `end` that may have the id, if its chunk has one.
+    fn look_at_records(
+        &mut self,
+        id: QueueId,
+        end: Seq,
+        search: &mut ExplainJob,
+    ) -> Result<Cursor, Fault> {
+        let wanted = <[u8; MESSAGE_ID_BYTES]>::try_from(search.request.id.as_ref())
+            .ok()
+            .filter(|_| search.records.len() < RECORDS_MAX);
+        let stream = self.view.state.records(self.view.state.queue(id).expect("just looked up"));
+        let found = stream.zip(wanted).and_then(|(stream, wanted)| {
+            stream.messages().candidates(0..end, 0, &Probe::for_id(MessageId(wanted)))
+        });
+        let Some(Candidates { from, seqs }) = found else { return Ok(Cursor::Done) };
+        let Some(&number) = seqs.last() else { return Ok(Cursor::Records(from)) };
+        let read = |stored: &[u8]| {
+            search.is_meant(stored).then(|| records::tracked(number, stored)).flatten()
+        };
+        let record = self.read_message((id.records(), Space::Live), number, read)?.flatten();
+        if let Some(record) = record.filter(|record| {
+            search.request.group.is_empty()
+                || ["", search.request.group.as_str()].contains(&record.group.as_str())
+        }) {
+            let message = record
+                .message
+                .as_ref()
+                .map(|message| wire::Delivered { seq: message.seq, ..wire::Delivered::default() });
+            search.records.push(wire::Tracked {
+                message,
+                result: None,
+                failures: Vec::new(),
+                ..record
+            });
+        }
+        Ok(Cursor::Records(number))
+    }
+
+    /// The names of the lanes of the messages that the explanations speak of. Only their stored
+    /// forms have them.
+    fn lanes_of(
+        &mut self,
+        id: QueueId,
+        heads: &BTreeMap<String, Head>,
+    ) -> Result<BTreeMap<Seq, String>, Fault> {
+        let mut lanes = BTreeMap::new();
+        for head in heads.values() {
+            let Some(seq) = (if let Obstacle::KeyBlocked { by, .. } = head.obstacle {
+                Some(by)
+            } else {
+                head.seq
+            }) else {
+                continue;
+            };
+            let facts = self.view.state.queue(id).and_then(|queue| queue.messages().get(seq));
+            if facts.is_some_and(|facts| facts.properties.lane != 0) && !lanes.contains_key(&seq) {
+                let name = self.read_message((id, Space::Live), seq, |stored| {
+                    Fields::of(stored).lane().to_owned()
+                })?;
+                lanes.extend(name.map(|name| (seq, name)));
+            }
+        }
+        Ok(lanes)
+    }
+}
+
+/// The position that the message of a record had.
+fn seq_of(record: &wire::Tracked) -> Option<Seq> {
+    record.message.as_ref().map(|message| message.seq)
+}
+
+/// Whether a stored form has this id.
+fn has_id(stored: &[u8], id: &[u8]) -> bool {
+    Fields::of(stored).id().is_some_and(|found| found == *id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use qwerq_core::stored::Content;
+
+    #[test]
+    fn a_stored_form_begins_with_its_id() {
+        let mut stored = Vec::new();
+        let headers = std::iter::empty::<(&str, &str)>();
+        let id = MessageId([7; 16]);
+        Content {
+            id,
+            published_at: 1,
+            schema_version: 0,
+            headers,
+            ordering_key: "",
+            lane: "",
+            priority: qwerq_core::Priority::DEFAULT,
+            delay_key: "",
+            payload: &[8; 16],
+        }
+        .encode(&mut stored);
+        assert!(has_id(&stored, &[7; 16]) && !has_id(&stored, &[8; 16]));
+    }
+}

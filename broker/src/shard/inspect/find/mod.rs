@@ -1,0 +1,212 @@
+//! FIND and MESSAGE_STATUS: what has become of a message, in whatever state it is.
+//!
+//! Both are one job (`scan.rs`) that collects the places of the messages that match. `entries.rs`
+//! says where each one stands. This file answers FIND, and `status.rs` answers MESSAGE_STATUS. None
+//! of them changes anything.
+
+mod entries;
+pub(in crate::shard) mod scan;
+mod status;
+
+use prost::Message;
+use qwerq_core::options::Mode;
+use qwerq_core::{MessageId, Queue};
+use qwerq_proto::{ErrorCode, FIND_VALUE_BYTES_MAX, Opcode, wire};
+
+use super::{Reader, View};
+use crate::limits::LISTED_MAX;
+use crate::session::Requester;
+use crate::shard::connections::reply::{self, Handled};
+use crate::shard::find_field::FindField;
+use crate::shard::jobs::budget::Meter;
+use crate::shard::lookup::queue_of;
+use crate::timestamp;
+use entries::{Groups, merged, place_in_time};
+use scan::FindJob;
+
+/// Entries of a reply if the request does not say.
+const FOUND_DEFAULT: usize = 100;
+
+/// Bytes of entries in a reply.
+const FOUND_BYTES_MAX: usize = 2 << 20;
+
+/// Bytes of stored messages that are read for a reply. They have their whole payloads.
+const READ_BYTES_MAX: usize = 32 << 20;
+
+/// The id that a text is: a ULID, or a UUID with or without its dashes.
+fn id_in(text: &str) -> Option<MessageId> {
+    let has_dashes =
+        text.len() == 36 && [8, 13, 18, 23].iter().all(|at| text.as_bytes()[*at] == b'-');
+    let digits = if has_dashes { text.replace('-', "") } else { text.to_owned() };
+    if digits.len() == 32 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+        return u128::from_str_radix(&digits, 16)
+            .ok()
+            .map(|number| MessageId(number.to_be_bytes()));
+    }
+    text.parse().ok()
+}
+
+/// The command that switches records on.
+fn switch_on(queue: &Queue) -> String {
+    format!("switch them on with `qwer-q queue update {} --keep-finished 7d`", queue.name)
+}
+
+impl View<'_> {
+    pub(in crate::shard) fn find(
+        &self,
+        requester: Requester,
+        find: &wire::Find,
+    ) -> Handled<FindJob> {
+        let queue = queue_of(self.state, &find.queue)?;
+        if !(1..=FIND_VALUE_BYTES_MAX).contains(&find.value.len()) {
+            let text = format!(
+                "the value to find has {} bytes; give an id or a value of 1 to \
+                 {FIND_VALUE_BYTES_MAX}",
+                find.value.len()
+            );
+            return Err(ErrorCode::InvalidArgument.with(text).detail("field", "value").into());
+        }
+        let max = if find.max == 0 { FOUND_DEFAULT } else { (find.max as usize).min(LISTED_MAX) };
+        let job = FindJob::for_value(
+            requester,
+            queue,
+            FindField::of(self.parts, queue),
+            id_in(&find.value),
+            &find.value,
+            max,
+        );
+        Ok(job)
+    }
+
+    fn why_not_found(&self, queue: &Queue) -> Vec<String> {
+        let could_have_field =
+            queue.options.find_by.is_empty() && queue.schemas().active().is_some();
+        let field = could_have_field.then(|| {
+            format!(
+                "queue `{0}` finds by id and ordering key; name a field with `qwer-q queue \
+                update {0} --find-by FIELD`",
+                queue.name
+            )
+        });
+        self.reach_of_records(queue).into_iter().chain(field).collect()
+    }
+
+    /// Says how far back the records of a queue reach, or how to switch them on. `None`: it cannot
+    /// have any.
+    pub(in crate::shard) fn reach_of_records(&self, queue: &Queue) -> Option<String> {
+        let name = &queue.name;
+        let Some(info) = self.records_info(queue) else {
+            let could_keep = queue.options.mode == Mode::Queue && !queue.is_dlq();
+            return could_keep.then(|| {
+                format!(
+                    "queue `{name}` keeps no records of finished messages; {}",
+                    switch_on(queue)
+                )
+            });
+        };
+        let reach = match info.oldest_ms {
+            Some(oldest) => {
+                format!("the records of `{name}` reach back to {}", timestamp::format_ms(oldest))
+            }
+            None => format!("queue `{name}` keeps records of finished messages, and has none now"),
+        };
+        Some(match info.missed {
+            0 => reach,
+            missed => format!(
+                "{reach}; {missed} are missing, because the disk was full or their messages were \
+                 damaged"
+            ),
+        })
+    }
+
+    /// Encodes a job's reply. A job cannot wait for its client to read, so a reply that does not fit the outbox becomes an error.
+    pub(in crate::shard) fn reply_if_fits(
+        &self,
+        requester: Requester,
+        opcode: Opcode,
+        reply: &impl Message,
+    ) -> reply::Reply {
+        let bytes = reply.encoded_len() as u64;
+        if self
+            .sessions
+            .get(requester.session)
+            .is_none_or(|session| session.outbox.takes_answer(bytes))
+        {
+            return reply::frame(requester, opcode, reply);
+        }
+        let error = ErrorCode::Overloaded
+            .with("too many replies are not read yet; read them, then ask again")
+            .retry_after_ms(10);
+        reply::error(requester, &error)
+    }
+}
+
+impl Reader<'_> {
+    /// The reply to FIND: the newest `max` entries of what the job has found.
+    pub(in crate::shard) fn reply_to_find(
+        &mut self,
+        job: &FindJob,
+        max: usize,
+        meter: &mut Meter,
+    ) -> Handled<wire::Found> {
+        let mut hits = job.hits.clone();
+        hits.sort_by_key(|hit| std::cmp::Reverse(hit.published_at));
+        let (mut entries, mut more, mut bytes, mut read) = (Vec::new(), job.has_more, 0, 0);
+        for (at, hit) in hits.iter().enumerate() {
+            // A dead letter and its record have the same time, and belong together.
+            let is_older = at > 0 && hits[at - 1].published_at != hit.published_at;
+            if (is_older && entries.len() > 2 * max)
+                || bytes > 2 * FOUND_BYTES_MAX
+                || read > READ_BYTES_MAX
+            {
+                more = true;
+                break;
+            }
+            let new = self.entries(job.queue, hit, Groups::All { max: max + 1 })?;
+            bytes += new.iter().map(Message::encoded_len).sum::<usize>();
+            read += hit.bytes;
+            meter.count(hit.bytes);
+            entries.extend(new);
+        }
+        let mut messages = merged(entries);
+        messages.sort_by(|one, other| {
+            place_in_time(one).cmp(&place_in_time(other)).then_with(|| one.group.cmp(&other.group))
+        });
+        let mut sum = 0;
+        let fitting = messages.iter().rev().take(max).take_while(|entry| {
+            sum += entry.encoded_len();
+            sum <= FOUND_BYTES_MAX
+        });
+        let surplus = messages.len() - fitting.count();
+        messages.drain(..surplus);
+        let queue = queue_of(self.view.state, &job.name)?;
+        let notes = if messages.is_empty() { self.view.why_not_found(queue) } else { Vec::new() };
+        let (records, find_by) = (self.view.records_info(queue), queue.options.find_by.clone());
+        Ok(wire::Found { messages, more: more || surplus > 0, records, find_by, notes })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_is_a_ulid_or_a_uuid() {
+        let id = MessageId([0xab; 16]);
+        for text in [
+            id.to_string().as_str(),
+            "abababab-abab-abab-abab-abababababab",
+            "ABABABABABABABABABABABABABABABAB",
+        ] {
+            assert_eq!(id_in(text), Some(id), "{text}");
+        }
+        for text in [
+            "4711",
+            "+bababababababababababababababab",
+            "abababab-abab-abab-abab-ababababab-b",
+            "ééééééééééééééééää",
+        ] {
+            assert_eq!(id_in(text), None, "{text}");
+        }
+    }
+}

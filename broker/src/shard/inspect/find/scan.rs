@@ -1,0 +1,454 @@
+//! [`FindJob`]: scans the hashes of a queue in bounded steps, and verifies each candidate in its stored form.
+//!
+//! Messages move between two steps: from delay into the queue, on to a dead letter and a record,
+//! and back by a redrive. Each move gives a new position. So after its first pass the job scans
+//! what has come meanwhile, until one step has done that for all places. Its reply is made in that
+//! step, so it misses no message on its way. The job keeps only places, so its memory is small.
+
+use std::ops::Range;
+
+use qwerq_core::record::Record;
+use qwerq_core::stored::Fields;
+use qwerq_core::{
+    Candidates, DelayedKey, FindHashes, MessageId, Millis, Probe, Queue, QueueId, Seq, Space,
+};
+use qwerq_proto::{Opcode, name, wire};
+
+use crate::dead_letter::{GROUP, SOURCE_QUEUE};
+use crate::session::Requester;
+use crate::shard::Fault;
+use crate::shard::connections::reply::{self, NoReply};
+use crate::shard::find_field::FindField;
+use crate::shard::inspect::{Reader, Step, View};
+use crate::shard::jobs::budget::Meter;
+use crate::shard::lookup::queue_not_found;
+
+/// Delayed messages that count as one unit of work, as a chunk of the others does.
+const DELAYED_AT_ONCE: usize = 256;
+
+/// Passes after which the job replies although it was interrupted. Only a busy queue without hashes
+/// needs so many.
+const PASSES_MAX: u8 = 4;
+
+/// The work after which a later pass lets other commands run: chunks, messages, and [`UNIT_BYTES`]
+/// of them.
+const CATCH_UP_UNITS: usize = 1_000;
+const UNIT_BYTES: usize = 8 << 10;
+
+/// Messages with the same id and time that MESSAGE_STATUS keeps of each place.
+const TWINS_MAX: usize = 16;
+
+/// How much older than a message a chunk must be to have no newer one. The clocks of both differ a
+/// little.
+const SLACK_MS: Millis = 1_000;
+
+/// Where messages with a position are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Shelf {
+    Queue,
+    NamedDeadLetters,
+    OwnDeadLetters,
+    Records,
+}
+
+/// In the order in which a message passes them.
+const SHELVES: [Shelf; 4] =
+    [Shelf::Queue, Shelf::NamedDeadLetters, Shelf::OwnDeadLetters, Shelf::Records];
+
+/// Where a message is.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Place {
+    Delayed(DelayedKey),
+    Stored(Shelf, QueueId, Seq),
+}
+
+/// A message that matches.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Hit {
+    pub(super) place: Place,
+    pub(super) published_at: Millis,
+    /// What has matched, as `Tracked` says it.
+    pub(super) matched: &'static str,
+    /// The size of its stored form.
+    pub(super) bytes: usize,
+}
+
+/// The request that a job answers.
+#[derive(Debug)]
+enum Purpose {
+    /// `in_field`: the value as the field would have it.
+    Find { value: String, in_field: Option<String>, field: FindField, max: usize },
+    /// `group` is the one that the request means. Empty: the queue has none.
+    Status { request: wire::MessageStatus, group: String },
+}
+
+/// Where the scan goes on.
+#[derive(Debug, Clone)]
+enum Stage {
+    /// Behind this delayed message.
+    Delayed(Option<DelayedKey>),
+    /// At the end of the shelf with this index.
+    Before(usize),
+    /// At the end of these positions of that shelf.
+    Within(usize, Range<Seq>),
+}
+
+/// A FIND or a MESSAGE_STATUS.
+#[derive(Debug)]
+pub(in crate::shard) struct FindJob {
+    pub(super) requester: Requester,
+    pub(super) queue: QueueId,
+    pub(super) name: String,
+    purpose: Purpose,
+    id: Option<MessageId>,
+    probe: Probe,
+    stage: Stage,
+    /// For each shelf, the position at which the next pass begins.
+    covered: [Seq; SHELVES.len()],
+    /// The passes that have ended.
+    passes: u8,
+    /// Other commands have run since this pass began.
+    is_interrupted: bool,
+    /// The work of this step.
+    units: usize,
+    pub(super) hits: Vec<Hit>,
+    /// Hits in the place that is being scanned.
+    hits_here: usize,
+    /// A place had more hits than were kept.
+    pub(super) has_more: bool,
+}
+
+impl FindJob {
+    pub(super) fn for_value(
+        requester: Requester,
+        queue: &Queue,
+        field: FindField,
+        id: Option<MessageId>,
+        value: &str,
+        max: usize,
+    ) -> FindJob {
+        let in_field = field.value_named(value);
+        let probe =
+            Probe::for_values(id, field.source(), [value, in_field.as_deref().unwrap_or(value)]);
+        FindJob::new(
+            requester,
+            queue,
+            Purpose::Find { value: value.to_owned(), in_field, field, max },
+            id,
+            probe,
+        )
+    }
+
+    pub(super) fn for_status(
+        requester: Requester,
+        queue: &Queue,
+        id: MessageId,
+        request: wire::MessageStatus,
+        group: String,
+    ) -> FindJob {
+        FindJob::new(
+            requester,
+            queue,
+            Purpose::Status { request, group },
+            Some(id),
+            Probe::for_id(id),
+        )
+    }
+
+    fn new(
+        requester: Requester,
+        queue: &Queue,
+        purpose: Purpose,
+        id: Option<MessageId>,
+        probe: Probe,
+    ) -> FindJob {
+        FindJob {
+            requester,
+            queue: queue.id,
+            name: queue.name.to_string(),
+            purpose,
+            id,
+            probe,
+            stage: Stage::Delayed(None),
+            covered: [0; SHELVES.len()],
+            passes: 0,
+            is_interrupted: false,
+            units: 0,
+            hits: Vec::new(),
+            hits_here: 0,
+            has_more: false,
+        }
+    }
+
+    /// What matches in a candidate, if anything does.
+    fn verify(&self, place: Place, hashes: FindHashes, stored: &[u8]) -> Option<&'static str> {
+        let fields = Fields::of(stored);
+        let shelf = if let Place::Stored(shelf, ..) = place { shelf } else { Shelf::Queue };
+        if shelf == Shelf::NamedDeadLetters
+            && fields.header(SOURCE_QUEUE) != Some(self.name.as_str())
+        {
+            return None;
+        }
+        let has_id = self.id.is_some_and(|id| fields.id() == Some(id.0));
+        match &self.purpose {
+            Purpose::Find { .. } if has_id => Some("id"),
+            Purpose::Find { value, in_field, field, .. } => match field.value_in(fields, hashes) {
+                Some(found) => (in_field.as_deref() == Some(&*found)).then_some("field"),
+                None => (fields.ordering_key() == value.as_str()).then_some("ordering-key"),
+            },
+            Purpose::Status { .. } if !has_id => None,
+            Purpose::Status { group, .. } => {
+                let ended_by = match shelf {
+                    Shelf::Queue => None,
+                    Shelf::NamedDeadLetters | Shelf::OwnDeadLetters => fields.header(GROUP),
+                    Shelf::Records => {
+                        Some(Record::decode(stored).ok()?.group).filter(|group| !group.is_empty())
+                    }
+                };
+                (group.is_empty() || ended_by.is_none_or(|ended_by| ended_by == group))
+                    .then_some("id")
+            }
+        }
+    }
+
+    /// Keeps a hit. MESSAGE_STATUS keeps only those of the newest message.
+    fn keep(&mut self, hit: Hit) {
+        if let (Purpose::Status { .. }, Some(newest)) =
+            (&self.purpose, self.hits.first().map(|newest| newest.published_at))
+        {
+            if hit.published_at < newest {
+                return;
+            }
+            if hit.published_at > newest {
+                self.hits.clear();
+                self.hits_here = 0;
+            }
+        }
+        self.hits.push(hit);
+        self.hits_here += 1;
+    }
+
+    /// Whether the place that is being scanned has given more hits than a reply can have.
+    fn has_enough(&self) -> bool {
+        self.hits_here > if let Purpose::Find { max, .. } = self.purpose { max } else { TWINS_MAX }
+    }
+
+    /// Ends the scan of a place. The shelf with this index is next.
+    fn go_to(&mut self, shelf: usize) {
+        self.has_more |= self.has_enough();
+        (self.stage, self.hits_here) = (Stage::Before(shelf), 0);
+    }
+
+    fn count(&mut self, meter: &mut Meter, bytes: usize) {
+        meter.count(bytes);
+        self.units += 1 + bytes / UNIT_BYTES;
+    }
+
+    /// A later pass is short, and must not be interrupted only because the turn has little time
+    /// left.
+    fn should_yield(&self, meter: &Meter) -> bool {
+        if self.passes == 0 { meter.should_yield() } else { self.units >= CATCH_UP_UNITS }
+    }
+}
+
+impl Reader<'_> {
+    /// One step of the job. It replies when the scan has ended.
+    pub(in crate::shard) fn find_step(
+        &mut self,
+        mut job: Box<FindJob>,
+        meter: &mut Meter,
+    ) -> Result<Step<FindJob>, Fault> {
+        if self.view.state.queue(job.queue).is_none() {
+            return Ok(Step::Done(reply::error(job.requester, &queue_not_found(&job.name))));
+        }
+        job.units = 0;
+        loop {
+            match job.stage.clone() {
+                Stage::Delayed(after) => self.scan_delayed(&mut job, after, meter)?,
+                Stage::Before(shelf) if shelf < SHELVES.len() => {
+                    let end = self.view.shelf(&job, SHELVES[shelf]).map_or(0, Queue::next_seq);
+                    let start = std::mem::replace(&mut job.covered[shelf], end);
+                    job.stage = Stage::Within(shelf, start..end);
+                    continue;
+                }
+                Stage::Before(_) => {
+                    job.passes += 1;
+                    if !std::mem::take(&mut job.is_interrupted) || job.passes == PASSES_MAX {
+                        return self.conclude(&job, meter);
+                    }
+                    job.units = 0;
+                    job.go_to(0);
+                    continue;
+                }
+                Stage::Within(shelf, seqs) => self.scan_chunk(&mut job, shelf, seqs, meter)?,
+            }
+            if job.should_yield(meter) {
+                job.is_interrupted = true;
+                return Ok(Step::Continue(job));
+            }
+        }
+    }
+
+    fn conclude(&mut self, job: &FindJob, meter: &mut Meter) -> Result<Step<FindJob>, Fault> {
+        let to = job.requester;
+        let answered = match &job.purpose {
+            Purpose::Find { max, .. } => self
+                .reply_to_find(job, *max, meter)
+                .map(|found| self.view.reply_if_fits(to, Opcode::Found, &found)),
+            Purpose::Status { request, .. } => self
+                .status_of(job, request, meter)
+                .map(|status| self.view.reply_if_fits(to, Opcode::MessageStatusResponse, &status)),
+        };
+        match answered {
+            Ok(reply) => Ok(Step::Done(reply)),
+            Err(NoReply::Deferred) => Ok(Step::Abandoned),
+            Err(NoReply::Refused(error)) => Ok(Step::Done(reply::error(to, &error))),
+            Err(NoReply::Fault(fault)) => Err(fault),
+        }
+    }
+
+    /// Scans some delayed messages, up to the first candidate.
+    fn scan_delayed(
+        &mut self,
+        job: &mut FindJob,
+        after: Option<DelayedKey>,
+        meter: &mut Meter,
+    ) -> Result<(), Fault> {
+        let (mut last, mut candidate) = (None, None);
+        for (key, message) in self
+            .view
+            .state
+            .queue(job.queue)
+            .expect("the step has found it")
+            .delayed()
+            .behind(after)
+            .take(DELAYED_AT_ONCE)
+        {
+            last = Some(key);
+            if job.probe.may_match(message.properties) {
+                candidate = Some((key, message.properties.find));
+                break;
+            }
+        }
+        job.count(meter, 0);
+        if let Some((key, hashes)) = candidate {
+            self.examine(job, Place::Delayed(key), hashes, meter)?;
+        }
+        if last.is_none() || job.has_enough() {
+            job.go_to(0);
+        } else {
+            job.stage = Stage::Delayed(last);
+        }
+        Ok(())
+    }
+
+    /// Scans the newest chunk among `seqs`, as far as the step lasts.
+    fn scan_chunk(
+        &mut self,
+        job: &mut FindJob,
+        at: usize,
+        seqs: Range<Seq>,
+        meter: &mut Meter,
+    ) -> Result<(), Fault> {
+        let shelf = SHELVES[at];
+        let probe = if shelf == Shelf::Records { job.probe.without_keys() } else { job.probe };
+        // Whatever is newer than a hit of MESSAGE_STATUS has come to its shelf after that hit was
+        // published.
+        let newest = job.hits.first().filter(|_| matches!(job.purpose, Purpose::Status { .. }));
+        let since = newest
+            .map_or(0, |hit| self.view.clock.since(hit.published_at).saturating_sub(SLACK_MS));
+        let found = self.view.shelf(job, shelf).and_then(|queue| {
+            Some((queue.id, queue.messages().candidates(seqs.clone(), since, &probe)?))
+        });
+        let Some((id, Candidates { from, seqs: candidates })) = found else {
+            job.go_to(at + 1);
+            return Ok(());
+        };
+        job.count(meter, 0);
+        for seq in candidates.into_iter().rev() {
+            let facts = self.view.state.queue(id).and_then(|queue| queue.messages().get(seq));
+            self.examine(
+                job,
+                Place::Stored(shelf, id, seq),
+                facts.map_or(FindHashes::NONE, |facts| facts.properties.find),
+                meter,
+            )?;
+            if job.has_enough() {
+                job.go_to(at + 1);
+                return Ok(());
+            }
+            if job.should_yield(meter) {
+                job.stage = Stage::Within(at, seqs.start..seq);
+                return Ok(());
+            }
+        }
+        job.stage = Stage::Within(at, seqs.start..from);
+        Ok(())
+    }
+
+    /// Reads a candidate, and keeps it if it matches. A damaged one matches nothing.
+    fn examine(
+        &mut self,
+        job: &mut FindJob,
+        place: Place,
+        hashes: FindHashes,
+        meter: &mut Meter,
+    ) -> Result<(), Fault> {
+        let read = |stored: &[u8]| {
+            let hit = |matched| Hit {
+                place,
+                published_at: Fields::of(stored).published_at(),
+                matched,
+                bytes: stored.len(),
+            };
+            (stored.len(), job.verify(place, hashes, stored).map(hit))
+        };
+        let (bytes, hit) = self.read_at(job.queue, place, read)?.unwrap_or_default();
+        job.count(meter, bytes);
+        if let Some(hit) = hit {
+            job.keep(hit);
+        }
+        Ok(())
+    }
+
+    /// Passes the message at a place of `queue` to `read`. `None`: it is gone, or damaged.
+    pub(super) fn read_at<T>(
+        &mut self,
+        queue: QueueId,
+        place: Place,
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>, Fault> {
+        match place {
+            Place::Delayed(key)
+                if self
+                    .view
+                    .state
+                    .queue(queue)
+                    .is_some_and(|queue| queue.delayed().get(key).is_some()) =>
+            {
+                self.read_message((queue, Space::Delayed), key.number, read)
+            }
+            Place::Stored(_, id, seq)
+                if self.view.state.queue(id).is_some_and(|queue| queue.messages().has(seq)) =>
+            {
+                self.read_message((id, Space::Live), seq, read)
+            }
+            _ => Ok(None),
+        }
+    }
+}
+
+impl<'a> View<'a> {
+    /// The queue that is a shelf now, if there is one.
+    fn shelf(&self, job: &FindJob, shelf: Shelf) -> Option<&'a Queue> {
+        let (state, queue) = (self.state, self.state.queue(job.queue)?);
+        match shelf {
+            Shelf::Queue => Some(queue),
+            Shelf::NamedDeadLetters => state.named_dead_letter_queue(queue),
+            Shelf::OwnDeadLetters => {
+                state.queue_named(&format!("{}{}", job.name, name::DLQ_SUFFIX))
+            }
+            Shelf::Records => state.records(queue),
+        }
+    }
+}

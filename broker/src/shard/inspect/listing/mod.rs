@@ -1,0 +1,206 @@
+//! PEEK_DELAYED and DUMP: stored messages with their times, page by page. Reading leases nothing.
+//!
+//! This file makes a page, and lists delayed messages. `dump.rs` chooses the messages of a dump.
+
+pub(in crate::shard) mod dump;
+
+use std::fmt;
+
+use bytes::Bytes;
+use prost::Message;
+use qwerq_core::stored::split_attachment;
+use qwerq_core::{DelayedKey, DelayedMessage, Millis, QueueId, Seq, Space, Tie};
+use qwerq_proto::{ErrorCode, excerpt, wire};
+
+use super::{Reader, View};
+use crate::limits::LISTED_MAX;
+use crate::shard::connections::reply::Handled;
+use crate::shard::lookup::queue_of;
+use crate::shard::publish::ties::wire_parts;
+
+/// Payload and header bytes of a page, unless it has one message only.
+const PAGE_BYTES: u64 = 2 << 20;
+
+/// Where a message stands in a list. Clients get it as text, and send it back for the next page.
+#[derive(Debug, Clone, Copy)]
+enum Cursor {
+    Live(Seq),
+    Delayed(DelayedKey),
+}
+
+impl Cursor {
+    /// `None`: the text is empty.
+    fn parse(text: &str) -> Result<Option<Cursor>, wire::Error> {
+        let cursor = match text.split_once('-') {
+            None if text.is_empty() => return Ok(None),
+            None => text.parse().ok().map(Cursor::Live),
+            Some((due, number)) => due
+                .parse()
+                .ok()
+                .zip(number.parse().ok())
+                .map(|(due, number)| Cursor::Delayed(DelayedKey { due, number })),
+        };
+        cursor.map(Some).ok_or_else(|| no_cursor(text))
+    }
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Cursor::Live(seq) => write!(f, "{seq}"),
+            Cursor::Delayed(DelayedKey { due, number }) => write!(f, "{due}-{number}"),
+        }
+    }
+}
+
+fn no_cursor(text: &str) -> wire::Error {
+    ErrorCode::InvalidArgument.with(format!(
+        "`after` is {:?}; give the `next` of the page before, or nothing for the first page",
+        &*excerpt(text)
+    ))
+}
+
+/// A message that a page shows.
+struct Listed {
+    /// Where its payload is.
+    stored: (Space, u64),
+    size: u32,
+    expires_at: Millis,
+}
+
+impl Listed {
+    fn delayed(key: DelayedKey, message: DelayedMessage) -> Listed {
+        Listed {
+            stored: (Space::Delayed, key.number),
+            size: message.size,
+            expires_at: message.properties.expires_at,
+        }
+    }
+}
+
+/// The messages of a page, before they are read.
+struct Page {
+    queue: QueueId,
+    messages: Vec<(Cursor, Listed)>,
+    next: Option<Cursor>,
+    /// See [`wire::StoredPage::later`].
+    later: u64,
+}
+
+impl Page {
+    /// The first `max` places of a list, as far as their messages fit. A place without a message
+    /// counts too, so the work is bounded.
+    fn of(
+        queue: QueueId,
+        places: impl Iterator<Item = (Cursor, Option<Listed>)>,
+        max: usize,
+    ) -> Page {
+        let (mut messages, mut bytes, mut last) = (Vec::new(), 0, None);
+        for (count, (cursor, listed)) in places.enumerate() {
+            bytes += listed.as_ref().map_or(0, |listed| u64::from(listed.size));
+            if count == max || (bytes > PAGE_BYTES && !messages.is_empty()) {
+                return Page { queue, messages, next: last, later: 0 };
+            }
+            messages.extend(listed.map(|listed| (cursor, listed)));
+            last = Some(cursor);
+        }
+        Page { queue, messages, next: None, later: 0 }
+    }
+}
+
+impl Reader<'_> {
+    pub(in crate::shard) fn peek_delayed(
+        &mut self,
+        peek: &wire::PeekDelayed,
+    ) -> Handled<wire::StoredPage> {
+        let page = self.view.delayed_page(peek)?;
+        self.read_page(page)
+    }
+
+    /// Reads the messages of a page. A damaged message is left out; it becomes a dead letter.
+    pub(in crate::shard) fn read_page(&mut self, page: Page) -> Handled<wire::StoredPage> {
+        let mut messages = Vec::with_capacity(page.messages.len());
+        for (cursor, Listed { stored: (space, number), expires_at, .. }) in page.messages {
+            let decode = |stored: &[u8]| {
+                let (attachment, rest) = split_attachment(stored);
+                (
+                    wire::Delivered::decode(rest).expect("what is stored was encoded by us"),
+                    Bytes::copy_from_slice(attachment),
+                )
+            };
+            let Some((message, attachment)) =
+                self.payloads.with_in((page.queue, space), number, decode)?
+            else {
+                continue;
+            };
+            let (seq, due_at_ms) = match cursor {
+                Cursor::Live(seq) => (seq, None),
+                Cursor::Delayed(key) => (0, Some(self.view.clock.wall_at(key.due))),
+            };
+            let expires_at_ms = (expires_at != 0).then(|| self.view.clock.wall_at(expires_at));
+            let place = match (space, cursor) {
+                (Space::Delayed, Cursor::Delayed(key)) => key,
+                _ => DelayedKey::of_position(number),
+            };
+            let (message, tie) = (
+                Some(wire::Delivered { seq, ..message }),
+                self.view.listed_tie(page.queue, place).unwrap_or_default(),
+            );
+            messages.push(wire::StoredMessage {
+                message,
+                due_at_ms,
+                expires_at_ms,
+                attachment,
+                ..tie
+            });
+        }
+        let next = page.next.map(|cursor| cursor.to_string()).unwrap_or_default();
+        Ok(wire::StoredPage { messages, next, later: page.later })
+    }
+}
+
+impl View<'_> {
+    fn delayed_page(&self, peek: &wire::PeekDelayed) -> Result<Page, wire::Error> {
+        let queue = queue_of(self.state, &peek.queue)?;
+        let after = match Cursor::parse(&peek.after)? {
+            None => None,
+            Some(Cursor::Delayed(key)) => Some(key),
+            Some(Cursor::Live(_)) => return Err(no_cursor(&peek.after)),
+        };
+        let (delayed, max) = (queue.delayed(), (peek.max as usize).clamp(1, LISTED_MAX));
+        let place = |(key, message)| (Cursor::Delayed(key), Some(Listed::delayed(key, message)));
+        if peek.delay_key.is_empty() {
+            return Ok(Page::of(queue.id, delayed.behind(after).map(place), max));
+        }
+        let holder = delayed
+            .holder(&peek.delay_key, self.clock.now())
+            .and_then(|key| Some((key, delayed.get(key)?)));
+        Ok(Page::of(queue.id, holder.into_iter().map(place), max))
+    }
+
+    /// The fields of a listed message that say what it is tied to.
+    fn listed_tie(&self, queue: QueueId, place: DelayedKey) -> Option<wire::StoredMessage> {
+        let holder = self.state.queue(queue)?;
+        let Tie { latest, set, part } = holder.ties().get(place)?;
+        // A load of a `.dlq` is a redrive. The consumers of a named dead letter queue do not do the
+        // work of a part.
+        let part = part.filter(|part| !part.is_dead_letter || holder.is_dlq());
+        let parts = set.as_ref().map(wire_parts);
+        let part = part.and_then(|part| {
+            let (set, waits_in) = (self.state.set_of(&part)?, self.state.queue(part.queue)?);
+            Some(wire::Part {
+                queue: if waits_in.id == queue { String::new() } else { waits_in.name.to_string() },
+                delay_key: waits_in.delayed().delay_key(part.waiting).to_owned(),
+                index: part.index,
+                id: Bytes::copy_from_slice(&set.id.0),
+            })
+        });
+        let latest_due_at_ms = (latest != 0).then(|| self.clock.wall_at(latest));
+        Some(wire::StoredMessage {
+            latest_due_at_ms,
+            parts,
+            part,
+            ..wire::StoredMessage::default()
+        })
+    }
+}

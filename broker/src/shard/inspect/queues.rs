@@ -1,0 +1,203 @@
+//! Describes and lists queues, and explains why a queue rejects a message.
+
+use std::sync::Arc;
+
+use prost::Message;
+use qwerq_core::dispatch::GroupKey;
+use qwerq_core::options::{Mode, UnknownWord};
+use qwerq_core::{Millis, Obstacle, Queue, Rejection};
+use qwerq_proto::{ErrorCode, wire};
+
+use super::{View, contracts};
+use crate::limits::{GROUPS_LISTED_MAX, LISTED_BYTES_MAX, LISTED_WHOLE_BYTES_MAX};
+use crate::policies::QueueView;
+use crate::queue_options::options_on_wire;
+use crate::session::Requester;
+use crate::session::local::QueueNames;
+use crate::shard::connections::reply::{self, Handled};
+use crate::shard::lookup::queue_of;
+use crate::token::Right;
+
+/// Names that one turn lists.
+const NAMES_AT_ONCE: usize = 4_096;
+
+/// Tag and length of a queue in a list.
+const QUEUE_TAGS_BYTES: usize = 8;
+
+impl View<'_> {
+    pub(in crate::shard) fn queue_info(&self, name: &str) -> Handled<wire::QueueInfo> {
+        Ok(self.info(queue_of(self.state, name)?))
+    }
+
+    /// The requested queues that the caller may see. A long list comes in pages, because the shard
+    /// does nothing else while it builds one.
+    pub(in crate::shard) fn queue_list(
+        &self,
+        requester: Requester,
+        list: &wire::QueueList,
+    ) -> Handled<wire::QueueListResponse> {
+        let who = self.who(requester)?;
+        let mode = Some(&list.mode).filter(|mode| !mode.is_empty());
+        let mode: Option<Mode> = mode
+            .map(|mode| mode.parse())
+            .transpose()
+            .map_err(|error: UnknownWord| ErrorCode::InvalidArgument.with(error.to_string()))?;
+        let limit = match list.limit {
+            0 => usize::MAX,
+            limit => usize::try_from(limit).expect("32 bits fit"),
+        };
+        let mut found = self
+            .state
+            .queues_after(&list.after)
+            .filter(|queue| {
+                queue.name.contains(&list.search)
+                    && mode.is_none_or(|mode| queue.options.mode == mode)
+            })
+            .filter(|queue| who.may(Right::Look, &queue.name));
+        let (mut queues, mut controls, mut labels, mut bytes) =
+            (Vec::new(), Vec::new(), Vec::new(), 0);
+        let config = &self.parts.config;
+        let defaults =
+            list.with_setup.then(|| options_on_wire(&config.queue_defaults, config.schema_mode));
+        let bytes_max = if list.limit == 0 && list.after.is_empty() {
+            LISTED_WHOLE_BYTES_MAX
+        } else {
+            LISTED_BYTES_MAX
+        };
+        // The answer ends before it outgrows a frame. The first queue fits whatever it has.
+        while queues.len() < limit
+            && let Some(queue) = found.next()
+        {
+            let info = self.info(queue);
+            let set = Some(self.controls_of(queue))
+                .filter(|set| set.pause.is_some() || !set.groups.is_empty());
+            bytes += info.encoded_len()
+                + QUEUE_TAGS_BYTES
+                + set.as_ref().map_or(0, |set| set.encoded_len() + QUEUE_TAGS_BYTES);
+            let own_labels = list.with_setup.then(|| labels_on_wire(queue)).flatten();
+            bytes +=
+                own_labels.as_ref().map_or(0, |labels| labels.encoded_len() + QUEUE_TAGS_BYTES);
+            if bytes > bytes_max && !queues.is_empty() {
+                let next = queues
+                    .last()
+                    .map_or_else(String::new, |queue: &wire::QueueInfo| queue.name.clone());
+                return Ok(wire::QueueListResponse { queues, next, controls, labels, defaults });
+            }
+            queues.push(info);
+            controls.extend(set);
+            labels.extend(own_labels);
+        }
+        let is_more = found.next().is_some();
+        let next =
+            queues.last().filter(|_| is_more).map_or_else(String::new, |queue| queue.name.clone());
+        Ok(wire::QueueListResponse { queues, next, controls, labels, defaults })
+    }
+
+    fn info(&self, queue: &Queue) -> wire::QueueInfo {
+        let figures = self.figures(queue, true);
+        let groups =
+            figures.groups.into_iter().take(GROUPS_LISTED_MAX).map(|group| wire::GroupInfo {
+                name: group.name,
+                ack_floor: group.ack_floor,
+                lag: group.lag,
+                in_flight: group.in_flight,
+                backing_off: group.backing_off,
+                consumers: u32::try_from(group.consumers).unwrap_or(u32::MAX),
+                blocked_keys: group.blocked_keys,
+            });
+        wire::QueueInfo {
+            name: queue.name.to_string(),
+            options: Some(options_on_wire(&queue.options, self.parts.config.schema_mode)),
+            depth: figures.depth,
+            bytes: figures.bytes,
+            ready: figures.ready,
+            delayed: figures.delayed,
+            backing_off: figures.backing_off,
+            in_flight: figures.in_flight,
+            next_seq: queue.next_seq(),
+            first_seq: queue.first_seq(),
+            groups: groups.collect(),
+            contract: queue
+                .schemas()
+                .active()
+                .map(|record| contracts::version_on_wire(queue, record)),
+            created_at_ms: self.clock.wall_at(queue.created_at),
+            oldest_wait_ms: self.oldest_wait_ms(queue, self.clock.now()),
+            unmatched: figures.activity.unmatched_kept + figures.activity.unmatched_dropped.count,
+            unmatched_dropped: figures.activity.unmatched_dropped.count,
+            records: self.records_info(queue),
+        }
+    }
+
+    /// The view of a queue. Only a node that `leads` hears of changes, so only that one keeps it
+    /// for later requests.
+    pub(in crate::shard) fn view_of(&self, name: &str, leads: bool) -> Option<Arc<QueueView>> {
+        let queue = self.state.queue_named(name)?;
+        let view = Arc::new(QueueView {
+            name: Arc::clone(&queue.name),
+            created_at_ms: self.clock.wall_at(queue.created_at),
+            options: options_on_wire(&queue.options, self.parts.config.schema_mode),
+            labels: queue.options.labels.clone(),
+        });
+        if leads {
+            self.parts.policies.views.add(Arc::clone(&view));
+        }
+        Some(view)
+    }
+
+    /// The next names, whoever may see them. Empty: there are no more.
+    pub(in crate::shard) fn names(&self, wanted: &QueueNames) -> Vec<Arc<str>> {
+        let (state, QueueNames { prefix, after, .. }) = (self.state, wanted);
+        let has_prefix = |queue: &&Queue| queue.name.starts_with(prefix);
+        let queues: Box<dyn Iterator<Item = &Queue>> = match &wanted.dead_letter_queue {
+            Some(target) => Box::new(state.dead_letter_sources(target).filter(has_prefix)),
+            None => Box::new(
+                state
+                    .queue_named(prefix)
+                    .into_iter()
+                    .chain(state.queues_after(after.max(prefix)).take_while(has_prefix)),
+            ),
+        };
+        queues
+            .filter(|queue| *queue.name > **after)
+            .take(NAMES_AT_ONCE)
+            .map(|queue| Arc::clone(&queue.name))
+            .collect()
+    }
+
+    /// The error for a rejection. If a group keeps the queue full, the error says how long that
+    /// group has had no consumer.
+    pub(in crate::shard) fn refused(
+        &self,
+        queue: &Queue,
+        now: Millis,
+        rejection: &Rejection,
+    ) -> wire::Error {
+        let error = reply::refusal(rejection);
+        let Rejection::QueueFull { obstacle: Obstacle::Group(holder), .. } = rejection else {
+            return error;
+        };
+        let group = queue.group(holder).map(|group| GroupKey { queue: queue.id, group: group.id });
+        let Some(idle_ms) = group.and_then(|key| self.dispatch.idle_ms(key, now)) else {
+            return error;
+        };
+        let message =
+            format!("{}, and has had no consumer for {}", error.message, seconds(idle_ms));
+        wire::Error { message, ..error }.detail("idle_ms", idle_ms)
+    }
+}
+
+fn seconds(ms: u64) -> String {
+    format!("{}.{} s", ms / 1_000, ms % 1_000 / 100)
+}
+
+/// `None`: the queue has no label.
+pub(in crate::shard) fn labels_on_wire(queue: &Queue) -> Option<wire::QueueLabels> {
+    let labels: Vec<_> = queue
+        .options
+        .labels
+        .iter()
+        .map(|(name, value)| wire::Header { name: name.clone(), value: value.clone() })
+        .collect();
+    (!labels.is_empty()).then(|| wire::QueueLabels { queue: queue.name.to_string(), labels })
+}

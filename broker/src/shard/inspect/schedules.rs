@@ -1,0 +1,180 @@
+//! Describes and lists schedules: their next times, their last run, what they have missed, and why
+//! they wait.
+//!
+//! It changes nothing. Read on in `manage.rs`.
+
+use jiff::tz::TimeZone;
+use qwerq_core::schedule::{Blocker, Key, Schedule, Times, Timing};
+use qwerq_core::{Millis, Queue};
+use qwerq_proto::{ErrorCode, excerpt, wire};
+
+use super::View;
+use crate::calendar::expression::warning_of;
+use crate::calendar::{Calendar, zone};
+use crate::session::Requester;
+use crate::shard::connections::reply::Handled;
+use crate::shard::lookup::queue_of;
+use crate::shard::publish::scheduled::item_of;
+use crate::token::Right;
+
+/// The next times that the description of one schedule has.
+const NEXT_TIMES: usize = 5;
+
+/// Schedules in one page of a list. The shard does nothing else while it makes one.
+const LISTED_MAX: usize = 200;
+
+impl<'a> View<'a> {
+    pub(in crate::shard) fn schedule_info(
+        &self,
+        request: &wire::ScheduleName,
+    ) -> Handled<wire::ScheduleInfo> {
+        let (key, schedule) = self.schedule_of(&request.queue, &request.name)?;
+        Ok(wire::ScheduleInfo {
+            message: Some(item_of(&schedule.definition.message)),
+            ..self.described(&key, schedule, NEXT_TIMES)
+        })
+    }
+
+    /// A page ends at `QUEUE/NAME`. No name has a slash.
+    pub(in crate::shard) fn schedule_list(
+        &self,
+        requester: Requester,
+        list: &wire::ScheduleList,
+    ) -> Handled<wire::ScheduleListResponse> {
+        let (state, who) = (self.state, self.who(requester)?);
+        let (last_queue, last_name) = list.after.split_once('/').unwrap_or_default();
+        let queues: Box<dyn Iterator<Item = &Queue>> = match list.queue.as_str() {
+            "" => Box::new(
+                state.queue_named(last_queue).into_iter().chain(state.queues_after(last_queue)),
+            ),
+            name => Box::new(std::iter::once(queue_of(state, name)?)),
+        };
+        let mut found =
+            queues.filter(|queue| who.may(Right::Look, &queue.name)).flat_map(|queue| {
+                state
+                    .schedules()
+                    .of(queue.id, if *queue.name == *last_queue { last_name } else { "" })
+            });
+        let schedules: Vec<_> = found
+            .by_ref()
+            .take(LISTED_MAX)
+            .map(|(key, schedule)| self.described(key, schedule, 1))
+            .collect();
+        let last = schedules.last().filter(|_| found.next().is_some());
+        let next = last.map(|last| format!("{}/{}", last.queue, last.name)).unwrap_or_default();
+        Ok(wire::ScheduleListResponse { schedules, next })
+    }
+
+    /// A schedule as it is now, without its message.
+    pub(in crate::shard) fn describe_schedule(
+        &self,
+        key: &Key,
+        schedule: &Schedule,
+    ) -> wire::ScheduleInfo {
+        self.described(key, schedule, NEXT_TIMES)
+    }
+
+    /// The same for a schedule that exists, by its key.
+    pub(in crate::shard) fn current_schedule(&self, key: &Key) -> wire::ScheduleInfo {
+        self.describe_schedule(
+            key,
+            self.state.schedules().get(key).expect("the caller has found or created it"),
+        )
+    }
+
+    fn described(&self, key: &Key, schedule: &Schedule, next_times: usize) -> wire::ScheduleInfo {
+        let Schedule { definition, progress, .. } = schedule;
+        let queue = &*self.state.queue(key.0).expect("a schedule has its queue").name;
+        let (wall, zone) =
+            (self.clock.wall(), zone::find(&definition.zone).unwrap_or(TimeZone::UTC));
+        let time = |at_ms: Millis| wire::ScheduleTime { at_ms, local: zone::local(&zone, at_ms) };
+        let calendar = Calendar::of(definition, schedule.start);
+        let times = calendar.as_ref().ok().filter(|_| !schedule.is_paused);
+        let next = |after: &Millis| times?.next(*after, 0);
+        let update = || format!("`qwer-q schedule update {} -q {queue}`", key.1);
+        let (jitter, due_through) = (definition.jitter, definition.jitter.due_through(wall));
+        let waiting = times.map_or(0, |times| times.count(progress.through, due_through));
+        let (cause, cause_text) = match (
+            &calendar,
+            self.agenda.waiting(key).filter(|_| waiting > 0),
+        ) {
+            (Err(why), _) => {
+                ("unknown-times", format!("{why}; give the schedule other times with {}", update()))
+            }
+            _ if schedule.is_clock_set_back(wall) => {
+                let last = time(progress.through).local;
+                (
+                    "clock-set-back",
+                    format!(
+                        "the clock was set back, so the schedule waits until {last} has passed; \
+                         {} begins anew, and `qwer-q schedule update --all` does so for all \
+                         schedules",
+                        update()
+                    ),
+                )
+            }
+            (_, Some(Blocker::Unsettled(seq))) => (
+                "unsettled",
+                format!(
+                    "no group has settled the previous message; see `qwer-q explain {queue} --seq \
+                     {seq}`"
+                ),
+            ),
+            (_, Some(Blocker::Refused(why))) => {
+                ("refused", format!("the queue refuses the message: {why}"))
+            }
+            (_, None) => ("", String::new()),
+        };
+        let (cron, every_ms) = match &definition.timing {
+            Timing::Cron(expression) => (expression.clone(), 0),
+            Timing::Every(interval) => (String::new(), *interval),
+        };
+        let [missed_down, missed_refused, missed_unsettled] = progress.missed;
+        wire::ScheduleInfo {
+            queue: queue.to_owned(),
+            name: key.1.to_string(),
+            warning: warning_of(&cron).unwrap_or_default(),
+            cron,
+            every_ms,
+            tz: definition.zone.clone(),
+            missed: definition.missed.word().to_owned(),
+            jitter_ms: jitter.max_ms,
+            message: None,
+            paused: schedule.is_paused,
+            next: std::iter::successors(next(&progress.through.max(due_through)), next)
+                .take(next_times)
+                .map(|at| time(jitter.due_at(at)))
+                .collect(),
+            last_run: progress.last_run.map(|run| wire::ScheduleRun {
+                scheduled_for: Some(time(run.time)),
+                published_at: Some(time(run.at)),
+                seq: run.seq,
+            }),
+            runs: progress.runs,
+            missed_down,
+            missed_refused,
+            missed_unsettled,
+            dropped: progress.dropped,
+            waiting,
+            cause: cause.to_owned(),
+            cause_text,
+        }
+    }
+
+    /// A schedule by its queue and name, or the error that its requester gets.
+    pub(in crate::shard) fn schedule_of(
+        &self,
+        queue: &str,
+        name: &str,
+    ) -> Result<(Key, &'a Schedule), wire::Error> {
+        let key = (queue_of(self.state, queue)?.id, name.into());
+        let schedule = self.state.schedules().get(&key).ok_or_else(|| {
+            let text = format!(
+                "queue `{queue}` has no schedule `{}`; see `qwer-q schedule list -q {queue}`",
+                excerpt(name)
+            );
+            ErrorCode::ScheduleNotFound.with(text).detail("queue", queue)
+        })?;
+        Ok((key, schedule))
+    }
+}

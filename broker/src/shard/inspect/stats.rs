@@ -1,0 +1,181 @@
+//! Computes queue and group statistics for the metrics page and the dashboard.
+
+use qwerq_core::dispatch::{GRACE_MS, GroupKey};
+use qwerq_core::options::{Mode, OnFull};
+use qwerq_core::{Group, Millis, Queue};
+
+use super::View;
+use crate::metrics::{GroupFigures, GroupsOf, QueueStats, Stats};
+use crate::shard::schedules::{overdue_schedule, schedules_ahead};
+use crate::troubles::LATELY_MS;
+
+/// Queues in one reply, so that other commands wait about a millisecond at most.
+const QUEUES_AT_ONCE: usize = 1_000;
+
+impl View<'_> {
+    /// Adds one page of queues to `stats`, starting after the name `after`.
+    pub(in crate::shard) fn add_queue_stats(
+        &self,
+        stats: &mut Stats,
+        groups_of: GroupsOf,
+        after: &str,
+    ) {
+        let count = self.state.queue_count();
+        stats.queues.reserve(count.min(QUEUES_AT_ONCE));
+        for queue in self.state.queues_after(after).take(QUEUES_AT_ONCE) {
+            let figures = self.figures(queue, groups_of.wants(count));
+            stats.consumers += figures.consumers;
+            stats.groups += figures.group_count;
+            stats.lag += figures.lag;
+            stats.queues.push(figures);
+        }
+        stats.is_partial = stats.queues.len() == QUEUES_AT_ONCE;
+    }
+
+    /// What a queue holds; with `groups`, each group too.
+    pub(in crate::shard) fn figures(&self, queue: &Queue, groups: bool) -> QueueStats {
+        let (is_stream, now) = (queue.options.mode == Mode::Stream, self.clock.now());
+        let (schedules, schedules_waiting) = self.agenda.count(queue.id);
+        let mut figures = QueueStats {
+            name: queue.name.clone(),
+            takes_dead_letters: !is_stream
+                && self.state.dead_letter_sources(&queue.name).next().is_some(),
+            is_stream,
+            depth: queue.stored_messages(),
+            bytes: queue.stored_bytes(),
+            record_bytes: self.state.records(queue).map_or(0, Queue::stored_bytes),
+            delayed: queue.delayed().count(),
+            over_limit: queue.is_dlq() && queue.is_over_limits(),
+            fill: fill(queue),
+            refuses: queue.options.on_full == OnFull::Reject,
+            schema_version: queue.schemas().active().map_or(0, |record| record.version),
+            contract_since_ms: queue
+                .schemas()
+                .active()
+                .map_or(self.clock.wall_at(queue.created_at), |record| record.registered_at),
+            activity: self.activities.get(queue.id),
+            schedules,
+            schedules_waiting,
+            stuck_sets: self.stuck_sets.count(queue),
+            group_count: queue.groups().len() as u64,
+            oldest_wait_ms: self.oldest_wait_ms(queue, now),
+            is_paused: queue.usual_rules().pause().holds(now),
+            ..QueueStats::default()
+        };
+        figures.records_evicted_lately = figures.activity.records_evicted.if_recent(now);
+        figures.unmatched_lately = figures.activity.unmatched_dropped.if_recent(now);
+        figures.unevaluated_lately = figures.activity.unevaluated.if_recent(now);
+        let mut largest_lag = 0;
+        for group in queue.groups().values() {
+            let of_group = self.group_figures(queue, group, now);
+            figures.lag += of_group.lag;
+            figures.has_filters |= of_group.filtered.is_some();
+            figures.in_flight += of_group.in_flight;
+            figures.backing_off += of_group.backing_off;
+            figures.blocked_keys += of_group.blocked_keys;
+            figures.consumers += of_group.consumers;
+            figures.settlements += of_group.settlements;
+            figures.settlement_ms += of_group.settlement_ms;
+            figures.handler_ms += of_group.handler_ms;
+            figures.symptoms.extend(
+                self.dispatch
+                    .symptoms(queue, group, now)
+                    .into_iter()
+                    .map(|symptom| (group.id, symptom)),
+            );
+            figures.behind_ms = figures.behind_ms.max(of_group.behind_ms());
+            figures.paused_groups += u64::from(of_group.is_paused);
+            figures.limited_groups += u64::from(of_group.is_at_limit);
+            let busy = of_group.in_flight
+                + of_group.backing_off
+                + self.dispatch.waiting_for_keys(queue, group);
+            // With several groups: what the one has that is furthest behind.
+            figures.ready = figures.ready.max(of_group.lag.saturating_sub(busy));
+            largest_lag = largest_lag.max(of_group.lag);
+            if groups {
+                figures.groups.push(GroupFigures { name: group.name.clone(), ..of_group });
+            }
+        }
+        figures.groups.sort_by(|a, b| a.name.cmp(&b.name));
+        if queue.groups().is_empty() {
+            // The first group will find all messages ready. A stream keeps messages by design, so
+            // they do not count as unclaimed.
+            figures.ready = queue.messages().count();
+            figures.unclaimed = if is_stream || figures.is_paused { 0 } else { figures.ready };
+        }
+        figures.backlog = if is_stream { largest_lag } else { figures.depth };
+        if figures.holds_dead_letters() {
+            let first = queue.messages().first_since(now.saturating_sub(LATELY_MS));
+            figures.arrived_lately =
+                first.map_or(0, |first| queue.next_seq() - first).min(figures.depth);
+        }
+        if figures.schema_version != 0 && figures.has_no_messages() {
+            let left = self.clients.last_responder(queue.id);
+            figures.awaits_responder =
+                left.is_some_and(|(_, at)| now < at.max(self.dispatch.began_at()) + GRACE_MS);
+        }
+        if schedules_waiting > 0 {
+            let due = overdue_schedule(self.state, self.agenda, queue.id);
+            figures.schedule_overdue_ms =
+                due.map_or(0, |(due, ..)| self.clock.wall_at(now).saturating_sub(due));
+        }
+        for (ahead_ms, key) in schedules_ahead(self.state, queue.id, self.clock.wall_at(now)) {
+            figures.schedule_ahead_ms = figures.schedule_ahead_ms.max(ahead_ms);
+            figures.schedules_waiting += u64::from(self.agenda.waiting(key).is_none());
+        }
+        figures
+    }
+
+    /// How long the oldest message has waited that some group has not got. `None`: none waits.
+    /// Without a group the messages of a queue wait for the first one, and those of a stream do not
+    /// wait.
+    pub(in crate::shard) fn oldest_wait_ms(&self, queue: &Queue, now: Millis) -> Option<u64> {
+        let since = match queue.groups().is_empty() && queue.options.mode != Mode::Stream {
+            true => queue.messages().get(queue.first_seq()).map(|facts| facts.at),
+            false => queue
+                .groups()
+                .values()
+                .filter_map(|group| self.dispatch.waiting_since(queue, group))
+                .min(),
+        };
+        since.map(|since| now.saturating_sub(since))
+    }
+
+    /// A group's figures, without its name.
+    fn group_figures(&self, queue: &Queue, group: &Group, now: Millis) -> GroupFigures {
+        let is_paused = queue.rules(group).pause().holds(now);
+        let stats = self.dispatch.group_stats(GroupKey { queue: queue.id, group: group.id });
+        let waiting_since = self.dispatch.waiting_since(queue, group);
+        GroupFigures {
+            name: String::new(),
+            ack_floor: group.ack_floor(),
+            lag: queue.lag(group),
+            in_flight: stats.in_flight,
+            backing_off: stats.backing_off,
+            blocked_keys: stats.blocked_keys,
+            consumers: stats.consumers.into(),
+            waiting_ms: waiting_since.map_or(0, |since| now.saturating_sub(since)),
+            is_paused,
+            is_at_limit: !is_paused && self.dispatch.is_at_limit(queue, group, now),
+            limits: queue.rules(group).limits(),
+            settlements: stats.settlements,
+            settlement_ms: stats.settlement_ms,
+            handler_ms: stats.handler_ms,
+            filtered: group.filter().map(|filter| filter.filtered),
+        }
+    }
+}
+
+/// How near a queue is to the nearer of its limits.
+fn fill(queue: &Queue) -> f64 {
+    let of = |value: u64, limit: u64| {
+        if limit == 0 { 0.0 } else { approximately(value) / approximately(limit) }
+    };
+    of(queue.stored_messages(), queue.options.max_messages)
+        .max(of(queue.stored_bytes(), queue.options.max_bytes))
+}
+
+#[expect(clippy::cast_precision_loss, reason = "a ratio for people needs no 64 bits")]
+fn approximately(value: u64) -> f64 {
+    value as f64
+}
