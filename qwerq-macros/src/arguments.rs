@@ -80,7 +80,7 @@ impl Arguments {
         for argument in parsed {
             let (key, known) = match &argument {
                 Argument::Text(text) if arguments.name.is_some() => {
-                    errors.on(text, "one name is enough");
+                    errors.on(text, "expected only one name");
                     continue;
                 }
                 Argument::Text(_) => {
@@ -103,25 +103,25 @@ impl Arguments {
                     .copied();
                 let what = match () {
                     () if keys.contains(&&*name) => {
-                        format!("`{name}` is text in quotes: `{name} = \"..\"`")
+                        format!("`{name}` must be a string: `{name} = \"..\"`")
                     }
                     () if paths.contains(&&*name) => {
-                        format!("`{name}` names a type: `{name} = Type`, without quotes")
+                        format!("`{name}` must be a type: `{name} = Type`, without quotes")
                     }
                     () if numbers.contains(&&*name) => {
-                        format!("`{name}` is a number: `{name} = 8`")
+                        format!("`{name}` must be a number: `{name} = 8`")
                     }
                     () if words.contains(&&*name) => {
-                        format!("`{name}` stands alone, without a value")
+                        format!("`{name}` does not take a value")
                     }
-                    () => format!("`{name}` is not known here; {}", suggestion::hint(&name, all)),
+                    () => format!("unknown option `{name}`; {}", suggestion::hint(&name, all)),
                 };
                 errors.on(key, what);
                 continue;
             }
             let again = arguments.keys().any(|other| *other == *key);
             if again {
-                errors.on(key, format!("`{name}` is said twice"));
+                errors.on(key, format!("duplicate option `{name}`"));
                 continue;
             }
             match argument {
@@ -163,7 +163,7 @@ impl Arguments {
         let (key, number) = self.numbers.iter().find(|(found, _)| found == key)?;
         let value = number.base10_parse().ok().filter(|value| *value > 0);
         if value.is_none() {
-            errors.on(number, format!("`{key}` is at least 1 and at most {}", u32::MAX));
+            errors.on(number, format!("`{key}` must be between 1 and {}", u32::MAX));
         }
         value
     }
@@ -205,12 +205,12 @@ mod tests {
         assert_eq!(
             errors.texts(),
             [
-                "`mesage` is not known here; did you mean `message`?",
-                "`subset` is said twice",
-                "`subset` stands alone, without a value",
-                "`reply` names a type: `reply = Type`, without quotes",
-                "`message` is text in quotes: `message = \"..\"`",
-                "one name is enough",
+                "unknown option `mesage`; did you mean `message`?",
+                "duplicate option `subset`",
+                "`subset` does not take a value",
+                "`reply` must be a type: `reply = Type`, without quotes",
+                "`message` must be a string: `message = \"..\"`",
+                "expected only one name",
             ]
         );
         assert!(

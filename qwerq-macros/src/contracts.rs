@@ -28,7 +28,7 @@ pub(crate) fn expand(arguments: TokenStream) -> TokenStream {
                 errors.on(
                     &key,
                     format!(
-                        "`{key}` is not known here: name queues in quotes, or `schema = \"..\"`"
+                        "unknown option `{key}`: expected quoted queue names or `schema = \"..\"`"
                     ),
                 );
             }
@@ -59,7 +59,7 @@ fn chosen<'l>(
         let text = pattern.value();
         if !all.iter().any(|contract| is_match(&text, &contract.queue)) {
             let hint = suggestion::hint(&text, all.iter().map(|contract| &*contract.queue));
-            errors.on(pattern, format!("no queue in {} is called `{text}`; {hint}", lock.shown()));
+            errors.on(pattern, format!("no queue in {} matches `{text}`; {hint}", lock.shown()));
         }
     }
     let is_chosen = |contract: &&LockedContract| {

@@ -86,7 +86,7 @@ impl<'l> Definition<'l, Message> {
             Some(of) => Ok(Definition { lock, contract, of, shown }),
             None => {
                 let what = format!(
-                    "{} names {shown} and holds no such type; make it anew with `qwer-q gen`",
+                    "{} refers to {shown} but does not define it; regenerate it with `qwer-q gen`",
                     lock.shown()
                 );
                 Err(syn::Error::new(proc_macro2::Span::call_site(), what))
@@ -136,12 +136,12 @@ impl<'l, T: Named> Definition<'l, T> {
             }
             [(one, _), (other, _), ..] => {
                 let what = format!(
-                    "the contracts of `{}` and `{}` hold different texts of {full}",
+                    "the contracts of `{}` and `{}` have different definitions of {full}",
                     one.queue, other.queue
                 );
                 Err(syn::Error::new(
                     name.span(),
-                    format!("{what}; say which is meant: `queue = \"{}\"`", one.queue),
+                    format!("{what}; choose one with `queue = \"{}\"`", one.queue),
                 ))
             }
         }

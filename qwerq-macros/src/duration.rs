@@ -9,11 +9,14 @@ pub(crate) fn parse_ms(text: &str) -> Result<u64, String> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let (number, unit) = text.split_at(digits);
     let wrong = || {
-        format!("`{text}` is no duration; write it as \"500ms\", \"30s\", \"5m\", \"2h\" or \"7d\"")
+        format!(
+            "invalid duration `{text}`; expected a value such as \"500ms\", \"30s\", \"5m\", \
+            \"2h\" or \"7d\""
+        )
     };
     let (_, unit_ms) = UNITS.iter().find(|(name, _)| *name == unit).ok_or_else(wrong)?;
     let number: u64 = number.parse().map_err(|_| wrong())?;
-    number.checked_mul(*unit_ms).ok_or_else(|| format!("`{text}` is longer than can be counted"))
+    number.checked_mul(*unit_ms).ok_or_else(|| format!("duration `{text}` is too long"))
 }
 
 #[cfg(test)]

@@ -22,12 +22,15 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let mut errors = Diagnostics::default();
     let arguments =
         Arguments::read(arguments, (&["queue", "schema"], &[], &["subset"]), &mut errors);
-    let Some(mut item) = errors.item::<ItemEnum>(&item, "#[qwerq::enumeration] belongs on an enum")
+    let Some(mut item) =
+        errors.item::<ItemEnum>(&item, "`#[qwerq::enumeration]` can only be applied to an enum")
     else {
         return quote!(#item #errors);
     };
-    let name = arguments
-        .required_name("say which enum: `#[qwerq::enumeration(\"package.Enum\")]`", &mut errors);
+    let name = arguments.required_name(
+        "missing enum name, as in `#[qwerq::enumeration(\"package.Enum\")]`",
+        &mut errors,
+    );
     let lock = errors.keep(Lock::load(Span::call_site(), arguments.text("schema")));
     let definition: Option<Definition<'_, Enum>> = match (&lock, name) {
         (Some(lock), Some(name)) => {
@@ -67,7 +70,7 @@ fn check_variants(
     let mut checked = Vec::new();
     for variant in &mut item.variants {
         if !matches!(variant.fields, Fields::Unit) {
-            errors.on(&variant.fields, "a value of an enum holds nothing");
+            errors.on(&variant.fields, "a variant of a protobuf enum cannot have fields");
             continue;
         }
         let own = variant.ident.unraw().to_string();
@@ -105,7 +108,7 @@ fn check_variants(
                 if variant.discriminant.is_some() {
                     errors.on(
                         &variant.discriminant.as_ref().map(|(_, number)| number),
-                        "write the number as a number",
+                        "the discriminant must be an integer literal",
                     );
                     continue;
                 }
@@ -127,8 +130,8 @@ fn check_variants(
         errors.on(
             &item.ident,
             format!(
-                "{what}\nadd what is missing, or say `subset`: other values \
-                are then read as numbers without a name"
+                "{what}\nadd the missing variants, or use `subset` to read other values as plain \
+                 numbers"
             ),
         );
     }

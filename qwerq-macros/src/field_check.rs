@@ -25,7 +25,7 @@ pub(crate) fn check(
     let Some((kind_span, kind)) = &prost.kind else {
         errors.at(
             prost.span.unwrap_or_else(|| member.span()),
-            format!("{expectation}; `#[prost(..)]` says no type"),
+            format!("{expectation}; `#[prost(..)]` specifies no type"),
         );
         return TokenStream::new();
     };
@@ -124,8 +124,8 @@ pub(crate) fn nested_assertions(
             Some(ty) => assertion::is_message(ty, name, &expectation),
             None => {
                 let what = format!(
-                    "{expectation}; what is in `{}` cannot be seen: write the type out, or \
-                     `#[qwerq(unchecked)]`",
+                    "{expectation}; cannot resolve the type alias `{}`: write the type out, or \
+                     add `#[qwerq(unchecked)]`",
                     code(member.ty)
                 );
                 errors.on(member.ty, what);

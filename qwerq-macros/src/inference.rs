@@ -51,7 +51,7 @@ pub(crate) fn infer(
         errors.on(
             member.ty,
             what + if of_enum {
-                ", and `#[prost(enumeration = \"Type\")]` for its names"
+                ", and add `#[prost(enumeration = \"Type\")]` for typed accessors"
             } else {
                 ""
             },
@@ -260,10 +260,10 @@ fn default(
     match (&field.kind, &field.default) {
         (FieldType::Scalar(Scalar::Bytes), Some(_)) => {
             let what = format!(
-                "field {} `{}` has a default of bytes in {}",
+                "field {} `{}` has a default bytes value in {}",
                 field.number, field.name, definition.shown
             );
-            errors.on(member.ty, format!("{what}: say it by hand in `#[prost(bytes = \"vec\", .., default = \"b\\\"..\\\"\")]`"));
+            errors.on(member.ty, format!("{what}: specify it with `#[prost(bytes = \"vec\", .., default = \"b\\\"..\\\"\")]`"));
             None
         }
         (FieldType::Scalar(_), Some(default)) => Some(Literal::string(default)),

@@ -137,7 +137,10 @@ impl<'i> Member<'i> {
                 );
                 self.on_name(
                     errors,
-                    format!("{what} (if you want the name: `#[qwerq(name = \"{}\")]`)", field.name),
+                    format!(
+                        "{what} (to keep the Rust name, add `#[qwerq(name = \"{}\")]`)",
+                        field.name
+                    ),
                 );
                 Some(field)
             }

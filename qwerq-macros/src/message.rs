@@ -25,12 +25,13 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let mut errors = Diagnostics::default();
     let arguments =
         Arguments::read(arguments, (&["queue", "schema"], &[], &["subset"]), &mut errors);
-    let Some(item) = errors.item::<ItemStruct>(&item, "#[qwerq::message] belongs on a struct")
+    let Some(item) =
+        errors.item::<ItemStruct>(&item, "`#[qwerq::message]` can only be applied to a struct")
     else {
         return quote!(#item #errors);
     };
     let name = arguments.required_name(
-        "say which message type: `#[qwerq::message(\"package.Message\")]`",
+        "missing message type, as in `#[qwerq::message(\"package.Message\")]`",
         &mut errors,
     );
     let lock = errors.keep(Lock::load(Span::call_site(), arguments.text("schema")));
@@ -56,10 +57,7 @@ pub(crate) fn bind(
     errors: &mut Diagnostics,
 ) -> TokenStream {
     if !item.generics.params.is_empty() {
-        errors.on(
-            &item.generics,
-            "a message of a contract is one type, so its struct has no generics",
-        );
+        errors.on(&item.generics, "a message struct cannot be generic");
     }
     let fields = item.fields.clone();
     let members: Vec<Member<'_>> =
@@ -147,7 +145,7 @@ impl Checked {
             errors.at(
                 span,
                 format!(
-                    "field {} `{}` of {} stands here twice",
+                    "field {} `{}` of {} is declared twice",
                     field.number, field.name, definition.shown
                 ),
             );
@@ -166,7 +164,11 @@ fn infer_untagged(
     let mut checked = Checked::default();
     for member in members {
         let Some(name) = member.name() else {
-            errors.on(member.ty, "fields get their numbers by their names, so they need names");
+            errors.on(
+                member.ty,
+                "tuple fields cannot be matched by name; use named fields or add \
+                prost tags",
+            );
             continue;
         };
         if let Some(oneof) = oneof_of(member, &name, definition) {
@@ -260,8 +262,8 @@ fn check_tagged(
         if !member.prost.is_numbered() {
             let name = member.name().unwrap_or_default();
             let what = format!(
-                "`{name}` has no number and others have: write all `tag`s, or none of them and \
-                 the contract fills them in"
+                "`{name}` has no `tag`, but other fields do: tag every field, or none to use the \
+                 contract's numbers"
             );
             errors.at(member.prost.span.unwrap_or_else(|| member.span()), what);
             checked.reads.extend(
@@ -305,9 +307,9 @@ fn find<'l>(
             definition.shown
         );
         let instead = if subset {
-            "by itself it is `optional`"
+            "mark it `optional` to read it on its own"
         } else {
-            "hold the oneof instead, or say `subset` to read only this member"
+            "declare the oneof instead, or use `subset` to read only this member"
         };
         errors.at(member.span(), format!("{what}: {instead}"));
         return None;
@@ -382,7 +384,7 @@ fn missing(
         let what = format!("the struct lacks {} of {}", lacks.join(", "), definition.shown);
         errors.on(
             &item.ident,
-            format!("{what}\nadd what is missing, or say `subset` if it is only read"),
+            format!("{what}\nadd the missing fields, or use `subset` if the struct is only read"),
         );
     }
 }

@@ -11,8 +11,8 @@ pub(crate) fn check(name: &LitStr) -> syn::Result<()> {
         return Ok(());
     }
     let what = format!(
-        "{:?} is no name: 1 to {NAME_BYTES_MAX} of A-Z a-z 0-9 . _ -, starting with a letter or \
-         digit",
+        "invalid name {:?}: use 1 to {NAME_BYTES_MAX} characters from A-Z a-z 0-9 . _ -, starting \
+         with a letter or digit",
         name.value()
     );
     Err(syn::Error::new(name.span(), what))

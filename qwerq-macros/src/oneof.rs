@@ -22,12 +22,13 @@ use crate::suggestion;
 pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let mut errors = Diagnostics::default();
     let arguments = Arguments::read(arguments, (&["queue", "schema"], &[], &[]), &mut errors);
-    let Some(mut item) = errors.item::<ItemEnum>(&item, "#[qwerq::oneof] belongs on an enum")
+    let Some(mut item) =
+        errors.item::<ItemEnum>(&item, "`#[qwerq::oneof]` can only be applied to an enum")
     else {
         return quote!(#item #errors);
     };
     let name = arguments.required_name(
-        "say which oneof: `#[qwerq::oneof(\"package.Message.oneof\")]`",
+        "missing oneof name, as in `#[qwerq::oneof(\"package.Message.oneof\")]`",
         &mut errors,
     );
     let lock = errors.keep(Lock::load(Span::call_site(), arguments.text("schema")));
@@ -78,7 +79,7 @@ fn of_oneof<'l>(
     let Some((message, oneof)) = full.rsplit_once('.') else {
         return Err(syn::Error::new(
             name.span(),
-            "a oneof is named by its message and its name: \"package.Message.oneof\"",
+            "expected a fully qualified oneof name: \"package.Message.oneof\"",
         ));
     };
     let definition = Definition::<Message>::named(lock, &LitStr::new(message, name.span()), queue)?;
@@ -119,7 +120,11 @@ fn check_variants(
                 let ty = &checked.unnamed[0].ty;
                 members.push(Member::variant(&variant.ident, ty, &variant.attrs, errors));
             }
-            _ => errors.on(variant, "a variant of a oneof holds one value: `Variant(Type)`"),
+            _ => errors.on(
+                variant,
+                "a oneof variant must have exactly one unnamed field: \
+                `Variant(Type)`",
+            ),
         }
     }
     let is_inferred = !members.iter().any(|member| member.prost.is_numbered());

@@ -71,7 +71,7 @@ impl ProstAttribute {
                     text.split(',').map(|tag| tag.trim().parse()).collect();
                 match tags {
                     Ok(tags) => self.tags = Some((span, tags)),
-                    Err(_) => errors.at(span, format!("`{text}` is no field number")),
+                    Err(_) => errors.at(span, format!("invalid field number `{text}`")),
                 }
             }
             ("message", None) => self.kind = Some((span, ProstType::Message)),
@@ -91,9 +91,13 @@ impl ProstAttribute {
                 let literal = LitStr::new(&text, value.map_or(span, |value| value.span()));
                 match map(&literal) {
                     Some(map) => self.kind = Some((span, map)),
-                    None => {
-                        errors.at(span, format!("`{text}` is no map: `map = \"string, int32\"`"))
-                    }
+                    None => errors.at(
+                        span,
+                        format!(
+                            "invalid map type `{text}`; expected a key and a \
+                            value, as in `map = \"string, int32\"`"
+                        ),
+                    ),
                 }
             }
             (scalar, _) => {

@@ -20,11 +20,15 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         (&["message", "schema"], &["reply", "result"], &["subset"]),
         &mut errors,
     );
-    let Some(item) = errors.item::<ItemStruct>(&item, "#[qwerq::queue] belongs on a struct") else {
+    let Some(item) =
+        errors.item::<ItemStruct>(&item, "`#[qwerq::queue]` can only be applied to a struct")
+    else {
         return quote!(#item #errors);
     };
-    let queue = arguments
-        .required_name("say which queue: `#[qwerq::queue(\"orders.created\")]`", &mut errors);
+    let queue = arguments.required_name(
+        "missing queue name, as in `#[qwerq::queue(\"orders.created\")]`",
+        &mut errors,
+    );
     let lock = errors.keep(Lock::load(Span::call_site(), arguments.text("schema")));
     let contract = match (&lock, queue) {
         (Some(lock), Some(queue)) => errors.keep(lock.contract(queue)),
@@ -90,8 +94,7 @@ fn call_impl(
     let Some(contract) = contract else { return TokenStream::new() };
     let expectation = contract.versioned(&format!("queue `{}`", contract.queue));
     let Some(reply_type) = &contract.reply_type else {
-        errors
-            .on(reply, format!("{expectation} has no reply type: it is published to, not called"));
+        errors.on(reply, format!("{expectation} has no reply type, so `reply` cannot be used"));
         return TokenStream::new();
     };
     let assertion = assertion::is_message(

@@ -23,9 +23,9 @@ pub(crate) fn hint<'c>(
     }
     let known: Vec<String> = candidates.into_iter().map(|name| format!("`{name}`")).collect();
     match known.len() {
-        0 => "there is none".to_owned(),
-        1..=8 => format!("there is {}", known.join(", ")),
-        more => format!("there is {}, and {} more", known[..8].join(", "), more - 8),
+        0 => "none are defined".to_owned(),
+        1..=8 => format!("available: {}", known.join(", ")),
+        more => format!("available: {}, and {} more", known[..8].join(", "), more - 8),
     }
 }
 
@@ -62,11 +62,11 @@ mod tests {
             ("order.created", "did you mean `orders.created`?"),
             ("orders.craeted", "did you mean `orders.created`?"),
             ("Pricing", "did you mean `pricing`?"),
-            ("stock", "there is `orders.created`, `orders.paid`, `pricing`"),
+            ("stock", "available: `orders.created`, `orders.paid`, `pricing`"),
         ] {
             assert_eq!(hint(wrong, queues), expected, "{wrong}");
         }
-        assert_eq!(hint("x", []), "there is none");
+        assert_eq!(hint("x", []), "none are defined");
         assert_eq!(distance("ab", "ba"), 1);
         assert_eq!(distance("", "abc"), 3);
     }

@@ -39,7 +39,7 @@ impl Admission {
             return Err(CertificateRefused {
                 subject: CLIENT.to_owned(),
                 reason: "shows no certificate".to_owned(),
-                remedy: "start it with one that the same authority has signed (--tls-cluster-cert)"
+                remedy: "start it with a certificate signed by the same CA (--tls-cluster-cert)"
                     .to_owned(),
             });
         };

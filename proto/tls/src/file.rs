@@ -16,23 +16,23 @@ const BYTES_MAX: u64 = 16 << 20;
 
 /// PEM blocks that are often mistaken for a certificate or key, as `(label suffix, explanation)`.
 const OTHER_BLOCKS: [(&str, &str); 7] = [
-    ("OPENSSH PRIVATE KEY", "a key for SSH; make one for TLS, such as with `qwer-q cert`"),
-    ("PRIVATE KEY", "a private key; were the two files exchanged?"),
+    ("OPENSSH PRIVATE KEY", "an SSH key; create a TLS key, for example with `qwer-q cert`"),
+    ("PRIVATE KEY", "a private key; were the two files swapped?"),
     (
         "TRUSTED CERTIFICATE",
-        "OpenSSL's own form of a certificate; convert it with `openssl x509 -in FILE -out \
+        "a certificate in OpenSSL's trusted format; convert it with `openssl x509 -in FILE -out \
          FILE.pem`",
     ),
     (
         "CERTIFICATE REQUEST",
-        "a request for a certificate; give the certificate that the authority has made of it",
+        "a certificate signing request; use the certificate that the CA issued for it",
     ),
-    ("CERTIFICATE", "a certificate; name the file with the key by --tls-key"),
+    ("CERTIFICATE", "a certificate; pass the key file with --tls-key"),
     (
         "PKCS7",
         "a bundle in PKCS #7; convert it with `openssl pkcs7 -print_certs -in FILE -out FILE.pem`",
     ),
-    ("PUBLIC KEY", "a public key; give the file of the certificate, and that of the private key"),
+    ("PUBLIC KEY", "a public key; use the certificate file and the private key file instead"),
 ];
 
 /// A certificate or key file could not be used. The message names the file and the reason.
@@ -82,7 +82,7 @@ pub(crate) fn keys(path: &Path) -> Result<Vec<PrivateKeyDer<'static>>, FileError
         "RSA PRIVATE KEY" => Some(block.der().map(|der| PrivateKeyDer::Pkcs1(der.into()))),
         "EC PRIVATE KEY" => Some(block.der().map(|der| PrivateKeyDer::Sec1(der.into()))),
         "DSA PRIVATE KEY" => {
-            Some(Err("a key of DSA is not supported; use ECDSA P-256, or RSA".to_owned()))
+            Some(Err("DSA keys are not supported; use ECDSA P-256, or RSA".to_owned()))
         }
         _ => None,
     });
@@ -90,7 +90,7 @@ pub(crate) fn keys(path: &Path) -> Result<Vec<PrivateKeyDer<'static>>, FileError
     if keys.as_ref().is_ok_and(Vec::is_empty) && blocks.iter().any(Block::is_encrypted) {
         return Err(FileError::new(
             path,
-            "its key has a password; write one without with `openssl pkey -in FILE -out FILE.key`",
+            "its key has a password; remove it with `openssl pkey -in FILE -out FILE.key`",
         ));
     }
     non_empty(keys, "private key (-----BEGIN PRIVATE KEY-----)", &blocks)
@@ -131,7 +131,7 @@ fn read(path: &Path, what: &str) -> Result<Vec<Block>, FileError> {
         return Err(FileError { name: format!("the file of the {what}"), reason });
     }
     if bytes.len() as u64 > BYTES_MAX {
-        return Err(FileError::new(path, "it is too long for a file of certificates"));
+        return Err(FileError::new(path, "it is too long to be a certificate or key file"));
     }
     if let Some(remedy) = conversion_command(&bytes) {
         return Err(FileError::new(

@@ -45,8 +45,8 @@ pub use validity::Lapse;
 #[cfg(feature = "keys")]
 #[expect(
     deprecated,
-    reason = "the other provider takes minutes to build; what it has more is an exchange of keys \
-        that quantum computers cannot break"
+    reason = "the aws-lc-rs provider takes minutes to build, and adds only post-quantum key \
+        exchange"
 )]
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {

@@ -13,8 +13,8 @@ use crate::validity::Lapse;
 pub(crate) const SETTINGS: &str = "--tls-ca or QWERQ_TLS_CA; between nodes --tls-cluster-ca";
 
 /// The remedy for a certificate without subject alternative names.
-const WITH_NAMES: &str = "have one signed with `subjectAltName = DNS:NAME, IP:ADDRESS` (in \
-    OpenSSL by -extfile), or make one with `qwer-q cert`";
+const WITH_NAMES: &str = "reissue it with `subjectAltName = DNS:NAME, IP:ADDRESS` (OpenSSL's \
+    -extfile), or create one with `qwer-q cert`";
 
 /// A certificate failed verification.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -74,25 +74,23 @@ impl CertificateRefused {
             {
                 (
                     "is self-signed, and is not trusted here".to_owned(),
-                    format!("name the file with this certificate as the authority ({SETTINGS})"),
+                    format!("use this certificate as the CA file ({SETTINGS})"),
                 )
             }
             CertificateError::UnknownIssuer | CertificateError::BadSignature => {
                 let issuer = facts
                     .as_ref()
                     .and_then(|facts| facts.issuer.as_deref())
-                    .unwrap_or("an authority without a name");
+                    .unwrap_or("an unnamed CA");
                 let chain = if intermediates.is_empty() {
-                    ". If that is an intermediate one, append it \
-                    to the file of --tls-cert"
+                    ". If that is an intermediate CA, append it to the --tls-cert file"
                 } else {
                     ""
                 };
                 (
                     format!("is signed by {issuer}, which is not trusted here"),
                     format!(
-                        "name the file with the certificate of the authority that signed it \
-                        ({SETTINGS}){chain}"
+                        "specify the certificate file of the CA that signed it ({SETTINGS}){chain}"
                     ),
                 )
             }
@@ -110,9 +108,7 @@ impl CertificateRefused {
                 if presented.iter().any(|given| plain(given) == name) =>
             {
                 (
-                    format!(
-                        "has {name} as a DNS name, and an address counts only as an IP address"
-                    ),
+                    format!("has {name} as a DNS name, but it must be listed as an IP address"),
                     WITH_NAMES.to_owned(),
                 )
             }
@@ -130,15 +126,14 @@ impl CertificateRefused {
                 };
                 (
                     reason,
-                    "connect to a name that it has, or say which one you expect \
-                    (--tls-server-name)"
+                    "connect to one of its names, or set the expected name (--tls-server-name)"
                         .to_owned(),
                 )
             }
             CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => (
-                "is not made for this use".to_owned(),
-                "have its authority sign one for servers and clients (serverAuth and clientAuth), \
-                 such as with `qwer-q cert`"
+                "has the wrong extended key usage".to_owned(),
+                "reissue it for both servers and clients (serverAuth and clientAuth), for example \
+                 with `qwer-q cert`"
                     .to_owned(),
             ),
             other => flaw(other),
@@ -157,13 +152,13 @@ pub(crate) fn flaw(error: &CertificateError) -> (String, String) {
         CertificateError::UnsupportedSignatureAlgorithmContext { .. }
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => (
             "is signed by an algorithm that is not supported, such as SHA-1 or P-521",
-            "have it signed with SHA-256, by a key of RSA, P-256 or P-384",
+            "reissue it with SHA-256 and an RSA, P-256 or P-384 key",
         ),
         _ if is_webpki_error(error, "UnsupportedCertVersion") => {
             ("is of X.509 version 1, or depends on one, and TLS needs version 3", WITH_NAMES)
         }
         _ if is_webpki_error(error, "CaUsedAsEndEntity") => {
-            ("is that of an authority (CA:TRUE), not of a server", ANOTHER)
+            ("is a CA certificate (CA:TRUE), not a server certificate", ANOTHER)
         }
         _ if is_webpki_error(error, "EndEntityUsedAsCa") => (
             "depends on an intermediate certificate that may not sign",
@@ -228,8 +223,7 @@ pub fn explained(error: io::Error) -> io::Error {
             | AlertDescription::UnsupportedCertificate),
         ) => {
             let text = format!(
-                "the other side does not take the certificate that this one shows ({alert:?}); \
-                 its log says why"
+                "the peer rejected our certificate ({alert:?}); see its log for the reason"
             );
             io::Error::new(io::ErrorKind::PermissionDenied, text)
         }

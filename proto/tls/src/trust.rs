@@ -22,7 +22,7 @@ use crate::provider;
 use crate::refusal::{CertificateRefused, SETTINGS};
 
 /// Replaces the file name in errors about the system's CAs.
-const SYSTEM: &str = "this system's authorities";
+const SYSTEM: &str = "the system's CA certificates";
 
 /// A set of trusted CA certificates, from which client configurations are built.
 #[derive(Debug, Clone)]
@@ -48,8 +48,8 @@ impl Trust {
         if authorities.is_empty() {
             let why = found.errors.first().map_or_else(String::new, |error| format!(" ({error})"));
             let text = format!(
-                "there are none{why}; name the file with the one that signed the broker's \
-                 certificate ({SETTINGS})"
+                "there are none{why}; specify the CA file for the broker's certificate \
+                 ({SETTINGS})"
             );
             return Err(FileError::new(Path::new(SYSTEM), text));
         }
@@ -214,7 +214,7 @@ pub fn server_name(address: &str) -> std::io::Result<ServerName<'static>> {
     ServerName::try_from(host.to_owned()).map_err(|_| {
         std::io::Error::new(
             std::io::ErrorKind::InvalidInput,
-            format!("no certificate can be for {host:?}"),
+            format!("{host:?} is not a valid TLS server name"),
         )
     })
 }

@@ -75,8 +75,7 @@ impl Lapse {
             (_, false) => "correct the clock of this machine, or wait",
             (None, true) => "renew it where the broker runs, or correct the clock of this machine",
             (Some(_), true) => {
-                "put the current intermediate certificate of its authority into the file of \
-                 --tls-cert"
+                "add the CA's current intermediate certificate to the --tls-cert file"
             }
         }
     }

@@ -202,7 +202,7 @@ fn files_are_read_as_people_save_them() {
         (
             "request.pem",
             pem.replace("CERTIFICATE", "CERTIFICATE REQUEST").as_bytes(),
-            "a request for a certificate",
+            "a certificate signing request",
         ),
         (
             "trusted.pem",
@@ -308,7 +308,7 @@ fn a_refusal_names_what_is_wrong_with_the_chain_or_the_names() {
         (
             below(params("Between", 2120)).0,
             "broker.test",
-            "If that is an intermediate one, append it",
+            "If that is an intermediate CA, append it",
         ),
         (named(Vec::new()), "broker.test", "its common name (CN) does not count"),
         (

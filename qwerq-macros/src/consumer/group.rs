@@ -32,7 +32,7 @@ impl Group {
             path.get_ident().filter(|word| word.to_string().starts_with(char::is_lowercase))
         {
             errors
-                .on(word, format!("`group` is text in quotes or a constant: `group = \"{word}\"`"));
+                .on(word, format!("`group` must be a string or a constant: `group = \"{word}\"`"));
             return None;
         }
         Some(Group::Constant(path.clone()))
@@ -70,7 +70,7 @@ impl Group {
             Group::Constant(path) => {
                 let names = declared.iter().map(|group| Literal::byte_string(group.as_bytes()));
                 let what = format!(
-                    "this is no group of queue `{queue}`, which has `{}`",
+                    "unknown group for queue `{queue}`; declared groups: `{}`",
                     declared.join("`, `")
                 );
                 let assertion = quote_spanned! {path.span()=>

@@ -26,9 +26,11 @@ const DLQ_SUFFIX: &str = ".dlq";
 
 pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let mut errors = Diagnostics::default();
-    let Some(function) =
-        errors.item::<ItemFn>(&item, "`#[qwerq::consumer]` stands above an async function")
-    else {
+    let Some(function) = errors.item::<ItemFn>(
+        &item,
+        "`#[qwerq::consumer]` can only be applied to an async \
+            function",
+    ) else {
         return quote!(#errors #item);
     };
     let options = Options::read(arguments, &mut errors);

@@ -33,8 +33,8 @@ impl Options {
     pub(crate) fn read(tokens: TokenStream, errors: &mut Diagnostics) -> Options {
         let arguments =
             Arguments::read_with_numbers(tokens, (TEXTS, &["group"], &[]), NUMBERS, errors);
-        let usage =
-            "say which queue: `#[qwerq::consumer(\"orders.created\", group = \"billing\")]`";
+        let usage = "missing queue name, as in `#[qwerq::consumer(\"orders.created\", group = \
+             \"billing\")]`";
         let queue = arguments.required_name(usage, errors).cloned();
         let queue = queue.and_then(|queue| errors.keep(name::check(&queue).map(|()| queue)));
 
@@ -79,7 +79,7 @@ fn visibility_timeout_ms(text: &LitStr) -> syn::Result<u64> {
     let ms = duration::parse_ms(&text.value()).map_err(wrong)?;
     match ms {
         1..=VISIBILITY_TIMEOUT_MS_MAX => Ok(ms),
-        _ => Err(wrong("`visibility_timeout` is at least \"1ms\" and at most \"12h\"".to_owned())),
+        _ => Err(wrong("`visibility_timeout` must be between \"1ms\" and \"12h\"".to_owned())),
     }
 }
 
@@ -87,7 +87,7 @@ fn timeout_ms(text: &LitStr) -> syn::Result<u64> {
     match duration::parse_ms(&text.value()) {
         Ok(0) => Err(syn::Error::new(
             text.span(),
-            "`timeout` is at least \"1ms\"; leave it out for no limit",
+            "`timeout` must be at least \"1ms\"; omit it for no limit",
         )),
         ms => ms.map_err(|what| syn::Error::new(text.span(), what)),
     }
@@ -98,6 +98,6 @@ fn one_of(text: &LitStr, known: &[(&str, TokenStream)]) -> syn::Result<TokenStre
     let found = known.iter().find(|(word, _)| *word == value);
     found.map(|(_, tokens)| tokens.clone()).ok_or_else(|| {
         let hint = suggestion::hint(&value, known.iter().map(|(word, _)| *word));
-        syn::Error::new(text.span(), format!("`{value}` is not known here; {hint}"))
+        syn::Error::new(text.span(), format!("unknown value `{value}`; {hint}"))
     })
 }

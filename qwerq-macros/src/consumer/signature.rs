@@ -26,7 +26,7 @@ impl Signature {
         let mut found = Diagnostics::default();
         let signature = &function.sig;
         if signature.asyncness.is_none() {
-            found.on(&signature.fn_token, "a consumer is an async function: write `async fn`");
+            found.on(&signature.fn_token, "a consumer must be an `async fn`");
         }
         if let Some(constness) = &signature.constness {
             found.on(constness, "a consumer cannot be const");
@@ -35,7 +35,7 @@ impl Signature {
             found.on(token, "a consumer cannot be unsafe: a worker calls it");
         }
         if let Some(abi) = &signature.abi {
-            found.on(abi, "a consumer has no ABI of its own");
+            found.on(abi, "a consumer cannot be `extern`");
         }
         if !signature.generics.params.is_empty() || signature.generics.where_clause.is_some() {
             found.on(
@@ -44,7 +44,7 @@ impl Signature {
             );
         }
         if let Some(variadic) = &signature.variadic {
-            found.on(variadic, "a consumer has a fixed number of arguments");
+            found.on(variadic, "a consumer cannot be variadic");
         }
         let mut types = Vec::new();
         for input in &signature.inputs {
@@ -52,8 +52,8 @@ impl Signature {
                 FnArg::Receiver(receiver) => {
                     found.on(
                         receiver,
-                        "a consumer is a free function; take what it needs as \
-                        `State<T>`, given to `App::state`",
+                        "a consumer cannot take `self`; pass shared state to `App::state` and \
+                         take it as `State<T>`",
                     );
                 }
                 FnArg::Typed(argument) => match &*argument.ty {
@@ -61,10 +61,7 @@ impl Signature {
                         let inner = code(&reference.elem);
                         found.on(
                             &argument.ty,
-                            format!(
-                                "a consumer owns its arguments: take \
-                            `{inner}`, without the reference"
-                            ),
+                            format!("a consumer must take its arguments by value: use `{inner}`"),
                         );
                     }
                     Type::ImplTrait(_) => {
@@ -75,7 +72,7 @@ impl Signature {
             }
         }
         if signature.inputs.is_empty() {
-            found.on(&signature.ident, "a consumer takes the message as its first argument");
+            found.on(&signature.ident, "a consumer must take the message as its first argument");
         }
         if types.len() > ARGUMENTS_MAX {
             let what = format!(
@@ -88,15 +85,12 @@ impl Signature {
             && let Some(name) =
                 last_segment(first).filter(|name| AFTER_THE_MESSAGE.contains(&name.as_str()))
         {
-            found.on(first, format!("the message comes first, then `{name}`"));
+            found.on(first, format!("the message must be the first argument, before `{name}`"));
         }
         let output = match &signature.output {
             ReturnType::Type(_, output) => Some((**output).clone()),
             ReturnType::Default => {
-                found.on(
-                    &signature.ident,
-                    "a consumer says how it went: let it return `Result<(), E>`",
-                );
+                found.on(&signature.ident, "a consumer must return `Result<(), E>`");
                 None
             }
         };

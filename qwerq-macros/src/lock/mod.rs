@@ -36,7 +36,7 @@ const CREATE_HINT: &str = "`qwer-q gen` writes it, in the folder of qwerq.toml (
 
 /// The hint for a damaged lock file.
 const RESTORE_HINT: &str =
-    "restore both files from version control, or make them anew with `qwer-q gen`";
+    "restore both files from version control, or regenerate them with `qwer-q gen`";
 
 /// The contracts of a lock with their types.
 #[derive(Debug)]
@@ -102,7 +102,8 @@ impl Lock {
             syn::Error::new(
                 queue.span(),
                 format!(
-                    "{what}\nif the queue is new, `qwer-q gen` takes its contract into the lock"
+                    "{what}\nif the queue is new, run `qwer-q gen` to add its contract to the \
+                     lock file"
                 ),
             )
         })
@@ -189,18 +190,17 @@ impl Lock {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Err(broken(format!(
-                    "{DESCRIPTORS} is missing beside it; both files are committed together"
+                    "{DESCRIPTORS} is missing beside it; commit both files together"
                 )));
             }
             Err(error) => return Err(unreadable(error)),
         };
         if sha256_hex(&bytes) != text.sha256 {
             return Err(broken(format!(
-                "{DESCRIPTORS} is not the one that it was written with; both files are committed \
-                 together"
+                "{DESCRIPTORS} does not match the recorded hash; commit both files together"
             )));
         }
-        let no_descriptors = |_| broken(format!("{DESCRIPTORS} holds no descriptors"));
+        let no_descriptors = |_| broken(format!("{DESCRIPTORS} is not a valid descriptor set"));
         let decoded = descriptor::decode(&bytes).map_err(no_descriptors)?;
         let mut keys: Vec<String> = Vec::with_capacity(decoded.len());
         let mut files = Vec::with_capacity(decoded.len());
@@ -259,7 +259,10 @@ impl Location {
         found.ok_or_else(|| {
             let nowhere =
                 format!("there is no {LOCK} in {} or a folder above it", folder.display());
-            format!("{nowhere}\n{CREATE_HINT}\nif it lies elsewhere: `schema = \"path/to/{LOCK}\"`")
+            format!(
+                "{nowhere}\n{CREATE_HINT}\nif it is elsewhere, set `schema = \
+                \"path/to/{LOCK}\"`"
+            )
         })
     }
 

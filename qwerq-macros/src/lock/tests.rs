@@ -161,7 +161,7 @@ fn a_queue_that_is_not_there_is_answered_with_the_one_that_was_meant() {
     let error = lock.contract(&lit("order.created")).unwrap_err().to_string();
     assert!(error.starts_with("no contract of queue `order.created` in qwerq.lock; "), "{error}");
     assert!(
-        error.contains("; did you mean `orders.created`?\nif the queue is new, `qwer-q gen` takes"),
+        error.contains("; did you mean `orders.created`?\nif the queue is new, run `qwer-q gen`"),
         "{error}"
     );
 }
@@ -184,7 +184,7 @@ fn a_lock_that_does_not_fit_its_descriptors_is_refused() {
     for (error, expected) in [
         (
             refused(&text, Some(&bytes[..damaged])),
-            "qwerq.descriptors.binpb is not the one that it was written with",
+            "qwerq.descriptors.binpb does not match the recorded hash",
         ),
         (
             refused(
@@ -265,8 +265,8 @@ fn two_texts_of_one_file_are_told_apart() {
     let ambiguous = named("shop.v1.Line", None);
     assert!(
         ambiguous.contains(
-            "the contracts of `orders.created` and `orders.paid` hold \
-        different texts of shop.v1.Line"
+            "the contracts of `orders.created` and `orders.paid` have \
+        different definitions of shop.v1.Line"
         ),
         "{ambiguous}"
     );

@@ -28,18 +28,19 @@ impl Method {
         let signature = &method.sig;
         let name = &signature.ident;
         if signature.asyncness.is_none() {
-            found.on(&signature.fn_token, "a method of a service is async: write `async fn`");
+            found.on(&signature.fn_token, "a service method must be an `async fn`");
         }
         if let Some(body) = &method.default {
             found.on(
                 body,
-                "a method of a service has no body here; write it where the trait is implemented",
+                "a service method cannot have a default body; move it to the trait's \
+                 implementation",
             );
         }
         if !signature.generics.params.is_empty() || signature.generics.where_clause.is_some() {
             found.on(
                 &signature.generics,
-                "a method of a service cannot be generic: its contract has one request type",
+                "a service method cannot be generic: its contract has one request type",
             );
         }
         let mut inputs = signature.inputs.iter();
@@ -47,32 +48,39 @@ impl Method {
         match inputs.next() {
             Some(FnArg::Receiver(receiver))
                 if matches!(&receiver.kind, ReceiverKind::Reference(_, _, None)) => {}
-            Some(FnArg::Receiver(receiver)) => {
-                found.on(receiver, "many calls are answered at once: take `&self`")
-            }
+            Some(FnArg::Receiver(receiver)) => found.on(
+                receiver,
+                "a service method must take `&self`, because calls are handled \
+                    concurrently",
+            ),
             Some(other) => {
-                found.on(other, "a method of a service takes `&self` first");
+                found.on(other, "a service method must take `&self` first");
                 arguments.extend(argument(other));
             }
             None => found.on(
                 name,
                 format!(
-                    "a method of a service takes `&self` and the request: \
-                `async fn {name}(&self, request: ..)`"
+                    "a service method must take `&self` and the request: `async fn {name}(&self, \
+                     request: ..)`"
                 ),
             ),
         }
         arguments.extend(inputs.filter_map(argument));
         if let Some((_, extra)) = arguments.get(2) {
-            found.on(extra, "a method of a service takes the request and, at most, `CallInfo`");
+            found.on(
+                extra,
+                "too many arguments: a service method takes the request and an \
+                optional `CallInfo`",
+            );
         }
         let mut arguments = arguments.into_iter();
         let (request, info) = (arguments.next(), arguments.next());
         match &request {
-            None if signature.receiver().is_some() => found
-                .on(name, "a method of a service takes a request: a message, even if it is empty"),
+            None if signature.receiver().is_some() => {
+                found.on(name, "a service method must take a request message, even an empty one")
+            }
             Some((_, reference @ Type::Reference(_))) => {
-                found.on(reference, "the request is taken by value, without the reference")
+                found.on(reference, "the request must be taken by value")
             }
             _ => {}
         }
@@ -82,9 +90,9 @@ impl Method {
         };
         let reply = output.as_ref().and_then(ok_type);
         match (&output, &reply) {
-            (None, _) => found.on(name, "a method of a service returns `Result<Reply, Status>`"),
+            (None, _) => found.on(name, "a service method must return `Result<Reply, Status>`"),
             (Some(output), None) => {
-                found.on(output, "a method of a service returns `Result<Reply, Status>`")
+                found.on(output, "a service method must return `Result<Reply, Status>`")
             }
             _ => {}
         }

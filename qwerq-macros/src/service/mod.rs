@@ -21,14 +21,15 @@ pub(crate) use method::ok_type;
 
 pub(crate) fn expand(tokens: TokenStream, item: TokenStream) -> TokenStream {
     let mut errors = Diagnostics::default();
-    let Some(service) = errors.item::<ItemTrait>(&item, "`#[qwerq::service]` stands above a trait")
+    let Some(service) =
+        errors.item::<ItemTrait>(&item, "`#[qwerq::service]` can only be applied to a trait")
     else {
         return quote!(#errors #item);
     };
     let arguments = Arguments::read(tokens, (&["schema"], &[], &[]), &mut errors);
     let methods = methods(&service, &mut errors);
-    let name =
-        arguments.required_name("say which service: `#[qwerq::service(\"pricing\")]`", &mut errors);
+    let name = arguments
+        .required_name("missing service name, as in `#[qwerq::service(\"pricing\")]`", &mut errors);
     let name = name.filter(|name| errors.keep(name::check(name)).is_some());
     // Without a service name, every method would report a redundant error about its queue.
     let lock =
@@ -57,15 +58,15 @@ fn methods(service: &ItemTrait, errors: &mut Diagnostics) -> Vec<Method> {
     if service.items.is_empty() {
         errors.on(
             &service.ident,
-            "a service has methods: `async fn quote(&self, request: \
-            QuoteRequest) -> Result<Quote, Status>;`",
+            "a service needs at least one method, such as `async fn quote(&self, request: \
+             QuoteRequest) -> Result<Quote, Status>;`",
         );
     }
     let mut methods = Vec::new();
     for item in &service.items {
         match item {
             TraitItem::Fn(method) => methods.extend(Method::read(method, errors)),
-            other => errors.on(other, "a service has methods and nothing else"),
+            other => errors.on(other, "a service trait can only contain methods"),
         }
     }
     methods
@@ -97,8 +98,8 @@ impl Rpc {
         };
         let Some(reply_type) = &contract.reply_type else {
             let what = format!(
-                "the contract of queue `{queue}` has no reply type; register it as a service's, \
-                 or with `--reply`"
+                "the contract of queue `{queue}` has no reply type; register it with `--service` \
+                 or `--reply`"
             );
             errors.on(&method.name, what);
             return unbound(method);
@@ -147,7 +148,8 @@ fn client(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
         let Method { name, request: (_, request), reply, attributes, .. } = method;
         let attributes = attributes.iter().filter(|attribute| is_shared(attribute));
         let errors = "# Errors\nSee [`Service::call`](::qwerq::Service::call).";
-        let timed = "Waits for the reply, as long as [`Self::within`] said.";
+        let timed = "Waits for the reply for up to 30 seconds, or the timeout set with \
+            [`Self::within`].";
         quote! {
             #(#attributes)*
             #[doc = ""]
@@ -160,7 +162,7 @@ fn client(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
             }
         }
     });
-    let doc = format!("Calls the methods of `{name}`. Cheap to clone.");
+    let doc = format!("A client for the `{name}` service. Cheap to clone.");
     quote! {
         #(#cfgs)*
         #[doc = #doc]
@@ -207,7 +209,7 @@ fn server(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
             })
         }}
     });
-    let doc = format!("Answers the methods of `{name}`; for `App::service`.");
+    let doc = format!("A server for the `{name}` service. Pass it to `App::service`.");
     quote! {
         #(#cfgs)*
         #[doc = #doc]

@@ -190,7 +190,7 @@ impl SecureRandom for Ring {
 impl KeyProvider for Ring {
     fn load_private_key(&self, _: PrivateKeyDer<'static>) -> Result<Arc<dyn SigningKey>, Error> {
         Err(Error::General(
-            "to load a private key, switch on the feature `keys` of the crate qwerq-tls".to_owned(),
+            "loading a private key requires the `keys` feature of qwerq-tls".to_owned(),
         ))
     }
 }

@@ -25,7 +25,7 @@ impl Cipher {
     fn key(&self, key: &AeadKey) -> LessSafeKey {
         LessSafeKey::new(
             UnboundKey::new(self.algorithm, key.as_ref())
-                .expect("rustls makes a key of the length that it was told"),
+                .expect("rustls derives a key of the requested length"),
         )
     }
 
