@@ -84,16 +84,20 @@ fn python_opcodes() -> String {
         lines(Opcode::ALL, |opcode| format!("{} = {:#04X}", opcode.name(), *opcode as u8));
     format!(
         r#"# {MADE}
-"""Opcodes, one byte each: what a frame asks or says. docs/protocol.md has the table; a number is never reused."""
+"""The one-byte frame opcodes, as listed in docs/protocol.md. Numbers are never reused."""
 
 from __future__ import annotations
 
 {constants}
-_NAMES = {{number: name for name, number in list(globals().items()) if name.isupper() and isinstance(number, int)}}
+_NAMES = {{
+    number: name
+    for name, number in list(globals().items())
+    if name.isupper() and isinstance(number, int)
+}}
 
 
 def name_of(opcode: int) -> str:
-    """What the protocol calls it."""
+    """Returns the name of an opcode."""
     return _NAMES.get(opcode, f"opcode {{opcode:#04x}}")
 "#
     )
@@ -124,10 +128,11 @@ fn python_messages(pool: &DescriptorPool) -> String {
     let roles = lines(roles.values(), |role| format!("{} = {}", role.name(), role.number()));
     format!(
         r#"# {MADE}
-"""The messages of the protocol. Those that come by the thousand are read and written by `publish`, `lease` and `delivery_decoder`.
+"""The protocol messages. `publish`, `lease` and `delivery_decoder` have codecs for the hot paths.
 
-They are plain classes and not protoc's, so that the runtime needs no protobuf library and registers nothing in one. The fields of a class
-stand in the order of their numbers, from 1; docs/protocol.md says what they mean. `codec` reads the types. What is None is not sent.
+These are plain dataclasses, so the runtime neither needs a protobuf library nor registers types in
+one. Fields are declared in number order, starting at 1, and documented in docs/protocol.md. `codec`
+encodes them according to their annotations, and omits fields that are None.
 """
 
 from __future__ import annotations

@@ -235,7 +235,7 @@ fn what_needs_a_process_of_its_own_is_not_measured_on_a_slow_disk() {
         .finish();
     assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));
     assert!(
-        stderr(&output).contains("--disk-delay does not measure memory"),
+        stderr(&output).contains("--disk-delay cannot be used with memory"),
         "{}",
         stderr(&output)
     );

@@ -262,9 +262,9 @@ fn wrong_usage_is_exit_code_2_before_a_broker_is_asked() {
     let nowhere = ["-b", "127.0.0.1:1"];
     for (args, part) in [
         (&["publish"][..], "--queue"),
-        (&["publish", "-q", "../etc", "--body", "x"], "a name is 1 to 251"),
+        (&["publish", "-q", "../etc", "--body", "x"], "a name must be 1 to 251"),
         (&["publish", "-q", "a", "--body", "x", "--hex", "00"], "cannot be used with"),
-        (&["publish", "-q", "a", "--hex", "0"], "each byte has two"),
+        (&["publish", "-q", "a", "--hex", "0"], "each byte needs two"),
         (&["publish", "-q", "a", "-H", "no-value"], "NAME=VALUE"),
         (&["consume", "-q", "a", "--wait", "soon"], "soon"),
         (&["consume", "-q", "a", "-n", "-1"], "-1"),

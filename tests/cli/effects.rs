@@ -125,11 +125,11 @@ fn an_update_says_which_stored_messages_it_does_not_reach_or_removes() {
     for (flags, note) in [
         (
             ["--message-ttl", "0s"],
-            "3 messages are stored: the new time to live holds for new messages only",
+            "3 messages are stored: the new time to live applies to new messages only",
         ),
         (
             ["--retry-backoff", "1s..2s"],
-            "1 message is in backoff: the new backoff holds from the next failure on",
+            "1 message is in backoff: the new backoff applies from the next failure",
         ),
         (["--max-deliveries", "1"], "gets one last attempt"),
         (["--on-full", "drop-oldest"], "the broker removes the oldest now"),

@@ -164,10 +164,7 @@ fn atomic_lines_are_stored_all_or_none() {
     assert_eq!(output.status.code(), Some(1));
     contains_all(
         &stderr(&output),
-        &[
-            "error: message-too-large: the lines up to 17 have more than 16MiB",
-            "leave out --atomic",
-        ],
+        &["error: message-too-large: the lines up to 17 exceed 16MiB", "leave out --atomic"],
     );
     let output =
         with_stdin(&broker, &["publish", "-q", "texts", "--atomic"], &"x\n".repeat(65_537));
@@ -175,7 +172,7 @@ fn atomic_lines_are_stored_all_or_none() {
     assert_eq!(
         stderr(&output),
         "error: --atomic takes at most 65536 messages, and there are more lines\n  next: publish \
-         less at once, or without --atomic\n"
+         fewer messages at once, or omit --atomic\n"
     );
 }
 
@@ -378,7 +375,7 @@ fn a_reader_of_a_stream_begins_where_it_is_told_and_leaves_nothing_behind() {
     assert_eq!(info(&broker, "events")["groups"], json!([]));
     let said =
         fails(&broker, 2, &["consume", "-q", "events", "--from", "beginning", "-n", "1", "--nack"]);
-    contains_all(&said, &["without a consumer group", "next: give a group with --group"]);
+    contains_all(&said, &["without a consumer group", "next: specify a group with --group"]);
 }
 
 #[test]

@@ -168,7 +168,7 @@ fn a_file_that_is_no_whole_dump_loads_nothing_and_the_error_names_the_cause() {
         (dump.replace("Mg==", "!"), "line 4 of the dump cannot be read: payload_base64"),
         (dump.replace("\"qwerq_dump\":1", "\"qwerq_dump\":2"), "format 2"),
         (dump.replace('\n', "\r"), "its lines end in CR alone"),
-        (peeked.clone(), "line 1 is not the head of a dump"),
+        (peeked.clone(), "line 1 is not a dump header"),
     ] {
         contains_all(&said(&load(&broker, "new", file), 1), &[cause, "nothing was loaded"]);
     }

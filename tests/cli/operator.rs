@@ -145,7 +145,7 @@ fn every_option_is_set_shown_changed_and_kept() {
     );
     contains_all(
         &fails(&broker, 2, &["queue", "update", "jobs"]),
-        &["there is no option", "qwer-q queue update --help"],
+        &["no option was specified", "qwer-q queue update --help"],
     );
 }
 

@@ -148,7 +148,10 @@ fn wrong_settings(scene: &mut Scene, files: &Certificates, key: &str) {
         (format!("token = '{ADMIN}'"), "`auth_token`"),
         (format!("auth_token_file = '{ADMIN}'"), "the name of a file"),
         (format!("[[token]]\nname = 'ci'\nhash = '{OTHER}'"), "line 3"),
-        (format!("[[token]]\nname = 'ci'\nsecret = '{OTHER}'"), "`secret` is not a key"),
+        (
+            format!("[[token]]\nname = 'ci'\nsecret = '{OTHER}'"),
+            "`secret` is not a valid token key",
+        ),
         (format!("[[token]]\nname = 'ci'\nadmin = '{OTHER}'"), "true or false"),
         (format!("tls_key = '''{key}'''"), "the text of a key"),
     ] {
@@ -166,7 +169,7 @@ fn wrong_settings(scene: &mut Scene, files: &Certificates, key: &str) {
     let bare: String = key.lines().filter(|line| !line.starts_with('-')).collect();
     refused(
         &["--tls-cert", &certificate, &format!("QWERQ_TLS_KEY={key}")],
-        "QWERQ_TLS_KEY: this is the text of a key",
+        "QWERQ_TLS_KEY: expected a file name, but got the text of a key",
     );
     refused(
         &["--tls-cert", &certificate, &format!("QWERQ_TLS_KEY={bare}")],
@@ -352,7 +355,7 @@ fn wrong_nodes(scene: &mut Scene) {
     ];
     scene.serve("one", &[&bind[..], &flags].concat());
     for name in ["one", "two"] {
-        scene.until_logged(name, "the token is not this cluster's");
+        scene.until_logged(name, "the token does not match this cluster's");
     }
 }
 

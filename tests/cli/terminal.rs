@@ -103,7 +103,7 @@ fn a_consumer_says_what_it_has_made_and_how_to_remove_it() {
         (&["--tail"], false),
     ] {
         let said = said(&[&[QUEUE], args].concat());
-        assert_eq!(said.contains(" is new and stays"), is_new, "{args:?}: {said}");
+        assert_eq!(said.contains(" was created and will persist"), is_new, "{args:?}: {said}");
         if is_new {
             contains_all(
                 &said,
@@ -115,7 +115,8 @@ fn a_consumer_says_what_it_has_made_and_how_to_remove_it() {
     done(&broker, &["queue", "create", "events", "--mode", "stream"]);
     let said = said(&["events", "-g", "audit"]);
     assert!(
-        said.contains("audit is new and stays;") && !said.contains("keeps every message"),
+        said.contains("audit was created and will persist;")
+            && !said.contains("keeps every message"),
         "a group keeps nothing of a stream: {said}"
     );
 }

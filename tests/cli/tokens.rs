@@ -36,7 +36,7 @@ fn the_first_token_closes_the_broker_and_others_give_each_service_what_it_needs(
     let mut without = Raw::hello(broker.address);
     contains_all(
         &fails(&broker, 2, &["token", "create", "billing"]),
-        &["would have no rights", "--consume orders"],
+        &["would have no permissions", "--consume orders"],
     );
     contains_all(
         &fails(&broker, 1, &["token", "create", "billing", "--consume", "orders"]),
@@ -45,7 +45,7 @@ fn the_first_token_closes_the_broker_and_others_give_each_service_what_it_needs(
     // It asks, and there is no terminal to ask on.
     contains_all(
         &fails(&broker, 2, &["token", "create", "ops", "--admin"]),
-        &["refuse everybody without a token", "--yes"],
+        &["refuse all clients without a token", "--yes"],
     );
     done(&broker, &["queue", "list"]);
 
@@ -202,7 +202,7 @@ fn a_token_of_several_lines_or_with_blanks_around_it_works_on_both_ports() {
         succeeds(&broker, saved, &["queue", "list"]);
         succeeds(&broker, joined, &["queue", "list"]);
         refused(&broker, "first", &["queue", "list"], &["unauthorized"]);
-        refused(&broker, "first \n", &["queue", "list"], &["has a blank or a line end"]);
+        refused(&broker, "first \n", &["queue", "list"], &["contains whitespace or a line break"]);
         assert_eq!(
             ask(
                 broker.http,

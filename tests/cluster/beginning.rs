@@ -54,9 +54,13 @@ fn of_several_nodes_that_are_to_begin_a_cluster_the_first_one_does() {
         nodes.start_with(id, &["--cluster-bootstrap"]);
     }
     nodes.until_members_are(&[1, 2, 3]);
-    assert!(nodes.log(1).contains("a cluster begins with this node"));
+    assert!(nodes.log(1).contains("bootstrapping a new cluster on this node"));
     for id in [2, 3] {
-        assert!(!nodes.log(id).contains("a cluster begins with this node"), "{}", nodes.log(id));
+        assert!(
+            !nodes.log(id).contains("bootstrapping a new cluster on this node"),
+            "{}",
+            nodes.log(id)
+        );
     }
 }
 
@@ -67,7 +71,7 @@ fn whoever_leads_takes_up_the_nodes_that_a_cluster_was_to_begin_with() {
     nodes.start(3);
     nodes.start_with(1, &["--cluster-bootstrap"]);
     nodes.until("the cluster begins", |nodes| {
-        nodes.log(1).contains("a cluster begins with this node")
+        nodes.log(1).contains("bootstrapping a new cluster on this node")
     });
     nodes.kill(3);
     nodes.until("node 2 votes", |nodes| nodes.voters(1).contains(&2));

@@ -341,15 +341,18 @@ fn a_cluster_is_shown_and_changed_from_every_side() {
     });
     contains_all(
         &said,
-        &["cannot reach a node that leads", "not-leader", "next: ", "`qwer-q cluster status`"],
+        &["cannot reach the cluster leader", "not-leader", "next: ", "`qwer-q cluster status`"],
     );
 }
 
 #[test]
 fn a_broker_that_runs_alone_says_so() {
     let broker = Broker::start(&[]);
-    contains_all(&fails(&broker, 1, &["cluster", "status"]), &["runs alone", "--cluster-node-id"]);
-    contains_all(&fails(&broker, 1, &["cluster", "transfer", "2"]), &["runs alone"]);
+    contains_all(
+        &fails(&broker, 1, &["cluster", "status"]),
+        &["not part of a cluster", "--cluster-node-id"],
+    );
+    contains_all(&fails(&broker, 1, &["cluster", "transfer", "2"]), &["not part of a cluster"]);
     contains_all(&fails(&broker, 2, &["cluster", "add", "node4:9878"]), &["ID=HOST:PORT"]);
     ask(broker.http, "GET", "/api/v1/cluster", &[], b"").problem(404, "unsupported");
     assert_eq!(ask(broker.http, "GET", "/readyz?leader=true", &[], b"").status, 200);

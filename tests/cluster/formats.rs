@@ -41,7 +41,7 @@ fn only_the_first_use_needs_to_hear_from_every_member() {
     restart_without_the_third(&mut nodes);
     contains_all(
         &refusal_of_a_lane(&nodes).expect("it is refused"),
-        &["node 3 has not said yet", "start that node"],
+        &["node 3 has not yet reported", "start that node"],
     );
     nodes.start(3);
     until("the leader has heard from node 3", || refusal_of_a_lane(&nodes).is_none());
@@ -105,7 +105,7 @@ fn declared_groups_and_a_token_for_one_group_need_to_hear_from_every_member() {
         ["token", "create", "mailer", "--consume", "orders:mailer"],
     ] {
         until("the leader refuses it", || {
-            stderr(&nodes.run(1, &command)).contains("node 3 has not said yet")
+            stderr(&nodes.run(1, &command)).contains("node 3 has not yet reported")
         });
     }
 }
@@ -120,7 +120,7 @@ fn a_named_dead_letter_queue_needs_to_hear_from_every_member() {
     restart_without_the_third(&mut nodes);
     let command = ["queue", "create", "orders", "--dead-letter-queue", "failed"];
     until("the leader refuses it", || {
-        stderr(&nodes.run(1, &command)).contains("node 3 has not said yet")
+        stderr(&nodes.run(1, &command)).contains("node 3 has not yet reported")
     });
 }
 

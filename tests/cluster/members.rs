@@ -91,7 +91,11 @@ fn a_dead_node_is_replaced_under_load() {
         String::from_utf8_lossy(&handed.stderr).contains("does not answer, so it cannot lead"),
         "{handed:?}"
     );
-    assert!(!nodes.log(leader).contains("this node hands over"), "{}", nodes.log(leader));
+    assert!(
+        !nodes.log(leader).contains("this node is transferring leadership"),
+        "{}",
+        nodes.log(leader)
+    );
     nodes.succeed(leader, &["cluster", "remove", &dead.to_string(), "--yes"]);
     nodes.start(4);
     let address = nodes.link(leader, 4).address;
@@ -183,7 +187,7 @@ fn a_leader_that_is_told_to_stop_hands_over_first() {
     let told = nodes
         .followers(leader)
         .into_iter()
-        .filter(|id| nodes.log(*id).contains("the leader hands over to this node"))
+        .filter(|id| nodes.log(*id).contains("the leader is transferring leadership to this node"))
         .count();
     assert_eq!(told, 1, "{}", nodes.log(leader));
     nodes.start(leader);
@@ -201,7 +205,7 @@ fn a_leader_that_is_told_to_stop_hands_over_past_a_dead_node() {
     nodes.kill(dead);
     nodes.stop(leader);
     assert!(
-        nodes.log(next).contains("the leader hands over to this node"),
+        nodes.log(next).contains("the leader is transferring leadership to this node"),
         "{}",
         nodes.log(leader)
     );

@@ -111,7 +111,7 @@ fn a_follower_that_hears_nobody_does_not_disturb_the_others() {
     let deaf = nodes.followers(leader)[0];
     let term = nodes.status(leader).expect("it answers").term;
     let load = Load::begin(nodes.clients());
-    let warnings = |nodes: &Nodes| nodes.log(deaf).matches("this node hears no leader").count();
+    let warnings = |nodes: &Nodes| nodes.log(deaf).matches("no contact with a leader").count();
     let before = warnings(&nodes);
     nodes.link(leader, deaf).cut();
     nodes.until("the deaf node misses its leader", |nodes| warnings(nodes) > before);

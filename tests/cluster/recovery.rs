@@ -60,7 +60,7 @@ fn a_survivor_that_was_restarted_becomes_the_first_node_of_a_new_cluster() {
     nodes.lose_disk(1);
     nodes.start(2);
     nodes.until("the survivor asks for votes", |nodes| {
-        nodes.log(2).contains("this node hears no leader")
+        nodes.log(2).contains("no contact with a leader")
     });
     refused(&nodes, 2, Some(&name), "is in use by");
     nodes.stop(2);
@@ -101,7 +101,7 @@ fn a_survivor_that_has_lost_its_votes_is_recovered_too() {
         nodes.kill(id);
     }
     std::fs::remove_file(nodes.data(2).join("cluster.json")).expect("it was a member");
-    nodes.refuses_to_start(2, "`qwer-q cluster recover` goes on with what is there");
+    nodes.refuses_to_start(2, "`qwer-q cluster recover` recovers the remaining data");
     refused(&nodes, 2, None, &name);
     let recovered = recover(&nodes, 2, Some(&name));
     assert!(recovered.status.success(), "{recovered:?}");

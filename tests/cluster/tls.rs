@@ -88,7 +88,7 @@ fn a_node_with_a_foreign_certificate_stays_out_and_both_logs_say_why() {
     both_say(
         &nodes,
         2,
-        "does not take the certificate that this one shows",
+        "the peer rejected our certificate",
         "is signed by QWER-Q private authority, which is not trusted here",
     );
 

@@ -60,7 +60,7 @@ fn a_break_has_the_words_of_schema_check_and_an_exit_code() {
         &[
             finding,
             "error: 1 contract breaks its rule, compared with main (",
-            "next: change it as `instead` says",
+            "next: follow the `instead` suggestion",
         ],
     );
 
@@ -178,7 +178,7 @@ fn a_clone_in_ci_says_how_to_fetch_the_branch_and_finds_it_at_origin() {
     contains_all(
         &said,
         &[
-            "error: there is no git ref, folder or lock `main`",
+            "error: there is no git ref, directory or lock `main`",
             "next: ",
             "`git fetch --depth 1 origin main:main`",
         ],
@@ -189,7 +189,7 @@ fn a_clone_in_ci_says_how_to_fetch_the_branch_and_finds_it_at_origin() {
     );
     let said = breaking(clone.path(), 1, &["--against", "main"]);
     contains_all(&said, &["break: shop.v1.Order.qty", "compared with origin/main ("]);
-    assert!(!said.contains("this clone does not have"), "the merge has all of main: {said}");
+    assert!(!said.contains("this clone lacks the merge base"), "the merge has all of main: {said}");
 }
 
 #[test]
@@ -197,7 +197,7 @@ fn a_folder_without_qwerq_toml_has_a_contract_for_each_type() {
     let repository = Repository::new(&[("proto/shop/v1/order.proto", ORDER)]);
     contains_all(
         &breaking(repository.path(), 2, &["--against", "main"]),
-        &["neither qwerq.toml nor a qwerq.lock in its folder", "next: give a folder"],
+        &["neither qwerq.toml nor a qwerq.lock in its directory", "next: give a directory"],
     );
     repository.edit("proto/shop/v1/order.proto", "int32 qty", "string qty");
     let said = breaking(repository.path(), 1, &["--from", "proto", "--against", "main"]);
@@ -294,7 +294,7 @@ fn what_cannot_be_compared_is_no_break_and_no_pass() {
     fs::create_dir(repository.path().join("main")).expect("the folder can be made");
     contains_all(
         &breaking(repository.path(), 2, &["--against", "main"]),
-        &["`main` is a path and a git ref", "--against refs/heads/main"],
+        &["`main` is both a path and a git ref", "--against refs/heads/main"],
     );
     breaking(repository.path(), 0, &["--against", "refs/heads/main"]);
     contains_all(
@@ -342,11 +342,11 @@ fn a_commit_that_is_not_here_is_told_with_what_brings_it() {
     // One commit alone would make a clone shallow that has all of them.
     contains_all(
         &said(repository.path(), "v1.4"),
-        &["git knows no commit `v1.4`", "`git fetch origin v1.4:v1.4`"],
+        &["git cannot find the commit `v1.4`", "`git fetch origin v1.4:v1.4`"],
     );
     contains_all(
         &said(repository.path(), "--all"),
-        &["git knows no commit `--all`", "next: correct the name\n"],
+        &["git cannot find the commit `--all`", "next: correct the name\n"],
     );
     repository.commit();
     let clone = tempfile::tempdir().expect("a temporary directory");
@@ -363,7 +363,7 @@ fn a_commit_that_is_not_here_is_told_with_what_brings_it() {
     );
     contains_all(
         &said(clone.path(), "HEAD^"),
-        &["next: a clone in CI has one commit: clone more of them"],
+        &["next: this is a shallow clone; fetch more history"],
     );
     contains_all(&said(clone.path(), "v1.4"), &["`git fetch --depth 1 origin tag v1.4`"]);
     fs::remove_dir_all(clone.path().join(".git")).expect("it is there");

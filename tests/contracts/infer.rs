@@ -184,9 +184,9 @@ fn any_key_and_any_shape_comes_back_as_it_was() {
             "optional uint32 at",
         ),
         (deep, "In in = 1;"),
-        (json!(by_id(3000)), "Their type is google.protobuf.Struct"),
-        (json!(["a", ["b"]]), "Their type is google.protobuf.ListValue"),
-        (json!("alone"), "Their type is google.protobuf.Value"),
+        (json!(by_id(3000)), "Use the type google.protobuf.Struct"),
+        (json!(["a", ["b"]]), "Use the type google.protobuf.ListValue"),
+        (json!("alone"), "Use the type google.protobuf.Value"),
     ];
     for (at, (sample, part)) in cases.into_iter().enumerate() {
         let (inferred, bodies) = tried(&broker, &format!("q{at}"), &format!("{sample}\n"));

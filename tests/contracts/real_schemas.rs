@@ -331,7 +331,7 @@ fn report(sample: &Sample, refusals: &BTreeMap<&'static str, usize>) {
 /// of protobuf itself.
 const REFUSALS: [(&str, &str); 3] = [
     ("' not found", "an import is not in the package"),
-    ("this edition is not known", "an edition that is not released"),
+    ("unknown edition", "an edition that is not released"),
     (
         "invalid value of type 'validate.StringRules'",
         "an option `ignore_empty` that the package's own validate.proto lacks",

@@ -228,7 +228,7 @@ fn files_that_do_not_fit_are_refused_at_the_start() {
         (vec!["--tls-cert", &certificate], vec!["has no private key", "--tls-key"]),
         (
             vec!["--tls-cert", &key, "--tls-key", &key],
-            vec!["has no certificate", "were the two files exchanged?"],
+            vec!["has no certificate", "were the two files swapped?"],
         ),
         (
             vec!["--tls-cert", &certificate, "--tls-key", &other_key],
@@ -348,8 +348,8 @@ fn cert_keeps_its_authority_and_signs_only_names_that_clients_accept() {
     };
     let before = authority();
     for (host, said) in [
-        ("ca", "those of the authority"),
-        ("CA,broker", "those of the authority"),
+        ("ca", "reserved for the CA"),
+        ("CA,broker", "reserved for the CA"),
         ("*.internal", "two or more parts"),
         ("*.10.0.0.1", "two or more parts"),
         ("broker.internal.", "write broker.internal"),

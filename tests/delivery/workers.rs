@@ -352,7 +352,7 @@ fn a_full_queue_says_when_consumers_would_make_no_room() {
     );
     raw.publish_payloads("log", &[b"first"]);
     for (queue, payload, said) in [
-        ("log", &b"second"[..], "max_messages is 1; a stream keeps what was read"),
+        ("log", &b"second"[..], "max_messages is 1; a stream keeps consumed messages"),
         ("small", &[b'x'; 2_000], "max_bytes is 1000; this message alone has 2000 bytes"),
     ] {
         let results = raw.publish_payloads(queue, &[payload]);

@@ -226,7 +226,7 @@ fn a_journal_that_was_cut_short_is_refused_and_repaired_without_what_is_gone() {
         .set_len(*at as u64)
         .expect("writable");
     let name = segment.file_name().and_then(|name| name.to_str()).expect("a name");
-    contains_all(&refusal(broker.data()), &[name, "is cut short", "qwer-q doctor --data-dir"]);
+    contains_all(&refusal(broker.data()), &[name, "is truncated", "qwer-q doctor --data-dir"]);
 
     let report = doctor(broker.data(), &["--repair"], 0);
     assert!(
@@ -280,7 +280,7 @@ fn a_journal_that_is_gone_as_a_whole_is_missed() {
         }
         contains_all(
             &refusal(broker.data()),
-            &["this store has had a journal there", "qwer-q doctor --data-dir"],
+            &["this store had a journal there", "qwer-q doctor --data-dir"],
         );
         let report = doctor(broker.data(), &["--repair"], 0);
         assert_eq!(

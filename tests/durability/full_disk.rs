@@ -98,10 +98,10 @@ fn messages_that_expire_for_three_groups_wait_for_room_and_status_says_so() {
         ));
     }
     fill(&disk, 30 * MIB);
-    until("dead letters wait", || status(&broker).contains("wait for room"));
+    until("dead letters wait", || status(&broker).contains("wait for disk space"));
     broker.kill();
     broker.restart();
-    until("they wait again after a start", || status(&broker).contains("wait for room"));
+    until("they wait again after a start", || status(&broker).contains("wait for disk space"));
     disk.empty();
     let (mut raw, mut dead_letters) = (Raw::hello(broker.address), 0);
     until("each group has made its dead letters", || {
@@ -128,7 +128,7 @@ fn a_reject_without_room_is_not_confirmed_and_its_consumer_goes_on() {
     let (settled, mut next) = raw.settle(Opcode::Reject, &first, wire::Settle::default());
     assert_eq!(settled.refused[0].error.as_ref().map(|error| &*error.name), Some("storage-full"));
     assert_eq!(number(&next.pop().unwrap_or_else(|| raw.take_one())), 1);
-    assert!(status(&broker).contains("1 dead letter waits for room"), "{}", status(&broker));
+    assert!(status(&broker).contains("1 dead letter waits for disk space"), "{}", status(&broker));
     disk.empty();
     let mut operator = Raw::hello(broker.address);
     until("the dead letter is written", || operator.letters("orders").len() == 1);

@@ -90,7 +90,7 @@ fn a_broker_gives_the_groups_of_queues_with_declared_groups_unless_the_file_name
     );
     contains_all(
         &project.ends(0, &broker.broker(), &["--auth-token", token.trim()]),
-        &["no right `look` for orders", "0 written"],
+        &["lacks the `look` permission for orders", "0 written"],
     );
 }
 

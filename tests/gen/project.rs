@@ -120,7 +120,7 @@ fn a_lock_that_was_edited_merged_badly_or_is_missing_is_refused_with_the_next_st
     );
     contains_all(
         &project.ends(1, NOBODY, &["--check"]),
-        &["the fingerprint of orders is not that of its descriptors", "next: restore"],
+        &["the fingerprint of orders does not match its descriptors", "next: restore"],
     );
     project.write("qwerq.lock", &lock.replace("version = 1", "<<<<<<< ours"));
     contains_all(
@@ -449,10 +449,7 @@ fn flags_work_without_a_qwerq_toml_and_leave_no_lock() {
     let said = project.ends(2, NOBODY, &[]);
     contains_all(
         &said,
-        &[
-            "there is no qwerq.toml, so nothing says what to generate",
-            "next: give --lang and --out",
-        ],
+        &["there is no qwerq.toml, and no output was specified", "next: give --lang and --out"],
     );
 }
 
@@ -466,25 +463,29 @@ fn what_is_wrong_in_qwerq_toml_is_said_with_its_place() {
             "qwerq.toml:2:8: unknown variant `cobol`",
         ),
         (output("modul = \"x\"\n"), 2, "qwerq.toml:4:1: unknown field `modul`"),
-        (output("module = \"x\"\n"), 2, "a: `module` is for lang = \"go\""),
-        (output("import_suffix = \"js\"\n"), 2, "a: `import_suffix` is for lang = \"typescript\""),
+        (output("module = \"x\"\n"), 2, "a: `module` applies only to lang = \"go\""),
+        (
+            output("import_suffix = \"js\"\n"),
+            2,
+            "a: `import_suffix` applies only to lang = \"typescript\"",
+        ),
         (
             output("erasable_syntax = true\n"),
             2,
-            "a: `erasable_syntax` is for lang = \"typescript\"",
+            "a: `erasable_syntax` applies only to lang = \"typescript\"",
         ),
         (
             output("files = { \"shop/*\" = \"../gen\" }\n"),
             2,
-            "a: `files` is for lang = \"go\" and \"typescript\"",
+            "a: `files` applies only to lang = \"go\" and \"typescript\"",
         ),
-        (output(&output("")), 2, "two [[output]] write to a"),
+        (output(&output("")), 2, "two [[output]] tables write to a"),
         (
             output("\n[[output]]\nlang = \"typescript\"\nout = \"./b/../a\"\n"),
             2,
-            "two [[output]] write to ./b/../a",
+            "two [[output]] tables write to ./b/../a",
         ),
-        (output("queues = [\"stock\"]\n"), 1, "a: there is no contract of the queue stock"),
+        (output("queues = [\"stock\"]\n"), 1, "a: there is no contract for the queue stock"),
     ];
     let broker = broker_with_orders();
     for (config, exit, expected) in cases {
@@ -596,7 +597,7 @@ fn a_queue_that_is_named_and_has_no_contract_is_an_error_whatever_else_there_is(
         let said = project.ends(1, &broker.broker(), &[]);
         contains_all(
             &said,
-            &["queues: there is no contract of the queue orderz", "next: register one"],
+            &["queues: there is no contract for the queue orderz", "next: register one"],
         );
         contains_all(
             &project.ends(1, &broker.broker(), &["--emit-proto", "proto"]),

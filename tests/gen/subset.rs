@@ -30,7 +30,7 @@ fn the_contract_of_a_generated_consumer_lists_what_it_reads() {
 fn a_subset_that_says_nothing_to_anybody_is_refused() {
     contains_all(
         &project("rust", "orders = [\"id\"]").ends(2, NOBODY, &[]),
-        &["`subset` is for lang = \"go\"", "next: in Rust say `subset`"],
+        &["`subset` applies only to lang = \"go\"", "next: in Rust, put `subset`"],
     );
     contains_all(
         &project("go", "order = [\"id\"]").ends(1, NOBODY, &[]),
@@ -39,8 +39,8 @@ fn a_subset_that_says_nothing_to_anybody_is_refused() {
     contains_all(
         &project("go", "orders = [\"id\", \"nota\"]").ends(1, NOBODY, &[]),
         &[
-            "`subset` of orders names `nota`, which leads to no field of shop.v1.Order",
-            "next: write it as the .proto file does",
+            "`subset` of orders names `nota`, which is not a field of shop.v1.Order",
+            "next: use the field name from the .proto file",
         ],
     );
 }

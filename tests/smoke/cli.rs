@@ -76,7 +76,7 @@ fn queue_and_group_come_in_either_order() {
         ("group info orders", "`QUEUE -g GROUP`"),
         ("group info a -q orders -g b", "one name too many"),
         ("consume orders -q orders", "named twice"),
-        ("consume ../a -q orders", "not the name of a group"),
+        ("consume ../a -q orders", "not a valid group name"),
     ] {
         contains_all(&fails(&broker, 2, &words(line)), &[said]);
     }

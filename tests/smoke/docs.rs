@@ -65,7 +65,7 @@ fn links_between_documents_lead_somewhere() {
             .filter(|page| !page.components().any(|part| part.as_os_str() == "node_modules")),
     );
     documents.extend(
-        ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"]
+        ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "sdk-templates/README.md"]
             .map(|name| root().join(name)),
     );
     for document in documents {
@@ -93,8 +93,21 @@ fn links_between_documents_lead_somewhere() {
 }
 
 #[test]
+fn every_decision_record_is_in_the_index() {
+    let folder = root().join("docs/adr");
+    let index = fs::read_to_string(folder.join("README.md")).expect("the folder has an index");
+    for page in pages(&folder) {
+        let path = page.strip_prefix(&folder).expect("the page is in the folder").to_string_lossy();
+        assert!(
+            path == "README.md" || index.contains(&format!("]({path})")),
+            "docs/adr/README.md does not link to {path}"
+        );
+    }
+}
+
+#[test]
 fn every_page_is_in_an_index() {
-    for folder in ["docs", "docs/errors", "docs/adr"] {
+    for folder in ["docs", "docs/errors"] {
         let folder = root().join(folder);
         let index = fs::read_to_string(folder.join("README.md")).expect("each folder has an index");
         for entry in fs::read_dir(&folder).expect("the folder is there") {

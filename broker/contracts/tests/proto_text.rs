@@ -103,5 +103,5 @@ fn a_method_whose_name_is_no_identifier_is_not_written() {
     };
     let why =
         print(&prost::Message::encode_to_vec(&FileDescriptorSet { file: vec![file] })).unwrap_err();
-    assert!(why.contains(r#""Get\nforged", which is no identifier"#), "{why}");
+    assert!(why.contains(r#""Get\nforged", which is not an identifier"#), "{why}");
 }

@@ -368,7 +368,7 @@ mod tests {
         assert_eq!(checked(&file).unwrap().file_bytes, file.len() as u64);
         for at in 1..file.len() {
             let cut = checked(&file[..at]).unwrap_err().to_string();
-            assert!(cut.starts_with(&format!("it is cut: it ends at byte {at},")), "{cut}");
+            assert!(cut.starts_with(&format!("it is truncated: it ends at byte {at},")), "{cut}");
             let mut changed = file.clone();
             changed[at] ^= 1;
             assert!(checked(&changed).unwrap_err().to_string().contains("at byte"), "byte {at}");
@@ -376,7 +376,7 @@ mod tests {
         let twice = checked(&file.repeat(2)).unwrap_err().to_string();
         assert_eq!(
             twice,
-            format!("it is damaged at byte {}: other bytes follow the end record", file.len())
+            format!("it is damaged at byte {}: unexpected data after the end record", file.len())
         );
     }
 }

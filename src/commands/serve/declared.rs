@@ -165,7 +165,7 @@ mod tests {
             (good.replace("'ci'", "'admin'"), "`admin` cannot be the name of a token"),
             (good.replace("ab", ""), "line 3: the token `ci`: its hash"),
             (good.replace("'*'", "'my orders'"), "`ci`: `my orders`"),
-            (good.replace("contract = ['*']", ""), "`ci`: the token has no rights"),
+            (good.replace("contract = ['*']", ""), "`ci`: the token has no permissions"),
             (
                 good.replace("contract", "read"),
                 "line 4: the token `ci`: `read` is not a valid token key",

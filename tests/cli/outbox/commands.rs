@@ -84,7 +84,7 @@ fn each_thing_that_the_database_lacks_is_named_with_what_to_do() {
     for command in ["relay", "status", "retry"] {
         contains_all(
             &fails(&url, 1, &[command]),
-            &["finds no table qwerq_outbox", "qwer-q outbox sql", "--schema"],
+            &["cannot find the table qwerq_outbox", "qwer-q outbox sql", "--schema"],
         );
         contains_all(
             &fails(&url.replace(PASSWORD, &format!("{PASSWORD}0")), 1, &[command]),

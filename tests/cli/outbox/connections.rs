@@ -147,7 +147,7 @@ fn a_relay_outlasts_a_database_that_is_down_silent_locked_or_read_only() {
     scene.insert("a", &["1"]);
     scene.until_left(&relay, 0);
 
-    let silences = |relay: &Relay| relay.log().matches("does not answer within 3s").count();
+    let silences = |relay: &Relay| relay.log().matches("did not respond within 3s").count();
     let (locker, before) = (scene.session(), silences(&relay));
     locker.run("begin; lock qwerq_outbox_lease");
     relay.until("a statement has taken too long", || silences(&relay) > before);

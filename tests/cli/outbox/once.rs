@@ -122,7 +122,7 @@ fn one_relay_works_and_the_next_takes_over_at_once_after_a_clean_stop() {
         Relay::start(&scene.postgres.url(), &scene.broker.broker(), &["--lease", lease])
     };
     let mut first = start("1m");
-    first.until_says("this relay works");
+    first.until_says("this relay is active");
     let second = start("1s");
     second.until_says("stands by");
     scene.insert("a", &["1"]);
@@ -147,11 +147,11 @@ fn one_relay_works_and_the_next_takes_over_at_once_after_a_clean_stop() {
 fn a_relay_that_was_frozen_is_replaced_and_stands_by_when_it_wakes() {
     let Some(scene) = Scene::new() else { return };
     let first = scene.relay();
-    first.until_says("this relay works");
+    first.until_says("this relay is active");
     scene.postgres.sql(&insert_numbers("a", 3_000));
     first.signal(Signal::STOP);
     let second = Relay::start(&scene.postgres.url(), &scene.broker.broker(), &["--lease", "1m"]);
-    second.until_says("this relay works");
+    second.until_says("this relay is active");
     scene.until_left(&second, 0);
     first.signal(Signal::CONT);
     first.until_says("stands by");
@@ -163,7 +163,7 @@ fn a_relay_that_cannot_reach_the_broker_leaves_the_work_to_one_that_can() {
     let Some(scene) = Scene::new() else { return };
     let first =
         Relay::start(&scene.postgres.url(), &scene.link.address.to_string(), &["--lease", "1m"]);
-    first.until_says("this relay works");
+    first.until_says("this relay is active");
     let second = Relay::start(&scene.postgres.url(), &scene.broker.broker(), &["--lease", "1s"]);
     // It ends the connections, and no new one passes.
     scene.link.lead_to(second.http);

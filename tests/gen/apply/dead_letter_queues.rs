@@ -42,7 +42,7 @@ fn a_target_that_the_broker_would_refuse_is_a_mistake_and_nothing_is_changed() {
         (&[("a", "b", "")][..], "there is no such queue"),
         (&[("a", "events", "")], "it is a stream"),
         (&[("a", "b", ""), ("b", "a", "")], "circle"),
-        (&[("a", "b", ""), ("b", "none", TYPED)], "another contract"),
+        (&[("a", "b", ""), ("b", "none", TYPED)], "a different contract"),
     ] {
         contains_all(
             &ends(1, &broker, &shop(&file(queues)), &["apply"]),

@@ -31,7 +31,7 @@ fn contracts_with_the_same_names_and_other_content_stay_apart() {
         apply(&broker, &project, &[]);
     }
     let (export, said) = export_and_compare(&broker);
-    contains_all(&said, &["the contract of b has a folder of its own"]);
+    contains_all(&said, &["the contract of b has a directory of its own"]);
     contains_all(
         &export.read("proto/b/x/order.proto"),
         &["import \"b/x/money.proto\";", "// Kept."],
@@ -209,7 +209,7 @@ fn export_and_apply_see_the_expression_of_a_predefined_rule() {
         project.write("item.proto", &item("this == 'other'"));
         contains_all(
             &ends(1, &broker, &project, &["apply"]),
-            &["(ours) has another expression", "another field number"],
+            &["(ours) has a different expression", "another field number"],
         );
     }
     let export = Project { folder: tempfile::tempdir().expect("a temporary directory") };

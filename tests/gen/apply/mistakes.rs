@@ -17,8 +17,8 @@ const DAILY: &str = "[[queue.schedule]]\nname = \"s\"\ncron = \"@daily\"\n";
 /// The parts of a file, of which the last line is wrong; and what the error says.
 const CASES: &[(&[&str], &str)] = &[
     (&[PLAIN, "max_delivery = 3"], "did you mean `max_deliveries`?"),
-    (&[PLAIN, "max_deliveries = 0"], "whole number from 1"),
-    (&[PLAIN, "max_deliveries = -1"], "whole number from 1"),
+    (&[PLAIN, "max_deliveries = 0"], "positive whole number"),
+    (&[PLAIN, "max_deliveries = -1"], "positive whole number"),
     (&[PLAIN, "max_deliveries = \"many\""], "correct the value; the default is 5"),
     (&[PLAIN, "from = \"proto\""], "at the top of the file"),
     (&[PLAIN, "visibility_timeout = 30"], "write it as 500ms"),
@@ -28,7 +28,7 @@ const CASES: &[(&[&str], &str)] = &[
     (&[PLAIN, "rate = \"inherit\""], "write it as 100/s"),
     (&[PLAIN, "lane_by = \"id\""], "give the queue a contract"),
     (&[TYPED, "lane_by = \"customer.nr\""], "customer.id"),
-    (&[TYPED, "lane_by = \"a b\""], "names of fields with dots"),
+    (&[TYPED, "lane_by = \"a b\""], "dot-separated field path"),
     (&[STREAM, "lane_rate = \"1/s\""], "has no lanes"),
     (&["[[queue]]\nname = \"there\"\n", "mode = \"stream\""], "cannot become a stream"),
     (&["[[queue]]\n", "name = \"there.dlq\""], "declare `there`"),
@@ -37,10 +37,7 @@ const CASES: &[(&[&str], &str)] = &[
         &[TYPED, "[[queue]]\nmessage = \"shop.v1.Order\"\n", "name = \"typed\""],
         "also declared at qwerq.toml:6:8",
     ),
-    (
-        &["[[queue]]\nmessage = \"shop.v1.Order\"\n", "name = \"a b\""],
-        "cannot be the name of a queue",
-    ),
+    (&["[[queue]]\nmessage = \"shop.v1.Order\"\n", "name = \"a b\""], "is not a valid queue name"),
     (&[PLAIN, "message = \"Order\""], "write the full name"),
     (&[PLAIN, "[[queue.group]]\n", "name = \"qwer-q.apply\""], "choose another name"),
     (&[PLAIN, GROUP, "from = \"start\""], "beginning, end"),

@@ -642,7 +642,7 @@ test("a queue is made, changed, emptied and deleted", async (t) => {
   await page.getByRole("link", { name: "Options" }).click();
   await page.locator("[name=max_deliveries]").fill("0");
   await page.getByRole("button", { name: "Save changes" }).click();
-  await page.getByText("visibility_timeout and max_deliveries are at least 1").waitFor();
+  await page.getByText("visibility_timeout and max_deliveries must be at least 1").waitFor();
   await page.locator("[name=max_deliveries]").fill("9");
   await page.locator("[name=max_bytes]").fill("64MiB");
   await page.getByRole("button", { name: "Save changes" }).click();

@@ -45,7 +45,7 @@ fn a_seek_a_deletion_and_an_update_say_what_they_do_to_messages() {
     let updated = send(&broker, "PATCH", "/api/v1/queues/q", &json!({"message_ttl_ms": 1})).ok();
     assert_eq!(
         updated["notes"],
-        json!(["5 messages are stored: the new time to live holds for new messages only"])
+        json!(["5 messages are stored: the new time to live applies to new messages only"])
     );
 
     let billing = "/api/v1/queues/q/groups/billing";

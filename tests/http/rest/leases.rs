@@ -65,7 +65,7 @@ fn a_lease_is_settled_by_the_path_of_its_own_queue() {
     for verb in ["ack", "nack", "reject", "release", "extend"] {
         let refused = post(&broker, &format!("/api/v1/queues/other/{verb}"), &lease(&message))
             .problem(409, "stale-lease");
-        assert_eq!(refused["detail"], "the lease is of another queue than `other`", "{verb}");
+        assert_eq!(refused["detail"], "the lease does not belong to queue `other`", "{verb}");
     }
     assert_eq!(post(&broker, "/api/v1/queues/q/ack", &lease(&message)).ok()["settled"], 1);
 }
@@ -84,7 +84,7 @@ fn nack_release_extend_and_reject_do_what_their_names_say() {
     with_result["result"] = json!({"payload_text": "done"});
     let refused = post(&broker, "/api/v1/queues/q/release", &with_result);
     assert!(
-        refused.status == 400 && refused.text().contains("a release takes no result"),
+        refused.status == 400 && refused.text().contains("a release cannot include a result"),
         "{}",
         refused.text()
     );

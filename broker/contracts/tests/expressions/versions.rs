@@ -132,7 +132,7 @@ fn a_filter_goes_on_only_if_all_that_it_reads_means_the_same() {
             "int32 a = 3; int32 b = 2;",
             Some("the number of field `a`"),
         ),
-        ("has(this.a)", "int32 a = 1;", "int32 a = 1; M this = 2;", Some("means something else")),
+        ("has(this.a)", "int32 a = 1;", "int32 a = 1; M this = 2;", Some("changes its meaning")),
     ] {
         let error = contract(new)
             .filter_error_after(Some(&contract(old)), filter)

@@ -32,7 +32,7 @@ fn an_error_says_where_it_is_and_what_was_expected() {
         ),
         ("mapping.Maps", r#"{"int32s":{"x":1}}"#, "int32s[x]", "found \"x\""),
         ("mapping.Lists", r#"{"int32s":[1,null]}"#, "int32s[1]", "found null"),
-        ("mapping.Names", r#"{"first":1,"second":"x"}"#, "second", "`first` is given too"),
+        ("mapping.Names", r#"{"first":1,"second":"x"}"#, "second", "`first` is also set"),
         ("mapping.Names", r#"{"fooBar":1,"foo_bar":1}"#, "foo_bar", "given twice"),
         (
             "mapping.Scalars",
@@ -96,7 +96,7 @@ fn messages_inside_each_other_end_at_a_hundred() {
     }
     let descriptor = descriptor(&pool, "google.protobuf.Any");
     let error = encode(&descriptor, &any).expect_err("too deep");
-    assert!(error.message.contains("inside each other"), "{error}");
+    assert!(error.message.contains("are nested more than"), "{error}");
 }
 
 #[test]

@@ -112,19 +112,22 @@ fn a_set_that_does_not_hold_together_is_refused_by_name() {
         ),
         (
             field(|field| field.type_name = Some(".shop.State".into())),
-            "`.shop.State` is not of the kind that the field says",
+            "`.shop.State` does not match the field's declared kind (message or enum)",
         ),
         (
             field(|field| field.number = Some(1)),
-            "`shop.Order.lines` in `shop.proto`: the message has two fields of the number 1",
+            "`shop.Order.lines` in `shop.proto`: the message has two fields with the number 1",
         ),
-        (field(|field| field.number = Some(0)), "the number 0 is not in 1 to 536870911"),
+        (field(|field| field.number = Some(0)), "the number 0 must be between 1 and 536870911"),
         (field(|field| field.number = Some(-1)), "the number -1 is not in"),
         (field(|field| field.r#type = Some(99)), "there is no type 99"),
         (field(|field| field.label = Some(9)), "there is no label 9"),
         (field(|field| field.oneof_index = Some(3)), "its oneof does not exist"),
-        (field(|field| field.name = Some("id".into())), "the message has two fields of this name"),
-        (field(|field| field.name = Some("<b>".into())), "a name is a letter or `_`"),
+        (
+            field(|field| field.name = Some("id".into())),
+            "the message has two fields with this name",
+        ),
+        (field(|field| field.name = Some("<b>".into())), "a name must start with a letter or `_`"),
         (field(|field| field.extendee = Some(".shop.Line".into())), ""),
         (
             changed(|file| file.syntax = Some("proto9".into())),
@@ -135,11 +138,11 @@ fn a_set_that_does_not_hold_together_is_refused_by_name() {
                 file.enum_type
                     .push(EnumDescriptorProto { name: Some("E".into()), ..Default::default() })
             }),
-            "an enum has at least one value",
+            "an enum must have at least one value",
         ),
         (
             changed(|file| file.message_type.push(DescriptorProto::default())),
-            "a name is a letter or `_`",
+            "a name must start with a letter or `_`",
         ),
     ];
     for (set, message) in cases {

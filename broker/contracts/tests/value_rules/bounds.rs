@@ -20,9 +20,9 @@ fn all_elements_and_rules_share_the_steps_of_their_message() {
     let violations = costly.rule_violations(&delimited(1, &[1; 100]), NOW_MS);
     let [violation] = violations.as_slice() else { panic!("{violations:?}") };
     assert!(
-        violation
-            .message
-            .ends_with("cannot be evaluated: it takes more steps than a message of this size gets"),
+        violation.message.ends_with(
+            "cannot be evaluated: it takes more steps than are allowed for a message of this size"
+        ),
         "{violation}"
     );
     assert!(costly.validate_with_rules(&delimited(1, &[1; 100]), Unknown::Accept, NOW_MS).is_err());

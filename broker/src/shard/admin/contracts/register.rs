@@ -426,9 +426,7 @@ mod tests {
         assert_eq!(register(&mut broker, "orders", new()).await, Ok(1));
         let refused = register(&mut broker, "invoices", new()).await.expect_err("it is new there");
         assert!(
-            refused.starts_with(
-                "odd.proto:3:20: `reserved 3` has numbers in common with `reserved 1 to 5`"
-            ),
+            refused.starts_with("odd.proto:3:20: `reserved 3` overlaps `reserved 1 to 5`"),
             "{refused}"
         );
         assert!(broker.shard.state.queue_named("invoices").is_none(), "a refusal creates no queue");
