@@ -27,8 +27,8 @@ pub enum Durability {
     None,
 }
 
-/// How the shard commits a batch. Only tests choose; docs/adr/0007 has the reasons for the two
-/// ways.
+/// How the shard commits a batch. Only tests choose; docs/adr/broker/0007 has the reasons for the
+/// two ways.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Commits {
     /// Inline while commits are fast, overlapped while they are slow.

@@ -3,7 +3,7 @@
 //!
 //! Refusals have a list of their own, so that a flood of refused requests cannot evict changes.
 //! Records are numbered in the order of their arrival. If a list is full, the principal with the
-//! most records loses the oldest ones (docs/adr/0038).
+//! most records loses the oldest ones (docs/adr/security/0038).
 //!
 //! Commit a5a4c78 reads these entries and rows as descriptor files that no contract refers to, as
 //! it does with `seen_clients.rs`.

@@ -2,8 +2,8 @@
 //! reading payloads. [`Probe`] is the search key.
 //!
 //! Hashes collide, so the caller verifies each candidate in its stored form. This module knows
-//! neither contracts nor payloads. `Messages::candidates` scans a chunk. docs/adr/0065 explains why
-//! there is no index.
+//! neither contracts nor payloads. `Messages::candidates` scans a chunk. docs/adr/delivery/0065
+//! explains why there is no index.
 
 use crate::codec::{DecodeError, Decoder};
 use crate::ids::{MessageId, Seq};

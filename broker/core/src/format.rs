@@ -2,7 +2,7 @@
 //!
 //! A value is written in the oldest format that can hold it, and every format up to the newest is
 //! read. So an older version opens the directory, and an older node follows the log, as long as no
-//! newer feature is used. docs/adr/0027 explains the design.
+//! newer feature is used. docs/adr/storage/0027 explains the design.
 //!
 //! # Optional kinds
 //!

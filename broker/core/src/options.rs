@@ -377,7 +377,7 @@ impl QueueOptions {
         let mode_at = out.len() + 1;
         format::put_fields(out, &self.fields());
         // `warn` must not need a new format, so the mode gets a second byte that adds nothing to
-        // its value. See docs/adr/0052.
+        // its value. See docs/adr/contracts/0052.
         if self.rules == Rules::Warn {
             out[mode_at] |= 0x80;
             out.insert(mode_at + 1, 0);

@@ -2,7 +2,7 @@
 //!
 //! A record is a message of a hidden stream (`state/records.rs`). Its stored form is that of the
 //! message that has ended, and then one more field with the outcome. So whatever reads a stored
-//! form reads a record too. docs/adr/0065 explains the design.
+//! form reads a record too. docs/adr/delivery/0065 explains the design.
 
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::ids::{Millis, Seq};

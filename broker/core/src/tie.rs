@@ -2,7 +2,7 @@
 //! inherit, the set of parts that the message waits for, or the set that it belongs to.
 //!
 //! Few messages have one, so a queue keeps ties beside its messages, in the bytes of their rows.
-//! `state/parts.rs` has the rules of parts, and docs/adr/0067 the reasons.
+//! `state/parts.rs` has the rules of parts, and docs/adr/delivery/0067 the reasons.
 
 use std::collections::BTreeSet;
 

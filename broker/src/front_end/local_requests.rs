@@ -3,7 +3,7 @@
 //!
 //! Each request passes the permission check, and is answered through the session's outbox, as those
 //! of the protocol are. None creates a queue implicitly. `session/local.rs` has their types and
-//! permissions, and docs/adr/0060 the reasons.
+//! permissions, and docs/adr/protocols/0060 the reasons.
 
 use std::sync::Arc;
 use std::time::Instant;

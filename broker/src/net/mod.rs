@@ -233,7 +233,7 @@ fn detail(error: &wire::Error, name: &str) -> Excerpt {
 /// requests until then.
 ///
 /// It is not `async`: such a function is compiled where it is awaited, and that crate is not
-/// optimised for messages (docs/adr/0029).
+/// optimised for messages (docs/adr/development/0026).
 #[inline(never)]
 pub(crate) fn start(
     listener: TcpListener,

@@ -1,7 +1,7 @@
 //! Detects and describes problems with queues and with the broker. STATUS, EXPLAIN, REST, the live
 //! events and the dashboard all use this module.
 //!
-//! It has two steps (docs/adr/0047-troubles-are-found-on-request.md). [`check`] finds the problems
+//! It has two steps (docs/adr/operations/0047-problem-diagnosis.md). [`check`] finds the problems
 //! of all queues from their statistics, which is cheap. Then the shard looks for the causes of the
 //! worst few, in `shard/inspect/diagnosis/causes/`. See `trouble.rs`.
 

@@ -1,5 +1,5 @@
 //! `qwer-q outbox`: messages that a transaction of PostgreSQL has committed go to a broker.
-//! docs/adr/0066 has the reasons.
+//! docs/adr/clients/0066 has the reasons.
 //!
 //! - `tables.sql` creates the tables, and `insert.sql` is the statement by which the generated
 //!   clients fill them.

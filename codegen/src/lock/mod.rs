@@ -3,8 +3,8 @@
 //!
 //! The lock is sorted TOML with one `[[contract]]` a queue; the descriptors of all contracts are
 //! one FileDescriptorSet, each file once, source info kept because doc comments come from there
-//! (docs/adr/0012). Declared groups are comments, which older versions skip. Nothing here knows
-//! where contracts come from or what is made of them.
+//! (docs/adr/clients/0012). Declared groups are comments, which older versions skip. Nothing here
+//! knows where contracts come from or what is made of them.
 
 use std::{
     collections::BTreeMap,

@@ -1,7 +1,8 @@
 //! Loads the contracts that a crate is checked against from `qwerq.lock` and its descriptor file.
 //!
 //! The lock file is searched for from `CARGO_MANIFEST_DIR` upwards, unless `schema = ".."` gives
-//! its path. `codegen/src/lock/mod.rs` writes both files, and docs/adr/0012 explains the format.
+//! its path. `codegen/src/lock/mod.rs` writes both files, and docs/adr/clients/0012 explains the
+//! format.
 
 mod descriptor;
 mod descriptor_proto;

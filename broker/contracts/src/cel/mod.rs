@@ -1,4 +1,5 @@
-//! CEL, the language of filters and of custom value rules (docs/expressions.md, docs/adr/0051).
+//! CEL, the language of filters and of custom value rules (docs/expressions.md,
+//! docs/adr/contracts/0051).
 //!
 //! `lexer` and `parser` build a syntax tree. `check` types it against the contract, and lowers it
 //! to a `Program`. `evaluate` runs that on wire bytes, with `arithmetic`, `functions`, `strings`,

@@ -1,4 +1,5 @@
-//! Regular expressions in the syntax of RE2, whose work is counted in steps (docs/adr/0051).
+//! Regular expressions in the syntax of RE2, whose work is counted in steps
+//! (docs/adr/contracts/0051).
 //!
 //! `syntax` parses a pattern with `regex-syntax`. `nfa` matches any text, in steps that grow with
 //! the text times the pattern at most. `dfa` is a table for ASCII text, which most patterns get: it

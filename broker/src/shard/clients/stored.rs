@@ -3,7 +3,7 @@
 //! `why_unknown` before you rely on it.
 //!
 //! The rows are written every few seconds, not with each message. A client that comes and goes just
-//! before a crash may be missing. docs/adr/0031 says more.
+//! before a crash may be missing. docs/adr/contracts/0009 says more.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

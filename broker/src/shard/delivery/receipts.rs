@@ -7,7 +7,7 @@
 //!
 //! The lease of such a delivery is written before its answer leaves. A cluster also waits for its
 //! quorum. A broker that runs alone does not wait for the sync, which would take a third of its
-//! rate (docs/adr/0060).
+//! rate (docs/adr/protocols/0060).
 
 use prost::Message;
 use qwerq_core::dispatch::{GroupKey, Receipt, Redeemed, Redemption, Standing};

@@ -4,7 +4,7 @@
 //! There are two signs of progress. The peer's TCP acknowledges more bytes, which covers the outbox
 //! and the send buffer. Or the client names a lease of a frame for the first time, which also
 //! covers the buffers of proxies. Without progress a lease expires as usual. The reasons are in
-//! docs/adr/0037-leases-of-messages-that-no-handler-has.md.
+//! docs/adr/delivery/0037-leases-of-prefetched-messages.md.
 
 use std::collections::VecDeque;
 

@@ -3,7 +3,7 @@
 //!
 //! All times are logical ones, so a wall clock that is set leaves no gap and no overlap. Replies
 //! convert them. The history decides nothing, and is no part of the state. Read on in
-//! `sampling.rs`; docs/adr/0049-history-is-sampled-by-the-shard.md has the reasons.
+//! `sampling.rs`; docs/adr/operations/0049-metrics-history.md has the reasons.
 
 mod choice;
 mod events;

@@ -3,7 +3,7 @@
 //!
 //! The snapshot keeps the store and the journal from reusing space. So the backup ends when its
 //! client stalls or the disk gets low. Nothing here is a fault of the shard. The bytes of the file
-//! are in `backup/`, and docs/adr/0040 gives the reasons.
+//! are in `backup/`, and docs/adr/storage/0040 gives the reasons.
 
 use std::collections::BTreeSet;
 use std::sync::mpsc::{Receiver, Sender, TryRecvError, sync_channel};

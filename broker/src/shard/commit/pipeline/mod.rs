@@ -1,6 +1,6 @@
 //! Overlapped commits. While batches wait for the disk or for a quorum, the shard admits and sends
 //! the next ones, delivers, and sends replies that do not depend on them. If commits are fast and a
-//! batch is small, its turn waits for it, which costs less (docs/adr/0007).
+//! batch is small, its turn waits for it, which costs less (docs/adr/broker/0007).
 //!
 //! A batch is applied and answered when it and all earlier batches are committed. So nothing that a
 //! client has seen can be lost. Until then, `Pending` counts the messages of all of them for

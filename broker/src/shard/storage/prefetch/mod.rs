@@ -2,10 +2,10 @@
 //!
 //! It hands over no bytes and finds no damage: the shard reads and checks each message itself
 //! (`payloads.rs`). So a prefetch that fails, or whose pages the system has dropped again, costs
-//! time and nothing else (docs/adr/0036).
+//! time and nothing else (docs/adr/storage/0036).
 //!
 //! After a jump it reads one block. Each part that is then read in order is followed by a larger
-//! one (docs/adr/0044). This file decides what is read, and `prefetch/worker.rs` reads it.
+//! one (docs/adr/storage/0036). This file decides what is read, and `prefetch/worker.rs` reads it.
 
 mod worker;
 
