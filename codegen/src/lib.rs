@@ -11,6 +11,7 @@ pub mod compile;
 pub mod config;
 pub mod contract;
 pub mod diagnostic;
+pub mod file_map;
 pub mod folder;
 pub mod groups;
 pub mod infer;
@@ -24,6 +25,7 @@ pub mod output;
 mod raw_files;
 mod saved_text;
 pub mod service;
+pub mod settings;
 mod wire_fields;
 
 use std::collections::BTreeMap;
@@ -33,6 +35,7 @@ use diagnostic::Diagnostics;
 use groups::Groups;
 use members::KnownMembers;
 use output::{Output, Registered};
+use settings::Settings;
 
 /// Compiles contracts to files in memory. In a `build.rs`:
 ///
@@ -109,13 +112,30 @@ pub fn generate_with_rules(
     groups: &Groups,
     validates: bool,
 ) -> Result<Output, Diagnostics> {
+    let settings = Settings {
+        known: known.clone(),
+        subset: subset.clone(),
+        groups: groups.clone(),
+        validates,
+        ..Settings::default()
+    };
+    generate_with(request, &settings)
+}
+
+/// Like [`generate`], with all the settings that an `[[output]]` table offers.
+///
+/// # Errors
+/// As [`generate`].
+pub fn generate_with(request: &Request, settings: &Settings) -> Result<Output, Diagnostics> {
+    let Settings { known, subset, groups, .. } = settings;
     let mut diagnostics = Diagnostics::default();
     let Some(mut schema) = ir::Model::resolve(request, &mut diagnostics) else {
         return Err(diagnostics);
     };
+    schema.settings = settings.clone();
     for contract in &mut schema.contracts {
         contract.reads = subset.get(&contract.queue).cloned();
-        contract.checks_rules = validates
+        contract.checks_rules = schema.settings.validates
             && request
                 .contracts
                 .iter()

@@ -6,11 +6,12 @@
 
 mod json_schema;
 mod keys;
+mod output;
 mod queue;
 mod table;
 
 use std::{
-    collections::BTreeMap,
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
 };
@@ -19,12 +20,12 @@ use serde::{Deserialize, de::IgnoredAny};
 use toml::{Spanned, de::DeTable};
 
 use crate::{
-    contract::{ImportSuffix, Runtime},
     diagnostic::{Diagnostic, Diagnostics, Place},
     groups::Groups,
 };
 
 pub use json_schema::json_schema;
+pub use output::{Addition, GoPackages, LanguageName, OutputConfig, OutputTable};
 pub use queue::{Carried, GroupConfig, Options, QueueConfig, ScheduleConfig};
 
 /// The maximum number of errors reported per run.
@@ -41,6 +42,7 @@ pub struct Config {
     /// The byte at which each line begins.
     lines: Vec<usize>,
     keys: Keys,
+    outputs: Vec<OutputConfig>,
     queues: Vec<QueueConfig>,
 }
 
@@ -53,67 +55,27 @@ struct Keys {
     #[serde(default)]
     exclude: Vec<String>,
     #[serde(default)]
-    output: Vec<OutputConfig>,
+    output: Vec<OutputTable>,
     /// Parsed separately. Declared here so that errors list it among the expected keys.
     #[serde(rename = "queue")]
     _queue: Option<IgnoredAny>,
 }
 
-/// One `[[output]]`: a folder of code in one language.
+/// A value that is a string or a list of strings.
 #[derive(Debug, Clone, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct OutputConfig {
-    /// The language.
-    pub lang: LanguageName,
-    /// The folder that is written to.
-    pub out: PathBuf,
-    /// The file extension used in TypeScript import paths.
-    pub import_suffix: Option<ImportSuffix>,
-    /// TypeScript: enums are constant objects, so that Node runs the files as they are.
-    pub erasable_syntax: Option<bool>,
-    /// Go: the import path of `out`, if it cannot be derived from a go.mod.
-    pub module: Option<String>,
-    /// Go and TypeScript: maps .proto files to the location of their generated code. See
-    /// [`crate::contract::GoOptions::files`] and [`crate::contract::TypeScriptOptions::files`].
-    #[serde(default)]
-    pub files: BTreeMap<String, String>,
-    /// The queues to generate clients for, with `*` as a wildcard. Empty selects all queues.
-    #[serde(default)]
-    pub queues: Vec<String>,
-    /// Go, Python and TypeScript: the fields that consumers read, such as `lines.article`, by
-    /// queue. Consumers of unlisted queues read all fields.
-    #[serde(default)]
-    pub subset: BTreeMap<String, Vec<String>>,
-    /// Go, Python and TypeScript: whether the client runtime is copied or imported as a package.
-    pub runtime: Option<Runtime>,
-    /// Optional features to generate.
-    #[serde(default)]
-    pub with: Vec<Addition>,
+#[serde(untagged, expecting = "expected a string or a list of strings")]
+enum Texts {
+    One(String),
+    Several(Vec<String>),
 }
 
-/// A feature of generated code that is opt-in because it needs extra dependencies.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Addition {
-    /// Go: hooks for OpenTelemetry.
-    Otel,
-    /// Checks of value rules before a message leaves the program.
-    Validate,
-}
-
-/// A value of the `lang` key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum LanguageName {
-    /// `go`
-    Go,
-    /// `python`
-    Python,
-    /// `rust`
-    Rust,
-    /// `typescript`
-    #[serde(alias = "ts")]
-    TypeScript,
+impl Texts {
+    fn as_slice(&self) -> &[String] {
+        match self {
+            Texts::One(text) => std::slice::from_ref(text),
+            Texts::Several(texts) => texts,
+        }
+    }
 }
 
 impl Config {
@@ -153,7 +115,8 @@ impl Config {
         let queues = queue::queues(top.get_mut().remove("queue"), &mut mistakes);
         let keys = Keys::deserialize(toml::de::Deserializer::from(top)).map_err(wrong)?;
         if mistakes.is_empty() {
-            return Ok(Some(Config { path: path.to_owned(), text, lines, keys, queues }));
+            let outputs = keys.output.iter().map(|table| table.output.clone()).collect();
+            return Ok(Some(Config { path: path.to_owned(), text, lines, keys, outputs, queues }));
         }
         mistakes.sort_by_key(|mistake| mistake.at);
         let placed = |it: table::ConfigError| {
@@ -212,7 +175,31 @@ impl Config {
     /// Returns the `[[output]]` tables.
     #[must_use]
     pub fn outputs(&self) -> &[OutputConfig] {
+        &self.outputs
+    }
+
+    /// Like [`Config::outputs`], with the compiler settings of each table.
+    #[must_use]
+    pub fn output_tables(&self) -> &[OutputTable] {
         &self.keys.output
+    }
+
+    /// Returns the queues that are declared with a message type, but without `keep_finished`.
+    #[must_use]
+    pub fn without_records(&self) -> BTreeSet<String> {
+        let keeps_records = |queue: &QueueConfig| {
+            queue.options.iter().any(|(option, value)| {
+                // `none`, `0` and `0s` all turn records off.
+                option.flag == Some("keep-finished")
+                    && value.get_ref().bytes().any(|byte| (b'1'..=b'9').contains(&byte))
+            })
+        };
+        self.queues
+            .iter()
+            .filter(|queue| matches!(queue.carried, Some(Carried::Message { .. })))
+            .filter(|queue| !keeps_records(queue))
+            .filter_map(|queue| Some(queue.name.as_ref()?.get_ref().clone()))
+            .collect()
     }
 
     /// Returns whether any `[[queue]]` declares a contract.

@@ -23,6 +23,7 @@ use prost_types::FileDescriptorProto;
 use crate::{
     contract::{ContractSource, Request},
     diagnostic::{Diagnostic, Diagnostics},
+    settings::Settings,
 };
 pub(crate) use clients::{ClientModel, Reserved};
 pub(crate) use locations::Locations;
@@ -39,6 +40,8 @@ pub(crate) struct Model {
     /// Whether to emit a client. It is untyped if there are no contracts, and omitted if only types
     /// were requested.
     pub(crate) has_client: bool,
+    /// The settings of the output.
+    pub(crate) settings: Settings,
 }
 
 /// One .proto file's part of the schema.
@@ -100,7 +103,7 @@ impl Model {
             })
             .collect();
         let has_client = !request.contracts.is_empty() || request.types.is_none();
-        Some(Model { files, contracts, has_client })
+        Some(Model { files, contracts, has_client, settings: Settings::default() })
     }
 }
 

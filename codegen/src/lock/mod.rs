@@ -7,7 +7,7 @@
 //! knows where contracts come from or what is made of them.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt::Write as _,
     fs, io,
     path::{Path, PathBuf},
@@ -44,6 +44,8 @@ pub struct Lock {
     members: BTreeMap<(String, String), String>,
     /// The declared groups.
     pub groups: DeclaredGroups,
+    /// The Go packages that are imported instead of generated, as (output, import path).
+    pub go_imports: BTreeSet<(String, String)>,
 }
 
 /// The declared groups by their source. A run without a broker keeps those of the broker, and takes
@@ -193,6 +195,7 @@ impl Lock {
         let text = String::from_utf8(bytes).map_err(|_| broken("is not UTF-8".to_owned()))?;
         let (members, groups) =
             (text.lines().filter_map(member).collect(), DeclaredGroups::read(&text));
+        let go_imports = text.lines().filter_map(go_import).collect();
         let text: Text = toml::from_str(&text).map_err(|error: toml::de::Error| {
             // The error's first line has the location. The rest quotes the file.
             broken(format!(
@@ -227,7 +230,12 @@ impl Lock {
             .ok_or_else(|| broken(format!("{DESCRIPTORS} is not a FileDescriptorSet")))?;
         let contracts =
             text.contract.into_iter().map(|contract| files.contract(contract).map_err(&broken));
-        Ok(Some(Lock { members, groups, ..Lock::new(contracts.collect::<Result<_, _>>()?) }))
+        Ok(Some(Lock {
+            members,
+            groups,
+            go_imports,
+            ..Lock::new(contracts.collect::<Result<_, _>>()?)
+        }))
     }
 
     /// Reads as much as possible of the previous lock file. A damaged file yields member names but
@@ -240,6 +248,7 @@ impl Lock {
         let text = fs::read(folder.join(LOCK)).unwrap_or_default();
         Lock {
             members: String::from_utf8_lossy(&text).lines().filter_map(member).collect(),
+            go_imports: String::from_utf8_lossy(&text).lines().filter_map(go_import).collect(),
             ..Lock::default()
         }
     }
@@ -332,6 +341,12 @@ impl Lock {
         if !groups.is_empty() {
             write!(text, "\n# The declared consumer groups:\n{groups}")
                 .expect("writing to a String cannot fail");
+        }
+        if !self.go_imports.is_empty() {
+            text.push_str("\n# Go packages that are imported instead of generated:\n");
+        }
+        for (out, package) in &self.go_imports {
+            writeln!(text, "# import {package} in {out}").expect("writing to a String cannot fail");
         }
         if !self.members.is_empty() {
             text.push_str("\n# Members keep the names that they had before other queues came:\n");
@@ -430,6 +445,12 @@ fn is_same(name: &str, there: &[u8], fresh: &[u8]) -> bool {
 /// A TOML string.
 fn quoted(text: &str) -> String {
     toml::Value::from(text).to_string()
+}
+
+/// Parses the comment that records an imported Go package into (output, import path).
+fn go_import(line: &str) -> Option<(String, String)> {
+    let (package, rest) = line.strip_prefix("# import ")?.split_once(' ')?;
+    Some((rest.strip_prefix("in ")?.trim_end().to_owned(), package.to_owned()))
 }
 
 #[cfg(test)]

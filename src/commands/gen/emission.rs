@@ -41,14 +41,11 @@ impl Emission {
                 .filter(|(queue, _)| target.wants(queue))
                 .collect();
             let request = request(target, contracts, &groups)?;
-            let known = known_members(plan, target, &contracts.before)?;
-            let generated = qwerq_codegen::generate_with_rules(
-                &request,
-                &known,
-                &target.subset,
-                &groups,
-                target.validates,
-            );
+            let mut settings = target.settings.clone();
+            settings.known = known_members(plan, target, &contracts.before)?;
+            settings.groups = groups;
+            settings.without_records = plan.without_records();
+            let generated = qwerq_codegen::generate_with(&request, &settings);
             let mut generated = generated.map_err(|found| failure(&found))?;
             lock.remember(&plan.name_of(target), &generated.members);
             if request.contracts.is_empty() && request.types.is_none() {

@@ -102,6 +102,12 @@ struct RunArgs {
     /// with --import-suffix ts
     #[arg(long)]
     erasable_syntax: bool,
+    /// TypeScript: mark the generated files with @ts-nocheck
+    #[arg(long, requires = "lang")]
+    ts_nocheck: bool,
+    /// Make unknown keys, missing fields and undeclared groups compile errors
+    #[arg(long, requires = "lang")]
+    strict: bool,
     /// Go: import path of --out [default: from the go.mod in or above that directory]
     #[arg(long, value_name = "PATH")]
     go_module: Option<String>,

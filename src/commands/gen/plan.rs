@@ -68,7 +68,7 @@ impl Plan {
     /// Builds the plan from qwerq.toml. With `offline`, no broker is contacted.
     pub(super) fn of_config(config: &Config, offline: bool) -> Result<Plan, Failure> {
         let targets = config
-            .outputs()
+            .output_tables()
             .iter()
             .map(|output| Target::of_config(config, output))
             .collect::<Result<Vec<_>, _>>()?;
@@ -169,6 +169,14 @@ impl Plan {
             .chain(includes)
             .filter_map(|dir| qwerq_codegen::folder::files(dir).ok());
         Some(listed.flatten().chain([dir.join(CONFIG)]).collect())
+    }
+
+    /// Returns the project's own queues that keep no records.
+    pub(super) fn without_records(&self) -> BTreeSet<String> {
+        match &self.source {
+            Source::Folder { queues, .. } => queues.without_records(),
+            Source::Broker | Source::Lock => BTreeSet::new(),
+        }
     }
 
     /// Whether some output has a client for the queue.

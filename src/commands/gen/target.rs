@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::ValueEnum;
-use qwerq_codegen::config::{Addition, Config, LanguageName, OutputConfig, matches};
+use qwerq_codegen::config::{Addition, Config, LanguageName, OutputTable, matches};
 use qwerq_codegen::contract::{GoOptions, ImportSuffix, Language, Runtime, TypeScriptOptions};
+use qwerq_codegen::settings::Settings;
 
 use super::{RunArgs, suffix};
 use crate::failure::Failure;
@@ -68,8 +69,8 @@ pub(super) struct Target {
     pub(super) queues: Vec<String>,
     /// By queue the fields that its consumers read.
     pub(super) subset: BTreeMap<String, Vec<String>>,
-    /// Whether the code checks value rules.
-    pub(super) validates: bool,
+    /// The compiler settings that do not depend on the contracts or on earlier runs.
+    pub(super) settings: Settings,
 }
 
 impl Target {
@@ -99,29 +100,24 @@ impl Target {
                 runtime: runtime.unwrap_or_default(),
             }),
         };
-        let validates = args.with.contains(&AdditionName::Validate);
+        let mut settings = Settings::default();
+        settings.validates = args.with.contains(&AdditionName::Validate);
+        settings.strict = args.strict;
+        settings.ts_nocheck = args.ts_nocheck;
         Ok(Target {
             language,
             out: out.to_owned(),
             queues: Vec::new(),
             subset: BTreeMap::new(),
-            validates,
+            settings,
         })
     }
 
     /// Builds the target from an `[[output]]` table.
-    pub(super) fn of_config(config: &Config, output: &OutputConfig) -> Result<Target, Failure> {
+    pub(super) fn of_config(config: &Config, table: &OutputTable) -> Result<Target, Failure> {
+        let OutputTable { output, settings, .. } = table;
         let out = config.relative(&output.out);
-        let foreign = |key: &str, lang: &str| {
-            Failure::usage(format!("{}: `{key}` applies only to lang = \"{lang}\"", out.display()))
-                .next_step("remove it from this [[output]]")
-        };
-        if output.module.is_some() && output.lang != LanguageName::Go {
-            return Err(foreign("module", "go"));
-        }
-        if !output.files.is_empty() && output.lang == LanguageName::Rust {
-            return Err(foreign("files", "go\" and \"typescript"));
-        }
+        check_language_keys(&out, table)?;
         if !output.subset.is_empty() && output.lang == LanguageName::Rust {
             let failure = Failure::usage(format!(
                 "{}: `subset` applies only to lang = \"go\", \"python\" and \"typescript\"",
@@ -130,12 +126,6 @@ impl Target {
             return Err(failure.next_step(
                 "in Rust, put `subset` on your own type: `#[qwerq::queue(\"orders\", subset)]`",
             ));
-        }
-        if output.import_suffix.is_some() && output.lang != LanguageName::TypeScript {
-            return Err(foreign("import_suffix", "typescript"));
-        }
-        if output.erasable_syntax.is_some() && output.lang != LanguageName::TypeScript {
-            return Err(foreign("erasable_syntax", "typescript"));
         }
         let otel = output.with.contains(&Addition::Otel);
         check_runtime(&out, output.lang, output.runtime, otel)?;
@@ -159,13 +149,12 @@ impl Target {
                 runtime: output.runtime.unwrap_or_default(),
             }),
         };
-        let validates = output.with.contains(&Addition::Validate);
         Ok(Target {
             language,
             out,
             queues: output.queues.clone(),
             subset: output.subset.clone(),
-            validates,
+            settings: settings.clone(),
         })
     }
 
@@ -181,6 +170,31 @@ impl Target {
             .map(String::as_str)
             .find(|pattern| !pattern.contains('*') && !queues.contains(pattern))
     }
+}
+
+/// Rejects keys that belong to another language.
+fn check_language_keys(out: &Path, table: &OutputTable) -> Result<(), Failure> {
+    let OutputTable { output, settings, .. } = table;
+    let go = (LanguageName::Go, "go");
+    let rust = (LanguageName::Rust, "rust");
+    let typescript = (LanguageName::TypeScript, "typescript");
+    let keys = [
+        ("module", output.module.is_some(), go),
+        ("go_packages", table.go_packages.is_some(), go),
+        ("extern_path", !settings.extern_path.is_empty(), rust),
+        ("type_attribute", !settings.type_attributes.is_empty(), rust),
+        ("field_attribute", !settings.field_attributes.is_empty(), rust),
+        ("import_suffix", output.import_suffix.is_some(), typescript),
+        ("erasable_syntax", output.erasable_syntax.is_some(), typescript),
+        ("ts_nocheck", settings.ts_nocheck, typescript),
+    ];
+    for (key, is_set, (lang, name)) in keys {
+        if is_set && lang != output.lang {
+            let what = format!("{}: `{key}` applies only to lang = \"{name}\"", out.display());
+            return Err(Failure::usage(what).next_step("remove it from this [[output]]"));
+        }
+    }
+    Ok(())
 }
 
 fn language_name(lang: Lang) -> LanguageName {

@@ -32,7 +32,7 @@ pub(super) fn warnings(
     members: &[Member],
 ) -> Diagnostics {
     let mut warnings = Diagnostics::default();
-    if target.validates || !contracts.iter().any(ContractSource::has_value_rules) {
+    if target.settings.validates || !contracts.iter().any(ContractSource::has_value_rules) {
         return warnings;
     }
     let used = uses_in_project(target);
