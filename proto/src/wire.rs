@@ -15,7 +15,7 @@ pub struct Hello {
     /// The version of that service, for the log.
     #[prost(string, tag = "4")]
     pub client_version: ::prost::alloc::string::String,
-    /// The broker's token, or one of its tokens with rights. Empty: the client has none.
+    /// The broker's auth token or a scoped token. Empty if the client has none.
     #[prost(string, tag = "5")]
     pub token: ::prost::alloc::string::String,
     /// The features that the client asks for.
@@ -25,7 +25,7 @@ pub struct Hello {
     #[prost(string, tag = "7")]
     pub client_language: ::prost::alloc::string::String,
 }
-/// HELLO_ACK: what holds for this connection.
+/// HELLO_ACK: the negotiated parameters of the connection.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HelloAck {
     /// The protocol version that both sides speak from now on.
@@ -43,7 +43,7 @@ pub struct HelloAck {
     /// How many PUBLISH frames may be unanswered at once.
     #[prost(uint32, tag = "5")]
     pub publish_window_requests: u32,
-    /// How many bytes of payload these frames may have together.
+    /// The maximum total payload size of unanswered PUBLISH frames.
     #[prost(uint32, tag = "6")]
     pub publish_window_bytes: u32,
     /// The longest time that either side may be silent.
@@ -59,17 +59,19 @@ pub struct HelloAck {
 /// A header of a message or call.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Header {
-    /// Unique within the message. Only the broker sets names that start with `qwerq-`.
+    /// The header name, unique within the message. Only the broker sets names that start with
+    /// `qwerq-`.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Any text.
+    /// The header value.
     #[prost(string, tag = "2")]
     pub value: ::prost::alloc::string::String,
 }
 /// PUBLISH: one or more messages for one queue.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Publish {
-    /// The queue. If there is none of this name, the broker creates it, unless its settings forbid that.
+    /// The queue name. If there is none of this name, the broker creates it, unless its settings
+    /// forbid that.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
     /// The messages, at most 65,536.
@@ -78,7 +80,8 @@ pub struct Publish {
     /// Store all items or none. If the broker refuses one item, it refuses the others with `atomic-refused`.
     #[prost(bool, tag = "3")]
     pub atomic: bool,
-    /// The fingerprint of the contract version that the publisher was generated from. Empty: the broker validates against the active version.
+    /// The fingerprint of the contract version that the publisher was generated from. If empty, the
+    /// broker validates against the active version.
     #[prost(bytes = "bytes", tag = "4")]
     pub contract: ::prost::bytes::Bytes,
 }
@@ -91,10 +94,12 @@ pub struct PublishItem {
     /// At most 64 headers and 32 KiB. They count toward the size of the message.
     #[prost(message, repeated, tag = "2")]
     pub headers: ::prost::alloc::vec::Vec<Header>,
-    /// Each group handles the messages of one key in order, one at a time. At most 1,024 bytes. Empty: none.
+    /// Each group handles the messages of one key in order, one at a time. At most 1,024 bytes. Empty
+    /// if there is none.
     #[prost(string, tag = "3")]
     pub ordering_key: ::prost::alloc::string::String,
-    /// The broker does not store a second message with this key within the queue's `dedup_window`. At most 1,024 bytes. Empty: none.
+    /// The broker does not store a second message with this key within the queue's `dedup_window`. At
+    /// most 1,024 bytes. Empty if there is none.
     #[prost(string, tag = "4")]
     pub idempotency_key: ::prost::alloc::string::String,
     /// Deliver the message after this delay. Set this field or `deliver_at_ms`, not both.
@@ -103,63 +108,77 @@ pub struct PublishItem {
     /// Deliver the message at this time or later.
     #[prost(uint64, optional, tag = "6")]
     pub deliver_at_ms: ::core::option::Option<u64>,
-    /// The message expires this long after it is due. Absent: the queue's `message_ttl`.
+    /// The message expires this long after it is due. Absent means the queue's `message_ttl`.
     #[prost(uint64, optional, tag = "7")]
     pub ttl_ms: ::core::option::Option<u64>,
-    /// An id of 16 bytes. Empty: the broker makes a ULID. Two messages may have the same id; only `idempotency_key` prevents duplicates.
+    /// An id of 16 bytes. If empty, the broker makes a ULID. Two messages may have the same id; only
+    /// `idempotency_key` prevents duplicates.
     #[prost(bytes = "bytes", tag = "8")]
     pub id: ::prost::bytes::Bytes,
-    /// The lane, such as a tenant. At most 128 bytes. Empty: the unnamed lane. The queue's `lane_by` overrides it. Needs `flow-control`.
+    /// The lane, such as a tenant. At most 128 bytes. Empty means the unnamed lane. The queue's
+    /// `lane_by` overrides it. Requires the `flow-control` feature.
     #[prost(string, tag = "9")]
     pub lane: ::prost::alloc::string::String,
-    /// 0 to 9; a higher priority goes first. Absent: 4. Needs `flow-control`.
+    /// 0 to 9; a higher priority goes first. Defaults to 4. Requires the `flow-control` feature.
     #[prost(uint32, optional, tag = "10")]
     pub priority: ::core::option::Option<u32>,
-    /// Names a delayed message, and replaces the one that has this name. At most 256 bytes. Empty: none. Needs `flow-control`.
+    /// Names a delayed message, and replaces the one that has this name. At most 256 bytes. Empty if
+    /// there is none. Requires the `flow-control` feature.
     #[prost(string, tag = "11")]
     pub delay_key: ::prost::alloc::string::String,
-    /// The `attachment` of a `StoredMessage`, at most 3 MiB. The publish then needs the right `manage` too. Needs `0.1.1`.
+    /// The `attachment` of a `StoredMessage`, at most 3 MiB. The publish then needs the `manage`
+    /// permission too. Requires the `0.1.1` feature.
     #[prost(bytes = "bytes", tag = "12")]
     pub attachment: ::prost::bytes::Bytes,
-    /// The message is due after this time at the latest. A message that replaces it inherits that time, whatever its own `max_delay_ms` is.
-    /// It needs a `delay_key`, and cannot go with `parts`. Needs `0.1.1`.
+    /// The message is due after this time at the latest. A message that replaces it inherits that
+    /// time, whatever its own `max_delay_ms` is. It needs a `delay_key`, and cannot be combined with
+    /// `parts`. Requires the `0.1.1` feature.
     #[prost(uint64, optional, tag = "13")]
     pub max_delay_ms: ::core::option::Option<u64>,
-    /// The publish is a duplicate while a message with this key waits in the queue and no group has begun it. At most 1,024 bytes. Empty:
-    /// none. The broker refuses it in a stream, and with a delay (also the queue's), a `delay_key`, `parts` or `part`. Needs `0.1.1`.
-    /// From `0.1.2` on, the waiting message takes over a later expiry and a higher priority from its duplicate.
+    /// The publish is a duplicate while a message with this key waits in the queue and no group has
+    /// begun it. At most 1,024 bytes. Empty if there is none. The broker refuses it in a stream, and
+    /// with a delay (also the queue's), a `delay_key`, `parts` or `part`. Requires the `0.1.1`
+    /// feature. From `0.1.2` on, the waiting message takes over a later expiry and a higher priority
+    /// from its duplicate.
     #[prost(string, tag = "14")]
     pub unique_key: ::prost::alloc::string::String,
-    /// The message waits for parts. It needs a `delay_key`, and a delay or `deliver_at_ms`, which is its deadline. Needs `0.1.1`.
+    /// The message waits for parts. It needs a `delay_key`, and a delay or `deliver_at_ms`, which is
+    /// its deadline. Requires the `0.1.1` feature.
     #[prost(message, optional, boxed, tag = "15")]
     pub parts: ::core::option::Option<::prost::alloc::boxed::Box<Parts>>,
-    /// The message is a part that another message waits for. The broker refuses it in a stream. Needs `0.1.1`.
+    /// The message is a part that another message waits for. The broker refuses it in a stream.
+    /// Requires the `0.1.1` feature.
     #[prost(message, optional, boxed, tag = "16")]
     pub part: ::core::option::Option<::prost::alloc::boxed::Box<Part>>,
 }
-/// The parts that a delayed message waits for. It is due when all have ended, or else at its deadline. It then gets the headers
-/// `qwerq-parts`, `qwerq-parts-acknowledged`, `qwerq-parts-failed` and `qwerq-parts-missing`, each a decimal number.
-/// If the holder of the delay key waits for the same `count`, `group` and `require_success`, the publish is a duplicate: that message, its
-/// deadline and what has ended stay. If these differ and a part was published, the broker refuses the publish.
-/// Any other publish with that key replaces the message, and its parts then count for nothing.
-/// A client publishes a whole set in two steps. First it publishes the waiting message, and waits for the result; a refusal ends the call.
-/// Then it publishes all parts, not atomically, each with the `id` of that result, also if the result is a duplicate. If the caller gives
-/// the idempotency key `K`, the waiting message has `K` and part 7 has `K/7`. After a crash the caller repeats the whole call. Without `K`
-/// a repeat after the waiting message has come begins a new set.
+/// Fan-in: the parts that a delayed message waits for. It is due when all have finished, or else at
+/// its deadline. It then gets the headers `qwerq-parts`, `qwerq-parts-acknowledged`,
+/// `qwerq-parts-failed` and `qwerq-parts-missing`, each a decimal number. If the message with the
+/// same delay key waits for the same `count`, `group` and `require_success`, the publish is a
+/// duplicate: that message keeps its deadline and its finished parts. If these differ and a part was
+/// published, the broker refuses the publish. Any other publish with that key replaces the message,
+/// and its parts are then ignored. A client publishes a whole set in two steps. First it publishes
+/// the waiting message, and waits for the result; a refusal ends the call. Then it publishes all
+/// parts, not atomically, each with the `id` of that result, even if the result is a duplicate. If
+/// the caller sets the idempotency key `K`, the waiting message has `K` and part 7 has `K/7`. After
+/// a crash the caller repeats the whole call. Without `K`, repeating the call after the waiting
+/// message was delivered runs the whole set again.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Parts {
     /// How many parts there are, at most 100,000. With 0 the message is due at once.
     #[prost(uint32, tag = "1")]
     pub count: u32,
-    /// The group whose ack, dead letter, drop or expiry ends a part. Empty: the oldest group of the part's queue. The broker refuses a part if
-    /// its queue has groups but not this one.
+    /// The group whose ack, dead letter, drop or expiry ends a part. Empty means the oldest group of
+    /// the part's queue. The broker refuses a part if its queue has groups but not this one.
     #[prost(string, tag = "2")]
     pub group: ::prost::alloc::string::String,
-    /// Two bits for each part, from the lowest bits of the first byte: 0 missing, 1 acknowledged, 2 failed. Empty: all are missing. Only a
-    /// publish that restores a dump sets it; such a message needs neither a delay nor a `delay_key`.
+    /// Two bits for each part, from the lowest bits of the first byte: 0 missing, 1 acknowledged, 2
+    /// failed. Empty means all are missing. Only a publish that restores a dump sets it; such a
+    /// message needs neither a delay nor a `delay_key`.
     #[prost(bytes = "bytes", tag = "3")]
     pub ended: ::prost::bytes::Bytes,
-    /// Unless all parts were acknowledged, the message becomes a dead letter with the reason `parts-failed` when it is due. Needs `0.1.2`.
+    /// Unless all parts were acknowledged, the message becomes a dead letter with the reason
+    /// `parts-failed` when it is due. Requires the `0.1.2` feature.
     #[prost(bool, tag = "4")]
     pub require_success: bool,
 }
@@ -169,17 +188,19 @@ pub struct Parts {
 /// differs from the first publish of that index, and so are the new parts that come with it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Part {
-    /// The queue of the waiting message. The publish needs the right `publish` there too. Empty: the part's own queue.
+    /// The queue of the waiting message. The publish needs the `publish` permission there too. Empty
+    /// means the part's own queue.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
     /// The delay key of the waiting message.
     #[prost(string, tag = "2")]
     pub delay_key: ::prost::alloc::string::String,
-    /// Which part this is, from 0 to `count` - 1.
+    /// The index of this part, from 0 to `count` - 1.
     #[prost(uint32, tag = "3")]
     pub index: u32,
-    /// The id of the waiting message. If that message no longer waits, the broker stores the part as a plain message and answers `late`.
-    /// Empty: the broker refuses the part with `message-not-found` unless the holder of the key waits for parts.
+    /// The id of the waiting message. If that message no longer waits, the broker stores the part as a
+    /// plain message and answers `late`. If empty, the broker refuses the part with
+    /// `message-not-found` unless the holder of the key waits for parts.
     #[prost(bytes = "bytes", tag = "4")]
     pub id: ::prost::bytes::Bytes,
 }
@@ -205,10 +226,11 @@ pub struct PublishResult {
     /// The position of the message in the queue. Absent while the message is delayed: it gets a position when it is due.
     #[prost(uint64, optional, tag = "2")]
     pub seq: ::core::option::Option<u64>,
-    /// The contract version that the payload was validated against. 0: the queue has no contract.
+    /// The contract version that the payload was validated against. 0 if the queue has no contract.
     #[prost(uint32, tag = "3")]
     pub schema_version: u32,
-    /// The idempotency key, the `unique_key`, the set or the part was known. Nothing was stored; `id` and `seq` are the first message's.
+    /// Whether nothing was stored because the idempotency key, `unique_key`, set or part already
+    /// existed. `id` and `seq` then refer to the original message.
     #[prost(bool, tag = "4")]
     pub duplicate: bool,
     /// Why the broker refused the item. The other fields are then not set.
@@ -220,29 +242,33 @@ pub struct PublishResult {
     /// The message has replaced a delayed one with the same `delay_key`.
     #[prost(bool, tag = "7")]
     pub replaced: bool,
-    /// The message is stored, but it is a part that nothing waits for any more.
+    /// Whether the message is a part that arrived after its fan-in message stopped waiting. It is
+    /// stored anyway.
     #[prost(bool, tag = "8")]
     pub late: bool,
 }
 /// ERROR: the reply to a request that failed, or the last frame before the broker closes the connection.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Error {
-    /// The stable number. Its thousands are the class: 1 rejection, 2 unavailable, 3 protocol, 4 fault.
+    /// The stable numeric code. Its thousands digit is the class: 1 rejection, 2 unavailable, 3
+    /// protocol, 4 fault.
     #[prost(uint32, tag = "1")]
     pub code: u32,
     /// The stable name in kebab case. The page `docs/errors/<name>.md` explains it.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
-    /// The error for people: what is wrong, and what to do next. The text may change between releases.
+    /// A human-readable description of the problem and how to fix it. The text may change between
+    /// releases.
     #[prost(string, tag = "3")]
     pub message: ::prost::alloc::string::String,
-    /// Facts for programs, such as `path`, `offset`, `type`, `version`, `limit` and `queue`. The page of each error lists them.
+    /// Machine-readable details, such as `path`, `offset`, `type`, `version`, `limit` and `queue`. The
+    /// page of each error lists them.
     #[prost(map = "string, string", tag = "4")]
     pub details: ::std::collections::HashMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// How long to wait before the next try. 0: the error does not say.
+    /// How long to wait before retrying, or 0 if unspecified.
     #[prost(uint64, tag = "5")]
     pub retry_after_ms: u64,
     /// The subscription that the refused request named.
@@ -259,16 +285,16 @@ pub struct StartAt {
 pub mod start_at {
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum At {
-        /// At the oldest message.
+        /// Starts at the oldest message.
         #[prost(bool, tag = "1")]
         Beginning(bool),
-        /// With the next message that is published.
+        /// Starts at the next message to be published.
         #[prost(bool, tag = "2")]
         End(bool),
-        /// At this position, or at the first message after it.
+        /// Starts at the first message at or after this position.
         #[prost(uint64, tag = "3")]
         Offset(u64),
-        /// At the first message that was published at this time or later.
+        /// Starts at the first message published at or after this time.
         #[prost(uint64, tag = "4")]
         TimeMs(u64),
     }
@@ -276,44 +302,49 @@ pub mod start_at {
 /// CONSUME: opens a subscription.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Consume {
-    /// A number that the client chooses. No other open subscription of the connection has it.
+    /// A client-chosen id, unique among the connection's open subscriptions.
     #[prost(uint32, tag = "1")]
     pub subscription: u32,
     /// The queue or stream to consume from.
     #[prost(string, tag = "2")]
     pub queue: ::prost::alloc::string::String,
-    /// The consumer group. Empty: the group `default` on a queue, no group on a stream.
+    /// The consumer group. Empty means the group `default` on a queue, no group on a stream.
     #[prost(string, tag = "3")]
     pub group: ::prost::alloc::string::String,
-    /// How many messages the subscription may hold unsettled, at most 65,536. 0: 32.
+    /// How many messages the subscription may hold unsettled, at most 65,536. Defaults to 32 if 0.
     #[prost(uint32, tag = "4")]
     pub prefetch: u32,
-    /// How many bytes of payload these may have. 0: 16 MiB. The broker delivers a single message even if it is larger.
+    /// The maximum total payload size of unsettled messages. Defaults to 16 MiB if 0. The broker
+    /// delivers a single message even if it is larger.
     #[prost(uint64, tag = "5")]
     pub prefetch_bytes: u64,
-    /// How many messages the client handles at once. 0: 1. If the connection is lost, only the oldest of this number count an attempt.
+    /// The number of messages that the client handles concurrently. Defaults to 1 if 0. After a
+    /// disconnect, only the oldest `concurrency` messages use up an attempt.
     #[prost(uint32, tag = "6")]
     pub concurrency: u32,
-    /// How long a lease lasts, at most 12 hours. 0: as long as the queue's option says.
+    /// How long a lease lasts, at most 12 hours. Defaults to the queue's visibility timeout if 0.
     #[prost(uint64, tag = "7")]
     pub visibility_timeout_ms: u64,
-    /// Where a new group begins (absent: at the beginning), or a reader of a stream without a group (absent: at the end).
+    /// The start position. Defaults to the beginning for a new group, and to the end for a stream
+    /// reader without a group.
     #[prost(message, optional, tag = "8")]
     pub start_at: ::core::option::Option<StartAt>,
-    /// What the subscription does.
+    /// The role of a subscription: consuming, serving calls or tailing.
     #[prost(enumeration = "Role", tag = "9")]
     pub role: i32,
-    /// The fingerprint of the contract version that the consumer was generated from. Empty: none.
+    /// The fingerprint of the contract version that the consumer was generated from. Empty if there is
+    /// none.
     #[prost(bytes = "bytes", tag = "10")]
     pub contract: ::prost::bytes::Bytes,
-    /// The fields that the consumer reads. Absent: all fields.
+    /// The fields that the consumer reads. Absent means all fields.
     #[prost(message, optional, tag = "11")]
     pub reads: ::core::option::Option<Reads>,
     /// Where lanes, priorities or limits are in use, the subscription holds only `concurrency` messages, or as many as it has settled in the
     /// last 100 ms. It never holds more than `prefetch`. An older broker ignores the flag.
     #[prost(bool, tag = "12")]
     pub adaptive: bool,
-    /// Only for `ROLE_TAIL`: a CEL expression over the payload's fields. The broker sends only messages that match. Needs `values`.
+    /// Only for `ROLE_TAIL`: a CEL expression over the payload's fields. The broker sends only
+    /// messages that match. Requires the `values` feature.
     #[prost(string, tag = "13")]
     pub filter: ::prost::alloc::string::String,
     /// The client takes RECALL at any time, sets `waiting` in its renewals, and obeys `report_begun`. An older broker ignores the flag.
@@ -334,16 +365,16 @@ pub struct Reads {
 /// CONSUME_ACK: the reply to CONSUME.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConsumeAck {
-    /// The number of the subscription.
+    /// The subscription number.
     #[prost(uint32, tag = "1")]
     pub subscription: u32,
-    /// The group that the subscription belongs to. Empty: none.
+    /// The group that the subscription belongs to. Empty if there is none.
     #[prost(string, tag = "2")]
     pub group: ::prost::alloc::string::String,
     /// The group existed before, so the broker ignored `start_at`.
     #[prost(bool, tag = "3")]
     pub group_existed: bool,
-    /// How long the leases last. 0: the subscription has no leases.
+    /// How long the leases last. 0 if the subscription has no leases.
     #[prost(uint64, tag = "4")]
     pub visibility_timeout_ms: u64,
     /// The queue has a contract, but no version with the consumer's fingerprint.
@@ -353,7 +384,7 @@ pub struct ConsumeAck {
 /// MESSAGE: deliveries to one subscription.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Deliver {
-    /// The number of the subscription.
+    /// The subscription number.
     #[prost(uint32, tag = "1")]
     pub subscription: u32,
     /// One or more deliveries, unless the frame has `searched`.
@@ -376,7 +407,7 @@ pub struct Delivered {
     /// The position in the queue, or the offset in the stream.
     #[prost(uint64, tag = "2")]
     pub seq: u64,
-    /// 1 for the first delivery.
+    /// The attempt number, starting at 1.
     #[prost(uint32, tag = "3")]
     pub attempt: u32,
     /// How many messages before this one a stream removed before the group got them.
@@ -391,7 +422,7 @@ pub struct Delivered {
     /// When the broker accepted the message.
     #[prost(uint64, tag = "7")]
     pub published_at_ms: u64,
-    /// The contract version that the payload was validated against. 0: none.
+    /// The contract version that the payload was validated against. 0 if there is none.
     #[prost(uint32, tag = "8")]
     pub schema_version: u32,
     /// The headers as published. A dead letter also has the broker's `qwerq-` headers.
@@ -400,10 +431,10 @@ pub struct Delivered {
     /// The ordering key as published.
     #[prost(string, tag = "10")]
     pub ordering_key: ::prost::alloc::string::String,
-    /// The lane. Empty: the unnamed lane.
+    /// The lane. Empty means the unnamed lane.
     #[prost(string, tag = "11")]
     pub lane: ::prost::alloc::string::String,
-    /// The priority, 0 to 9. Absent: 4.
+    /// The priority, 0 to 9. Defaults to 4.
     #[prost(uint32, optional, tag = "12")]
     pub priority: ::core::option::Option<u32>,
     /// The delay key as published.
@@ -416,17 +447,17 @@ pub struct Delivered {
 /// CREDIT: changes how much a subscription may hold.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Credit {
-    /// The number of the subscription. The broker ignores a subscription that has ended.
+    /// The subscription number. The broker ignores a subscription that has ended.
     #[prost(uint32, tag = "1")]
     pub subscription: u32,
-    /// How many messages the subscription may hold unsettled. 0: it is paused.
+    /// The maximum number of unsettled messages. 0 pauses the subscription.
     #[prost(uint32, tag = "2")]
     pub prefetch: u32,
-    /// How many bytes of payload these may have. 0: 16 MiB.
+    /// The maximum total payload size of unsettled messages. Defaults to 16 MiB if 0.
     #[prost(uint64, tag = "3")]
     pub prefetch_bytes: u64,
 }
-/// ACK, NACK, REJECT, RELEASE and EXTEND_VISIBILITY: what to do with leases.
+/// ACK, NACK, REJECT, RELEASE and EXTEND_VISIBILITY: settles or extends leases.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Settle {
     /// Leases of any subscription of the connection, and detached leases.
@@ -435,41 +466,47 @@ pub struct Settle {
     /// Reply when the change is durable. Without this flag the broker never replies, not even to a stale lease.
     #[prost(bool, tag = "2")]
     pub confirm: bool,
-    /// NACK: the delay before the next delivery; 0 is allowed. Absent: the queue's `retry_backoff`.
+    /// NACK: the delay before the next delivery; 0 is allowed. Absent means the queue's
+    /// `retry_backoff`.
     #[prost(uint64, optional, tag = "3")]
     pub delay_ms: ::core::option::Option<u64>,
-    /// NACK and REJECT: the reason. A dead letter has it in a header. ACK with `result`: why the sender could not encode the result, which
-    /// then counts as wrong.
+    /// NACK and REJECT: the error, recorded in a dead letter's headers. ACK with `result`: why the
+    /// client could not encode the result, which is then treated as invalid.
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
-    /// EXTEND_VISIBILITY: how long the lease lasts from now. 0: as long as at first.
+    /// EXTEND_VISIBILITY: how long the lease lasts from now. 0 restores the original length.
     #[prost(uint64, tag = "5")]
     pub visibility_timeout_ms: u64,
     /// EXTEND_VISIBILITY: these messages wait in the client, and no handler has begun them. The broker may ask for them with RECALL.
     #[prost(bool, tag = "6")]
     pub waiting: bool,
-    /// NACK: the message comes again after `delay_ms`, and this delivery counts no attempt. A broker without the feature `0.1.1` counts one.
+    /// NACK: the message is redelivered after `delay_ms`, and this delivery counts no attempt. A
+    /// broker without the feature `0.1.1` counts one.
     #[prost(bool, tag = "7")]
     pub snooze: bool,
-    /// NACK and REJECT: where the handler failed. A dead letter has the first 4 KiB of it in the header `qwerq-stack`.
+    /// NACK and REJECT: the handler's stack trace. A dead letter has the first 4 KiB of it in the
+    /// header `qwerq-stack`.
     #[prost(string, tag = "8")]
     pub stack: ::prost::alloc::string::String,
-    /// ACK of exactly one lease: what the handler returned. It may have no bytes. The message's record keeps it. A result above 64 KiB, or
-    /// one that breaks the contract's result type, makes a dead letter at once, and `refused` says why. So does an empty
-    /// result with a `reason`, which is for a result that the client cannot send. Needs `0.1.1`.
+    /// ACK of exactly one lease: the handler's result, which may be empty. It is stored in the
+    /// message's record. A result that exceeds 64 KiB or violates the contract dead-letters the
+    /// message, and `refused` holds the error. An empty result with a `reason` does the same, for
+    /// results that the client cannot send. Requires the `0.1.1` feature.
     #[prost(bytes = "bytes", optional, tag = "9")]
     pub result: ::core::option::Option<::prost::bytes::Bytes>,
     /// With `result`: the fingerprint of the handler's contract version. Empty or unknown: the broker validates against the active version.
     #[prost(bytes = "bytes", tag = "10")]
     pub contract: ::prost::bytes::Bytes,
 }
-/// RECALL: the broker asks for messages that wait in the client, or says that it has taken messages back.
+/// RECALL: asks the client to release prefetched messages, or reports that leases were revoked.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Recall {
-    /// The client releases those of these leases whose messages still wait. It ignores the others.
+    /// The recalled leases. The client releases the messages that it has not started and ignores the
+    /// rest.
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub lease_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// Not empty: the broker has ended these leases, and this text says why. The client neither begins, renews nor settles their messages.
+    /// If not empty, the reason why the broker revoked these leases. The client neither begins, renews
+    /// nor settles their messages.
     #[prost(string, tag = "2")]
     pub ended: ::prost::alloc::string::String,
     /// With `ended`: the client also cancels the handlers that have begun these messages.
@@ -482,7 +519,7 @@ pub struct Settled {
     /// How many leases the broker settled or extended.
     #[prost(uint32, tag = "1")]
     pub settled: u32,
-    /// The other leases.
+    /// The leases that the broker refused to settle or extend.
     #[prost(message, repeated, tag = "2")]
     pub refused: ::prost::alloc::vec::Vec<RefusedLease>,
 }
@@ -502,28 +539,29 @@ pub struct Fetch {
     /// The queue or stream to fetch from.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// As in `Consume`. A stream needs a group.
+    /// See the field of the same name in `Consume`. A stream needs a group.
     #[prost(string, tag = "2")]
     pub group: ::prost::alloc::string::String,
-    /// How many messages to lease, at most 65,536. 0: 1.
+    /// How many messages to lease, at most 65,536. Defaults to 1 if 0.
     #[prost(uint32, tag = "3")]
     pub max: u32,
     /// How long to wait for the first message. Above 0 the request must have a request id.
     #[prost(uint64, tag = "4")]
     pub wait_ms: u64,
-    /// How long the leases last. 0: as long as the queue's option says.
+    /// How long the leases last. Defaults to the queue's visibility timeout if 0.
     #[prost(uint64, tag = "5")]
     pub visibility_timeout_ms: u64,
-    /// The leases do not end with the connection. Any client that has the right and knows the lease id can settle them.
+    /// The leases do not end with the connection. Any client that has the permission and knows the
+    /// lease id can settle them.
     #[prost(bool, tag = "6")]
     pub detached: bool,
-    /// As in `Consume`.
+    /// See the field of the same name in `Consume`.
     #[prost(message, optional, tag = "7")]
     pub start_at: ::core::option::Option<StartAt>,
-    /// As in `Consume`.
+    /// See the field of the same name in `Consume`.
     #[prost(bytes = "bytes", tag = "8")]
     pub contract: ::prost::bytes::Bytes,
-    /// As in `Consume`.
+    /// See the field of the same name in `Consume`.
     #[prost(message, optional, tag = "9")]
     pub reads: ::core::option::Option<Reads>,
 }
@@ -536,7 +574,7 @@ pub struct Fetched {
     /// DEAD_LETTERS, and PEEK with a `filter`: there may be more. Ask again with this `from_seq`.
     #[prost(uint64, optional, tag = "2")]
     pub next_seq: ::core::option::Option<u64>,
-    /// What a `filter` has read for this reply. Absent: the request had none.
+    /// The scan statistics, if the request had a `filter`.
     #[prost(message, optional, tag = "3")]
     pub searched: ::core::option::Option<Searched>,
 }
@@ -546,20 +584,20 @@ pub struct Searched {
     /// How many messages the broker has read.
     #[prost(uint64, tag = "1")]
     pub read: u64,
-    /// How many of them it could not evaluate. They do not match.
+    /// The number of messages that the filter could not evaluate. They do not match.
     #[prost(uint64, tag = "2")]
     pub unevaluated: u64,
-    /// Why it could not evaluate the first of these.
+    /// The first evaluation error.
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
-    /// How many positions come after this step, at most.
+    /// An upper bound on the number of positions left to scan.
     #[prost(uint64, tag = "4")]
     pub left: u64,
 }
 /// UNSUBSCRIBE: ends a subscription.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Unsubscribe {
-    /// The number of the subscription. If it is not open, the reply is `unknown-subscription`.
+    /// The subscription number. If it is not open, the reply is `unknown-subscription`.
     #[prost(uint32, tag = "1")]
     pub subscription: u32,
     /// The leases stay, and the client can still settle them. Without this flag the broker releases them, which counts no attempt.
@@ -570,7 +608,7 @@ pub struct Unsubscribe {
 /// the queue or group was deleted. No delivery follows it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubscriptionEnded {
-    /// The number of the subscription.
+    /// The subscription number.
     #[prost(uint32, tag = "1")]
     pub subscription: u32,
     /// Why it ended. Absent in the reply to UNSUBSCRIBE.
@@ -584,20 +622,20 @@ pub struct Heartbeat {}
 /// brokers send none.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Done {
-    /// Messages that the group has not settled and no longer gets.
+    /// The number of unsettled messages that the group will no longer receive.
     #[prost(uint64, optional, tag = "1")]
     pub dropped: ::core::option::Option<u64>,
-    /// Messages that leave the queue, because no group waits for them any more.
+    /// The number of messages deleted because no group needs them any more.
     #[prost(uint64, optional, tag = "2")]
     pub removed: ::core::option::Option<u64>,
-    /// Messages that the group has settled or skipped, and now gets.
+    /// The number of settled or skipped messages that will be replayed to the group.
     #[prost(uint64, optional, tag = "3")]
     pub repeated: ::core::option::Option<u64>,
 }
 /// GOAWAY: the broker will close the connection.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GoAway {
-    /// Why, for people.
+    /// A human-readable reason.
     #[prost(string, tag = "1")]
     pub reason: ::prost::alloc::string::String,
     /// `host:port` of the broker to connect to instead. It may be empty.
@@ -613,45 +651,47 @@ pub struct Call {
     /// The request, of the contract's message type.
     #[prost(bytes = "bytes", tag = "2")]
     pub payload: ::prost::bytes::Bytes,
-    /// The broker passes the headers on.
+    /// Headers, which the broker forwards.
     #[prost(message, repeated, tag = "3")]
     pub headers: ::prost::alloc::vec::Vec<Header>,
-    /// How much time is left when the frame is sent. From a caller 0 means 30 s. The broker cuts more than 24 hours to 24 hours.
+    /// The time remaining when the frame is sent, capped at 24 hours. If a caller sends 0, it defaults
+    /// to 30 s.
     #[prost(uint64, tag = "4")]
     pub timeout_ms: u64,
-    /// The fingerprint of the caller's contract version. Empty: the broker validates against the active version. It validates the reply
-    /// against the version that the responder named in CONSUME.
+    /// The fingerprint of the caller's contract version. If empty, the broker validates against the
+    /// active version. It validates the reply against the version that the responder named in CONSUME.
     #[prost(bytes = "bytes", tag = "5")]
     pub contract: ::prost::bytes::Bytes,
-    /// Only to a responder: the id to repeat in the response.
+    /// Set only in frames to a responder: the id to repeat in the response.
     #[prost(bytes = "bytes", tag = "6")]
     pub call_id: ::prost::bytes::Bytes,
-    /// Only to a responder: the number of its subscription.
+    /// Set only in frames to a responder: the number of its subscription.
     #[prost(uint32, tag = "7")]
     pub subscription: u32,
-    /// Only to a responder: the contract version that the request was validated against.
+    /// Set only in frames to a responder: the contract version that the request was validated against.
     #[prost(uint32, tag = "8")]
     pub schema_version: u32,
 }
 /// CALL_RESPONSE: the reply to a call, from the responder to the broker and from the broker to the caller.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CallResponse {
-    /// Only from a responder: the id from the CALL.
+    /// Set only in frames from a responder: the id from the CALL.
     #[prost(bytes = "bytes", tag = "1")]
     pub call_id: ::prost::bytes::Bytes,
     /// The reply, of the contract's reply type.
     #[prost(bytes = "bytes", tag = "2")]
     pub payload: ::prost::bytes::Bytes,
-    /// The broker passes the headers on.
+    /// Headers, which the broker forwards.
     #[prost(message, repeated, tag = "3")]
     pub headers: ::prost::alloc::vec::Vec<Header>,
     /// The responder's own error, instead of a payload.
     #[prost(message, optional, tag = "4")]
     pub error: ::core::option::Option<Error>,
-    /// Only to a caller: the contract version that the reply was validated against.
+    /// Set only in frames to a caller: the contract version that the reply was validated against.
     #[prost(uint32, tag = "5")]
     pub schema_version: u32,
-    /// Only from a responder: it stops and has not started this call. The broker may give the call to another responder.
+    /// Set only in frames from a responder: it stops and has not started this call. The broker may
+    /// give the call to another responder.
     #[prost(bool, tag = "6")]
     pub not_started: bool,
 }
@@ -662,10 +702,10 @@ pub struct Cancel {
     #[prost(uint32, tag = "1")]
     pub request_id: u32,
 }
-/// SCHEMA_REGISTER: gives a queue a contract, or a new version of its contract.
+/// SCHEMA_REGISTER: registers a queue's contract or a new version of it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SchemaRegister {
-    /// The queue.
+    /// The queue name.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
     /// A `google.protobuf.FileDescriptorSet` with all imports. The broker keeps its bytes, so custom options are not lost.
@@ -674,10 +714,10 @@ pub struct SchemaRegister {
     /// The full name of the message type of payloads.
     #[prost(string, tag = "3")]
     pub message_type: ::prost::alloc::string::String,
-    /// The full name of the message type of replies to calls. Empty: the queue cannot be called.
+    /// The full name of the message type of replies to calls. Empty if the queue cannot be called.
     #[prost(string, tag = "4")]
     pub reply_type: ::prost::alloc::string::String,
-    /// The .proto files as text, for people. Optional.
+    /// The original .proto source files, for display. Optional.
     #[prost(message, repeated, tag = "5")]
     pub sources: ::prost::alloc::vec::Vec<SourceFile>,
     /// Register the version even if it breaks the compatibility rule.
@@ -690,10 +730,12 @@ pub struct SchemaRegister {
     /// refuses.
     #[prost(string, tag = "8")]
     pub compatibility_for: ::prost::alloc::string::String,
-    /// Sets the queue's option `rules` in the same step. Empty: it stays as it is. Needs `values`.
+    /// Sets the queue's option `rules` in the same step. If empty, it stays as it is. Requires the
+    /// `values` feature.
     #[prost(string, tag = "9")]
     pub rules: ::prost::alloc::string::String,
-    /// The full name of the message type of the results in acks. Empty: none. Set this field or `reply_type`, not both. Needs `0.1.1`.
+    /// The full name of the message type of the results in acks. Empty if there is none. Set this
+    /// field or `reply_type`, not both. Requires the `0.1.1` feature.
     #[prost(string, tag = "10")]
     pub result_type: ::prost::alloc::string::String,
 }
@@ -710,10 +752,10 @@ pub struct SourceFile {
 /// SCHEMA_GET: asks for one version of a queue's contract.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SchemaGet {
-    /// The queue.
+    /// The queue name.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// The number of the version. 0: the active one.
+    /// The version number. 0 means the active one.
     #[prost(uint32, tag = "2")]
     pub version: u32,
     /// Find the version by its fingerprint instead.
@@ -747,7 +789,8 @@ pub struct SchemaResponse {
     /// With `known-clients`: the clients that the change does not break, although the queue's rule refuses it.
     #[prost(string, repeated, tag = "8")]
     pub trusted: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// With `known-clients`: why the broker applied the queue's rule nevertheless. Empty: it did not.
+    /// With `known-clients`: why the broker applied the queue's rule nevertheless. Empty if it did
+    /// not.
     #[prost(string, tag = "9")]
     pub untrusted_because: ::prost::alloc::string::String,
     /// SCHEMA_REGISTER: how many value rules the version has.
@@ -756,33 +799,34 @@ pub struct SchemaResponse {
     /// SCHEMA_REGISTER: the queue's option `rules`.
     #[prost(string, tag = "11")]
     pub rules: ::prost::alloc::string::String,
-    /// SCHEMA_REGISTER: value rules that make no sense and that the broker leaves out, each with its file and line.
+    /// SCHEMA_REGISTER: value rules that the broker ignores as invalid, each with its file and line.
     #[prost(string, repeated, tag = "12")]
     pub rule_warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// SCHEMA_REGISTER: sentences for people, for example that the queue keeps no records and so no results.
+    /// SCHEMA_REGISTER: human-readable notes, for example that results are discarded because the queue
+    /// keeps no records.
     #[prost(string, repeated, tag = "13")]
     pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// A difference between two versions that breaks a client, or may surprise one.
+/// A breaking change or warning found by comparing two contract versions.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SchemaFinding {
     /// The stable id of the rule. The page `docs/compatibility.md` explains it under this heading.
     #[prost(string, tag = "1")]
     pub rule: ::prost::alloc::string::String,
-    /// What has changed: a message and its field, an enum and its value, or the type itself.
+    /// The changed element: a message field, an enum value or a whole type.
     #[prost(string, tag = "2")]
     pub path: ::prost::alloc::string::String,
-    /// The old declaration. Empty: there was none.
+    /// The old declaration. Empty if there was none.
     #[prost(string, tag = "3")]
     pub before: ::prost::alloc::string::String,
-    /// The new declaration. Empty: there is none.
+    /// The new declaration. Empty if there is none.
     #[prost(string, tag = "4")]
     pub after: ::prost::alloc::string::String,
     /// `file:line:column` of the old declaration, or of the place where the new one was added. Descriptors without locations give only the
     /// file.
     #[prost(string, tag = "5")]
     pub old_place: ::prost::alloc::string::String,
-    /// The same in the new version.
+    /// The location of the declaration in the new version, in the format of `old_place`.
     #[prost(string, tag = "6")]
     pub new_place: ::prost::alloc::string::String,
     /// New readers cannot read old messages.
@@ -803,20 +847,20 @@ pub struct SchemaFinding {
     /// Clients that read these messages: first those that the change breaks, then others. At most 20 of each kind.
     #[prost(message, repeated, tag = "12")]
     pub clients: ::prost::alloc::vec::Vec<FindingClient>,
-    /// How many more clients the change breaks.
+    /// The number of broken clients omitted from `clients`.
     #[prost(uint32, tag = "13")]
     pub further_clients: u32,
 }
 /// A client that a finding is about.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FindingClient {
-    /// The name from its HELLO.
+    /// The client name sent in HELLO.
     #[prost(string, tag = "1")]
     pub client: ::prost::alloc::string::String,
-    /// The version from its HELLO.
+    /// The client version sent in HELLO.
     #[prost(string, tag = "2")]
     pub client_version: ::prost::alloc::string::String,
-    /// `consume`, `call` or `serve`.
+    /// The client's role: `consume`, `call` or `serve`.
     #[prost(string, tag = "3")]
     pub role: ::prost::alloc::string::String,
     /// The group of a consumer.
@@ -825,13 +869,13 @@ pub struct FindingClient {
     /// The change breaks this client.
     #[prost(bool, tag = "5")]
     pub breaks: bool,
-    /// The changed field that the client reads. Empty: the change is not about a field.
+    /// The changed field that the client reads. Empty if the change is not about a field.
     #[prost(string, tag = "6")]
     pub reads: ::prost::alloc::string::String,
     /// The client is connected now.
     #[prost(bool, tag = "7")]
     pub connected: bool,
-    /// How long ago the broker last saw it.
+    /// The time since the broker last saw the client.
     #[prost(uint64, tag = "8")]
     pub unseen_ms: u64,
 }
@@ -839,10 +883,10 @@ pub struct FindingClient {
 /// publishers of a version with `version-retired`. The active version cannot be retired.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SchemaSelect {
-    /// The queue.
+    /// The queue name.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// The number of the version.
+    /// The version number.
     #[prost(uint32, tag = "2")]
     pub version: u32,
     /// SCHEMA_ACTIVATE: activate the version even if it breaks the compatibility rule.
@@ -862,16 +906,17 @@ pub struct SchemaClients {
 /// A client of a queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SchemaClient {
-    /// The name from its HELLO.
+    /// The client name sent in HELLO.
     #[prost(string, tag = "1")]
     pub client: ::prost::alloc::string::String,
-    /// `publish`, `consume`, `call` or `serve`.
+    /// The client's role: `publish`, `consume`, `call` or `serve`.
     #[prost(string, tag = "2")]
     pub role: ::prost::alloc::string::String,
     /// The group of a consumer.
     #[prost(string, tag = "3")]
     pub group: ::prost::alloc::string::String,
-    /// The contract version that the client was generated from. 0: it names none, or one that the queue does not have.
+    /// The contract version that the client was generated from. 0 if it names none, or one that the
+    /// queue does not have.
     #[prost(uint32, tag = "4")]
     pub version: u32,
     /// The fingerprint that the client sends.
@@ -880,38 +925,38 @@ pub struct SchemaClient {
     /// The client is connected now.
     #[prost(bool, tag = "6")]
     pub connected: bool,
-    /// When it last published, or was last connected as a consumer.
+    /// When the client last published or was last connected as a consumer.
     #[prost(uint64, tag = "7")]
     pub last_seen_ms: u64,
-    /// The version from its HELLO.
+    /// The client version sent in HELLO.
     #[prost(string, tag = "8")]
     pub client_version: ::prost::alloc::string::String,
-    /// The fields that it reads. Absent: all fields.
+    /// The fields that the client reads. Absent means all fields.
     #[prost(message, optional, tag = "9")]
     pub reads: ::core::option::Option<Reads>,
 }
 /// One version of a queue's contract.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SchemaVersion {
-    /// The queue.
+    /// The queue name.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// The number of the version, from 1.
+    /// The version number, from 1.
     #[prost(uint32, tag = "2")]
     pub version: u32,
     /// The message type of payloads.
     #[prost(string, tag = "3")]
     pub message_type: ::prost::alloc::string::String,
-    /// The message type of replies. Empty: the queue cannot be called.
+    /// The message type of replies. Empty if the queue cannot be called.
     #[prost(string, tag = "4")]
     pub reply_type: ::prost::alloc::string::String,
     /// The SHA-256 hash of the contract's content. Clients send it as `contract`.
     #[prost(bytes = "bytes", tag = "5")]
     pub fingerprint: ::prost::bytes::Bytes,
-    /// When it was registered.
+    /// When this version was registered.
     #[prost(uint64, tag = "6")]
     pub registered_at_ms: u64,
-    /// The client that registered it.
+    /// The client that registered this version.
     #[prost(string, tag = "7")]
     pub registered_by: ::prost::alloc::string::String,
     /// The broker validates against this version when a publisher names none.
@@ -920,7 +965,8 @@ pub struct SchemaVersion {
     /// The broker refuses the publishers of this version.
     #[prost(bool, tag = "9")]
     pub retired: bool,
-    /// The message type of results. Empty: none. A version has at most one of `reply_type` and `result_type`.
+    /// The message type of results. Empty if there is none. A version has at most one of `reply_type`
+    /// and `result_type`.
     #[prost(string, tag = "10")]
     pub result_type: ::prost::alloc::string::String,
 }
@@ -930,7 +976,7 @@ pub struct SchemaList {
     /// List all versions, not only the active ones.
     #[prost(bool, tag = "1")]
     pub all_versions: bool,
-    /// Only the contract of this queue. Empty: of all queues.
+    /// Lists only this queue's contract. Empty lists all contracts.
     #[prost(string, tag = "2")]
     pub queue: ::prost::alloc::string::String,
 }
@@ -1044,10 +1090,11 @@ pub struct QueueUpdate {
     /// The options to change.
     #[prost(message, optional, tag = "2")]
     pub options: ::core::option::Option<QueueOptions>,
-    /// The labels to set. A label is a text that the broker stores for a front end, such as an attribute of SQS. Needs `0.1.1`.
+    /// The labels to set. A label is a text that the broker stores for a front end, such as an
+    /// attribute of SQS. Requires the `0.1.1` feature.
     #[prost(message, repeated, tag = "3")]
     pub labels: ::prost::alloc::vec::Vec<Header>,
-    /// The names of the labels to remove. Needs `0.1.1`.
+    /// The names of the labels to remove. Requires the `0.1.1` feature.
     #[prost(string, repeated, tag = "4")]
     pub removed_labels: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -1067,29 +1114,30 @@ pub struct QueueList {
     /// Only queues that come after this name.
     #[prost(string, tag = "2")]
     pub after: ::prost::alloc::string::String,
-    /// How many queues to list. 0: all.
+    /// How many queues to list. 0 means all.
     #[prost(uint32, tag = "3")]
     pub limit: u32,
     /// Only queues of this mode: `queue` or `stream`.
     #[prost(string, tag = "4")]
     pub mode: ::prost::alloc::string::String,
-    /// The reply also has `labels` and `defaults`. Needs `0.1.1`.
+    /// The reply also has `labels` and `defaults`. Requires the `0.1.1` feature.
     #[prost(bool, tag = "5")]
     pub with_setup: bool,
 }
 /// QUEUE_LIST_RESPONSE: the reply to QUEUE_LIST.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueueListResponse {
-    /// The queues, in the order of their names.
+    /// The queues, sorted by name.
     #[prost(message, repeated, tag = "1")]
     pub queues: ::prost::alloc::vec::Vec<QueueInfo>,
-    /// There are more queues than `limit`, or than one frame can hold. Ask again with this `after`. Empty: there are no more.
+    /// The `after` value for the next page, or empty on the last page. A page ends at `limit` or at
+    /// the frame limit.
     #[prost(string, tag = "2")]
     pub next: ::prost::alloc::string::String,
-    /// The controls of those of these queues that have any, in the same order.
+    /// The controls of the listed queues, in the same order. Queues without controls are omitted.
     #[prost(message, repeated, tag = "3")]
     pub controls: ::prost::alloc::vec::Vec<Controls>,
-    /// With `with_setup`: the labels of those of these queues that have any.
+    /// With `with_setup`: the labels of the listed queues. Queues without labels are omitted.
     #[prost(message, repeated, tag = "4")]
     pub labels: ::prost::alloc::vec::Vec<QueueLabels>,
     /// With `with_setup`: the options that a new queue gets.
@@ -1102,36 +1150,37 @@ pub struct QueueLabels {
     /// The name of the queue.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// Its labels, in the order of their names.
+    /// Its labels, sorted by name.
     #[prost(message, repeated, tag = "2")]
     pub labels: ::prost::alloc::vec::Vec<Header>,
 }
-/// QUEUE_INFO_RESPONSE: a queue with its options and numbers.
+/// QUEUE_INFO_RESPONSE: a queue's options and statistics.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueueInfo {
     /// The name of the queue.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// All options as they are in force.
+    /// The effective values of all options.
     #[prost(message, optional, tag = "2")]
     pub options: ::core::option::Option<QueueOptions>,
-    /// Messages that are stored and that not all groups have settled. Delayed messages are included.
+    /// The number of messages that are stored and that not all groups have settled. Delayed messages
+    /// are included.
     #[prost(uint64, tag = "3")]
     pub depth: u64,
-    /// The size of these messages.
+    /// The total size of the messages counted in `depth`.
     #[prost(uint64, tag = "4")]
     pub bytes: u64,
-    /// Messages that could be delivered now. They are not leased, and wait neither for a retry nor for an earlier message of their ordering
-    /// key.
+    /// The number of messages that could be delivered now. They are not leased, and wait neither for a
+    /// retry nor for an earlier message of their ordering key.
     #[prost(uint64, tag = "5")]
     pub ready: u64,
-    /// Messages that are not due yet.
+    /// The number of messages that are not due yet.
     #[prost(uint64, tag = "6")]
     pub delayed: u64,
-    /// Messages that wait for their next attempt.
+    /// The number of messages that wait for their next attempt.
     #[prost(uint64, tag = "7")]
     pub backing_off: u64,
-    /// Leased messages.
+    /// The number of messages leased to consumers.
     #[prost(uint64, tag = "8")]
     pub in_flight: u64,
     /// The position that the next message gets.
@@ -1140,29 +1189,31 @@ pub struct QueueInfo {
     /// The position of the oldest stored message.
     #[prost(uint64, tag = "10")]
     pub first_seq: u64,
-    /// The consumer groups, in the order of their names. At most 20,000.
+    /// The consumer groups, sorted by name. At most 20,000.
     #[prost(message, repeated, tag = "11")]
     pub groups: ::prost::alloc::vec::Vec<GroupInfo>,
-    /// The active version of the contract. Absent: the queue has no contract.
+    /// The active version of the contract. Absent if the queue has no contract.
     #[prost(message, optional, tag = "12")]
     pub contract: ::core::option::Option<SchemaVersion>,
     /// When the queue was created.
     #[prost(uint64, tag = "13")]
     pub created_at_ms: u64,
-    /// How long the oldest message has waited that a group, or a first group, has not got. Absent: none waits.
+    /// How long the oldest undelivered message has waited, including for a first group to be created.
+    /// Absent if none is waiting.
     #[prost(uint64, optional, tag = "14")]
     pub oldest_wait_ms: ::core::option::Option<u64>,
-    /// Messages that have matched the filter of no group, since the broker's start. Needs `0.1.1`.
+    /// The number of messages that matched no group's filter since the broker started. Requires the
+    /// `0.1.1` feature.
     #[prost(uint64, tag = "15")]
     pub unmatched: u64,
-    /// Those of them that the queue has dropped. The others became dead letters.
+    /// The number of unmatched messages that were dropped. The rest were dead-lettered.
     #[prost(uint64, tag = "16")]
     pub unmatched_dropped: u64,
-    /// Its records of finished messages. Absent: it keeps none and has none.
+    /// Statistics on the records of finished messages. Absent if records are disabled and none remain.
     #[prost(message, optional, tag = "17")]
     pub records: ::core::option::Option<RecordsInfo>,
 }
-/// A consumer group with its numbers.
+/// A consumer group's statistics.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GroupInfo {
     /// The name of the group.
@@ -1174,16 +1225,16 @@ pub struct GroupInfo {
     /// How many messages the group has not settled.
     #[prost(uint64, tag = "3")]
     pub lag: u64,
-    /// Messages that are leased to its consumers.
+    /// The number of messages leased to consumers.
     #[prost(uint64, tag = "4")]
     pub in_flight: u64,
-    /// Messages that wait for their next attempt.
+    /// The number of messages that wait for their next attempt.
     #[prost(uint64, tag = "5")]
     pub backing_off: u64,
-    /// Its open subscriptions and waiting fetches.
+    /// The number of open subscriptions and waiting fetches.
     #[prost(uint32, tag = "6")]
     pub consumers: u32,
-    /// Ordering keys whose next message waits for an earlier one.
+    /// The number of ordering keys whose next message waits for an earlier one.
     #[prost(uint64, tag = "7")]
     pub blocked_keys: u64,
 }
@@ -1196,52 +1247,54 @@ pub struct Purged {
     /// DEAD_LETTERS_PURGE: there may be more. Ask again with this `from_seq`.
     #[prost(uint64, optional, tag = "2")]
     pub next_seq: ::core::option::Option<u64>,
-    /// As in `Fetched`.
+    /// See the field of the same name in `Fetched`.
     #[prost(message, optional, tag = "3")]
     pub searched: ::core::option::Option<Searched>,
 }
-/// MESSAGES_PURGE: one step of a purge of the messages that a lane or a filter selects, also delayed and leased ones. Needs `0.1.1`.
+/// MESSAGES_PURGE: one step of a purge of the messages that a lane or a filter selects, also delayed
+/// and leased ones. Requires the `0.1.1` feature.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MessagesPurge {
-    /// The queue.
+    /// The queue name.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// Only the messages of this lane. Empty: the unnamed lane.
+    /// Only the messages of this lane. Empty means the unnamed lane.
     #[prost(string, optional, tag = "2")]
     pub lane: ::core::option::Option<::prost::alloc::string::String>,
-    /// As in `Peek`. A request needs a lane, a filter, or both.
+    /// See the field of the same name in `Peek`. A request needs a lane, a filter, or both.
     #[prost(string, tag = "3")]
     pub filter: ::prost::alloc::string::String,
     /// Count the messages, and remove none.
     #[prost(bool, tag = "4")]
     pub dry_run: bool,
-    /// The `next` of the last reply. Absent: the first step.
+    /// The `next` of the last reply. Absent means the first step.
     #[prost(message, optional, tag = "5")]
     pub cursor: ::core::option::Option<PurgeCursor>,
-    /// Erase the selected records of finished messages, and leave the messages in the queue. Needs `0.1.2`: an older broker ignores this
-    /// field and removes messages.
+    /// Erase the selected records of finished messages, and leave the messages in the queue. Requires
+    /// the `0.1.2` feature: an older broker ignores this field and removes messages.
     #[prost(bool, tag = "6")]
     pub finished: bool,
 }
-/// Where a purge goes on. It reads the delayed messages first. It leaves the messages that were published after its first step.
+/// The resume position of a purge. A purge scans delayed messages first and skips messages published
+/// after its first step.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PurgeCursor {
     /// When the first step ran.
     #[prost(uint64, tag = "1")]
     pub began_ms: u64,
-    /// The end of the queue at that time.
+    /// The queue's end position when the purge started.
     #[prost(uint64, tag = "2")]
     pub end_seq: u64,
-    /// The number of the next delayed message at that time.
+    /// The next delayed message number when the purge started.
     #[prost(uint64, tag = "3")]
     pub end_delayed: u64,
-    /// The last delayed message that was read: when it is due. 0: none.
+    /// The due time of the last delayed message scanned, or 0 if there is none.
     #[prost(uint64, tag = "4")]
     pub after_due: u64,
-    /// Its number.
+    /// The number of the last delayed message scanned.
     #[prost(uint64, tag = "5")]
     pub after_number: u64,
-    /// The end of the queue when all delayed messages were read. Absent: they are not.
+    /// The queue's end position when the scan of delayed messages finished. Absent until then.
     #[prost(uint64, optional, tag = "6")]
     pub until_seq: ::core::option::Option<u64>,
     /// The next position to read.
@@ -1254,15 +1307,15 @@ pub struct MessagesPurged {
     /// How many messages this step has removed, or would remove.
     #[prost(uint64, tag = "1")]
     pub messages: u64,
-    /// Where the next step begins. Absent: the purge is complete.
+    /// Where the next step begins. Absent if the purge is complete.
     #[prost(message, optional, tag = "2")]
     pub next: ::core::option::Option<PurgeCursor>,
-    /// As in `Fetched`.
+    /// See the field of the same name in `Fetched`.
     #[prost(message, optional, tag = "3")]
     pub searched: ::core::option::Option<Searched>,
 }
-/// GROUP_CREATE, GROUP_DELETE and SEEK: creates, deletes or moves a consumer group. GROUP_PREVIEW changes nothing. It gives the counts of a
-/// SEEK, or without `start_at` those of a GROUP_DELETE.
+/// GROUP_CREATE, GROUP_DELETE and SEEK: creates, deletes or moves a consumer group. GROUP_PREVIEW
+/// changes nothing. It returns the counts of a SEEK, or without `start_at` those of a GROUP_DELETE.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GroupRequest {
     /// The queue or stream.
@@ -1275,24 +1328,25 @@ pub struct GroupRequest {
     #[prost(message, optional, tag = "3")]
     pub start_at: ::core::option::Option<StartAt>,
 }
-/// CONTROL: pauses or resumes a queue, a group or a lane, or changes the own options of a group or a lane. Set one of `pause`, `resume` and
-/// `update`. A request that would change nothing is no error.
+/// CONTROL: pauses or resumes a queue, a group or a lane, or changes the option overrides of a group
+/// or a lane. Set one of `pause`, `resume` and `update`. A request that would change nothing is no
+/// error.
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Control {
     /// The queue or stream.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// The group. Empty: all groups of the queue, also later ones.
+    /// The consumer group. Empty means all groups of the queue, also later ones.
     #[prost(string, tag = "2")]
     pub group: ::prost::alloc::string::String,
-    /// The lane. Empty: the unnamed lane. Absent: all lanes.
+    /// The lane. Empty means the unnamed lane. Absent means all lanes.
     #[prost(string, optional, tag = "3")]
     pub lane: ::core::option::Option<::prost::alloc::string::String>,
     /// Creates `group` in the same step, with this start. If the group exists, the reply is `group-exists`.
     #[prost(message, optional, tag = "7")]
     pub create_at: ::core::option::Option<StartAt>,
-    /// Further groups of the queue that change in the same step. No message is judged in between. Needs `0.1.1`.
+    /// Other groups of the queue to update atomically with this one. Requires the `0.1.1` feature.
     #[prost(message, repeated, tag = "8")]
     pub others: ::prost::alloc::vec::Vec<GroupUpdate>,
     #[prost(oneof = "control::Change", tags = "4, 5, 6")]
@@ -1308,26 +1362,26 @@ pub mod control {
         /// Ends the pause of exactly this queue, group or lane.
         #[prost(bool, tag = "5")]
         Resume(bool),
-        /// Changes its own options. It needs a `group` or a `lane`.
+        /// Changes its option overrides. It needs a `group` or a `lane`.
         #[prost(message, tag = "6")]
         Update(super::OptionChanges),
     }
 }
-/// The change of one group among several.
+/// One group's part of an atomic update.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GroupUpdate {
     /// The name of the group.
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
-    /// As in `Control`.
+    /// See the field of the same name in `Control`.
     #[prost(message, optional, tag = "2")]
     pub update: ::core::option::Option<OptionChanges>,
-    /// As in `Control`.
+    /// See the field of the same name in `Control`.
     #[prost(message, optional, tag = "3")]
     pub create_at: ::core::option::Option<StartAt>,
 }
-/// CHANGE_PREVIEW: counts the messages that new filters or lower limits would take from groups. It changes nothing, and reads the queue in
-/// steps. Needs `0.1.1`.
+/// CHANGE_PREVIEW: counts the messages that new filters or lower limits would take from groups. It
+/// changes nothing, and reads the queue in steps. Requires the `0.1.1` feature.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangePreview {
     /// The queue or stream.
@@ -1346,19 +1400,20 @@ pub struct ChangePreview {
 /// CHANGE_EFFECT: the reply to CHANGE_PREVIEW. Its counts are those of one step, so the client adds them up.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangeEffect {
-    /// For each group that loses any: the messages that it has not settled, and would no longer get.
+    /// The unsettled messages that each affected group would lose.
     #[prost(message, repeated, tag = "1")]
     pub losses: ::prost::alloc::vec::Vec<GroupLoss>,
-    /// Messages that no group would wait for and none has handled. They would become dead letters.
+    /// The number of messages that no group would wait for and none has handled. They would become
+    /// dead letters.
     #[prost(uint64, tag = "2")]
     pub unmatched: u64,
-    /// Messages that the new limits would remove.
+    /// The number of messages that the new limits would remove.
     #[prost(uint64, tag = "3")]
     pub removed: u64,
-    /// Sentences for people. Only the first step has them.
+    /// Human-readable notes. Only the first step has them.
     #[prost(string, repeated, tag = "4")]
     pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Ask again with this as `after`. Empty: this was the last step.
+    /// The `after` value for the next request, or empty if this is the last reply.
     #[prost(bytes = "bytes", tag = "5")]
     pub next: ::prost::bytes::Bytes,
 }
@@ -1368,140 +1423,147 @@ pub struct GroupLoss {
     /// The name of the group.
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
-    /// Those that its new filter does not match.
+    /// The number of messages that the new filter excludes.
     #[prost(uint64, tag = "2")]
     pub filtered: u64,
-    /// Those that the new limits remove.
+    /// The number of messages that the new limits delete.
     #[prost(uint64, tag = "3")]
     pub removed: u64,
 }
 /// How long a pause lasts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PauseFor {
-    /// Its length: more than 0, and at most ten years. Absent: until it is resumed.
+    /// The duration, greater than 0 and at most ten years. If absent, the pause lasts until resumed.
     #[prost(uint64, optional, tag = "1")]
     pub for_ms: ::core::option::Option<u64>,
 }
-/// Changes of the options that a group or a lane has instead of wider ones. Other options stay.
+/// Changes to a group's or lane's option overrides. Unlisted options are unchanged.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OptionChanges {
-    /// New own values. A lane takes `max_in_flight` and `rate`. A group also takes `lane_max_in_flight`, `lane_rate`, `max_deliveries`,
-    /// `visibility_timeout_ms`, and both fields of the retry backoff.
+    /// The overrides to set. A lane takes `max_in_flight` and `rate`. A group also takes
+    /// `lane_max_in_flight`, `lane_rate`, `max_deliveries`, `visibility_timeout_ms`, and both fields
+    /// of the retry backoff.
     #[prost(message, optional, tag = "1")]
     pub set: ::core::option::Option<QueueOptions>,
-    /// The names of options that lose their own value. The two fields of the retry backoff lose it together.
+    /// The names of the overrides to remove. The two retry backoff fields are removed together.
     #[prost(string, repeated, tag = "2")]
     pub inherit: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// A group's filter: a CEL expression over the payload's fields. Empty: it has none from now on. Absent: it stays. Needs `values`.
+    /// The group's filter, a CEL expression over the payload's fields. Empty removes the filter, and
+    /// absent leaves it unchanged. Requires the `values` feature.
     #[prost(string, optional, tag = "3")]
     pub filter: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// CONTROLLED: the reply to CONTROL.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Controlled {
-    /// The own pause that the queue, group or lane has now. Absent: it has none.
+    /// The pause now set directly on the queue, group or lane, if any.
     #[prost(message, optional, tag = "1")]
     pub pause: ::core::option::Option<Pause>,
-    /// Sentences for people. After a resume they name other pauses that still stop its deliveries.
+    /// Human-readable notes. After a resume they name other pauses that still stop its deliveries.
     #[prost(string, repeated, tag = "2")]
     pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// A pause that has not ended.
+/// An active pause.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Pause {
-    /// The group that it was set for. Empty: it holds for all groups of the queue.
+    /// The paused group, or empty for all groups.
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
-    /// When it ends. Absent: when somebody resumes.
+    /// When the pause ends. Absent if it lasts until resumed.
     #[prost(uint64, optional, tag = "2")]
     pub until_ms: ::core::option::Option<u64>,
 }
-/// CONTROLS: the reply to CONTROLS_GET. It has the pauses of a queue and its groups, and the groups' own options.
+/// CONTROLS: the reply to CONTROLS_GET. It has the pauses of a queue and its groups, and the groups'
+/// option overrides.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Controls {
     /// The name of the queue.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// The pause of the queue. Absent: it has none.
+    /// The pause of the queue. Absent if it has none.
     #[prost(message, optional, tag = "2")]
     pub pause: ::core::option::Option<Pause>,
-    /// The groups that have a pause or own options, in the order of their names. At most 10,000.
+    /// The groups that have a pause or option overrides, sorted by name. At most 10,000.
     #[prost(message, repeated, tag = "3")]
     pub groups: ::prost::alloc::vec::Vec<GroupControls>,
 }
-/// What is set for one group.
+/// A group's pause, option overrides and filter.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GroupControls {
     /// The name of the group.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Its own pause. Absent: it has none.
+    /// The pause set directly on the group, if any.
     #[prost(message, optional, tag = "2")]
     pub pause: ::core::option::Option<Pause>,
-    /// Its own options. An absent one has the queue's value.
+    /// The group's overrides. Absent options inherit the queue's values.
     #[prost(message, optional, tag = "3")]
     pub options: ::core::option::Option<QueueOptions>,
-    /// Its filter. Empty: it gets all messages.
+    /// The group's filter. Empty if the group receives all messages.
     #[prost(string, tag = "4")]
     pub filter: ::prost::alloc::string::String,
-    /// How many messages its filters have settled, since it last had none.
+    /// The number of messages filtered out since the group last had no filter.
     #[prost(uint64, tag = "5")]
     pub filtered: u64,
-    /// How often this filter could not evaluate a message, since this broker began to lead. The group gets such a message.
+    /// The number of filter evaluation errors since this broker became leader. The group receives
+    /// those messages.
     #[prost(uint64, tag = "6")]
     pub unevaluated: u64,
-    /// Why the filter does not compile. The group then gets all messages. Empty: it compiles.
+    /// Why the filter does not compile. The group then gets all messages. Empty if it compiles.
     #[prost(string, tag = "7")]
     pub filter_error: ::prost::alloc::string::String,
 }
-/// LANE_LIST: asks for the largest lanes of a queue. The broker counts in steps while messages come and go. It must be correlated.
+/// LANE_LIST: asks for the largest lanes of a queue. The broker counts in steps while messages come
+/// and go. It must carry a request id.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LaneList {
-    /// The queue.
+    /// The queue name.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// Count for this group. Empty: for all groups.
+    /// The group to count messages for, or empty for all groups.
     #[prost(string, tag = "2")]
     pub group: ::prost::alloc::string::String,
-    /// How many of the largest lanes, at most 1,000. 0: 20.
+    /// The number of lanes to list, largest first, at most 1,000. Defaults to 20 if 0.
     #[prost(uint32, tag = "3")]
     pub limit: u32,
 }
 /// LANES: the reply to LANE_LIST.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Lanes {
-    /// The largest lanes and all lanes with an exception or a pause, the largest first.
+    /// The largest lanes and all lanes with an override or a pause, largest first.
     #[prost(message, repeated, tag = "1")]
     pub lanes: ::prost::alloc::vec::Vec<Lane>,
-    /// How many lanes have messages, an exception or a pause.
+    /// How many lanes have messages, an override or a pause.
     #[prost(uint64, tag = "2")]
     pub total: u64,
-    /// The group that the figures are of: the requested one, or the queue's only group. Empty: they are of all groups.
+    /// The group that the counts cover: the requested one or the queue's only group. Empty if they
+    /// cover all groups.
     #[prost(string, tag = "3")]
     pub group: ::prost::alloc::string::String,
-    /// Sentences for people about settings that the lanes do not show.
+    /// Human-readable notes about settings that the lanes do not show.
     #[prost(string, repeated, tag = "4")]
     pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// A lane with its numbers. Delayed messages are not counted.
+/// A lane's statistics. Delayed messages are not counted.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Lane {
-    /// The name of the lane. Empty: the unnamed lane.
+    /// The name of the lane. Empty means the unnamed lane.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Messages that the group has neither settled nor leased. For all groups: messages of which that is true for one group or more.
+    /// The number of messages that are neither settled nor leased by the group. Without a group,
+    /// counts messages that any group is waiting for.
     #[prost(uint64, tag = "2")]
     pub waiting: u64,
-    /// Leases of its messages.
+    /// The number of messages leased to consumers.
     #[prost(uint64, tag = "3")]
     pub in_flight: u64,
-    /// How long ago the oldest waiting message came or fell due. Absent: none waits.
+    /// The time since the oldest waiting message arrived or became due. Absent if none is waiting.
     #[prost(uint64, optional, tag = "4")]
     pub oldest_age_ms: ::core::option::Option<u64>,
-    /// `max_in_flight` and `rate` as they are in force for this lane.
+    /// The lane's effective `max_in_flight` and `rate`.
     #[prost(message, optional, tag = "5")]
     pub options: ::core::option::Option<QueueOptions>,
-    /// The names of those options that come from an exception.
+    /// The names of those options that come from an override.
     #[prost(string, repeated, tag = "6")]
     pub own_options: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The pauses of this lane, without those of its whole group or queue.
@@ -1530,88 +1592,94 @@ pub struct Peek {
     /// The position to begin at.
     #[prost(uint64, tag = "2")]
     pub from_seq: u64,
-    /// How many messages to read. 0: 1.
+    /// How many messages to read. Defaults to 1 if 0.
     #[prost(uint32, tag = "3")]
     pub max: u32,
     /// Where to begin, instead of `from_seq`.
     #[prost(message, optional, tag = "4")]
     pub start_at: ::core::option::Option<StartAt>,
-    /// A CEL expression over the payload's fields. The broker reads a bounded step, and replies with those that match. Needs `values`.
+    /// A CEL expression over the payload's fields. The broker reads a bounded step, and replies with
+    /// those that match. Requires the `values` feature.
     #[prost(string, tag = "5")]
     pub filter: ::prost::alloc::string::String,
 }
-/// PEEK_DELAYED: reads delayed messages in the order in which they fall due.
+/// PEEK_DELAYED: reads delayed messages in the order in which they become due.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeekDelayed {
     /// The queue or stream.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// The `next` of the page before. Empty: begin with the first message.
+    /// The `next` of the previous page. Empty starts with the first message.
     #[prost(string, tag = "2")]
     pub after: ::prost::alloc::string::String,
-    /// How many messages to read, at most 1,000. 0: 1.
+    /// How many messages to read, at most 1,000. Defaults to 1 if 0.
     #[prost(uint32, tag = "3")]
     pub max: u32,
-    /// Read only the message that has this delay key. Empty: all messages.
+    /// Read only the message that has this delay key. Empty means all messages.
     #[prost(string, tag = "4")]
     pub delay_key: ::prost::alloc::string::String,
 }
-/// DUMP: reads the messages that a queue had at the first request: first those with a position, then the delayed ones by due time. Each
-/// one comes once, also if it falls due meanwhile. A connection has one dump at a time.
+/// DUMP: reads the messages that a queue had at the first request: first those with a position, then
+/// the delayed ones by due time. Each one comes once, even if it becomes due meanwhile. A connection
+/// has one dump at a time.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Dump {
     /// The queue or stream.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// The `next` of the page before, from the same connection. Empty: begin a dump.
+    /// The `next` of the previous page, from the same connection. Empty starts a dump.
     #[prost(string, tag = "2")]
     pub after: ::prost::alloc::string::String,
-    /// Leave out what this group has settled. Empty: read all messages.
+    /// Omits messages that this group has settled. Empty reads all messages.
     #[prost(string, tag = "3")]
     pub group: ::prost::alloc::string::String,
 }
 /// STORED_PAGE: the reply to PEEK_DELAYED and DUMP.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoredPage {
-    /// The messages. A page of a dump may have none.
+    /// The messages. In a dump, this may be empty even if more pages follow.
     #[prost(message, repeated, tag = "1")]
     pub messages: ::prost::alloc::vec::Vec<StoredMessage>,
-    /// Ask again with this text in `after`. Empty: this is the last page.
+    /// The `after` value for the next request, or empty if this is the last reply.
     #[prost(string, tag = "2")]
     pub next: ::prost::alloc::string::String,
     /// DUMP: how many messages have come into the queue since the first request. The dump does not have them.
     #[prost(uint64, tag = "3")]
     pub later: u64,
 }
-/// A stored message with its times.
+/// A stored message with its due time and expiry time.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoredMessage {
     /// The message, without a lease. A delayed one has no `seq`.
     #[prost(message, optional, tag = "1")]
     pub message: ::core::option::Option<Delivered>,
-    /// When it falls due. Absent: it is not delayed.
+    /// When the message becomes due. Absent if it is not delayed.
     #[prost(uint64, optional, tag = "2")]
     pub due_at_ms: ::core::option::Option<u64>,
-    /// When it expires. Absent: never.
+    /// When the message expires, if ever.
     #[prost(uint64, optional, tag = "3")]
     pub expires_at_ms: ::core::option::Option<u64>,
-    /// What the SQS port keeps beside the message, such as binary attributes. Only that port reads it. Needs `0.1.1`.
+    /// Extra data that the SQS port stores with the message, such as binary attributes. Only that port
+    /// reads it. Requires the `0.1.1` feature.
     #[prost(bytes = "bytes", tag = "4")]
     pub attachment: ::prost::bytes::Bytes,
-    /// The latest time at which it, or a message that replaces it, falls due. Absent: it has no `max_delay_ms`. Needs `0.1.1`.
+    /// The latest time at which it, or a message that replaces it, becomes due. Absent if it has no
+    /// `max_delay_ms`. Requires the `0.1.1` feature.
     #[prost(uint64, optional, tag = "5")]
     pub latest_due_at_ms: ::core::option::Option<u64>,
-    /// The parts that it waits for. Needs `0.1.1`.
+    /// The parts that this fan-in message waits for. Requires the `0.1.1` feature.
     #[prost(message, optional, tag = "6")]
     pub parts: ::core::option::Option<Parts>,
-    /// The message that waits for it, if one still does. Needs `0.1.1`.
+    /// The fan-in message that this message is a part of, if it is still waiting. Requires the `0.1.1`
+    /// feature.
     #[prost(message, optional, tag = "7")]
     pub part: ::core::option::Option<Part>,
 }
-/// CANCEL_DELAYED: removes a message that is not due yet. Set one of `delay_key` and `id`. It must be correlated.
+/// CANCEL_DELAYED: removes a message that is not due yet. Set one of `delay_key` and `id`. It must
+/// carry a request id.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelDelayed {
-    /// The queue.
+    /// The queue name.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
     /// The delay key of the message.
@@ -1621,7 +1689,8 @@ pub struct CancelDelayed {
     #[prost(bytes = "bytes", tag = "3")]
     pub id: ::prost::bytes::Bytes,
 }
-/// SET_RELEASE: ends the wait of a message for its parts, as its deadline would. The reply SET_RELEASED has the set. Needs `0.1.2`.
+/// SET_RELEASE: ends the wait of a message for its parts, as its deadline would. The reply
+/// SET_RELEASED has the set. Requires the `0.1.2` feature.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetRelease {
     /// The queue of the waiting message.
@@ -1634,78 +1703,81 @@ pub struct SetRelease {
 /// DELAYED_CANCELLED: the reply to CANCEL_DELAYED.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DelayedCancelled {
-    /// The message is removed, and nobody will get it. Otherwise the queue has no such delayed message.
+    /// Whether the message was removed. False if the queue has no such delayed message.
     #[prost(bool, tag = "1")]
     pub removed: bool,
 }
 /// DEAD_LETTERS, DEAD_LETTERS_BY_ERROR and DEAD_LETTERS_PURGE: selects dead letters of a queue. A field that is not set selects all.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeadLetters {
-    /// The queue that they come from, without `.dlq`. If it has a `dead_letter_queue`, those in that queue come first, and then those in
-    /// `QUEUE.dlq`, whose positions begin at 10^15. `QUEUE.dlq` selects only the latter. A purge without `id` ends before them.
+    /// The source queue, without `.dlq`. If it has a `dead_letter_queue`, dead letters there come
+    /// first, followed by those in `QUEUE.dlq`, whose positions begin at 10^15. Pass `QUEUE.dlq` to
+    /// select only the latter. A purge without `id` stops before reaching them.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// The group that dead-lettered them.
+    /// Selects messages dead-lettered by this group.
     #[prost(string, tag = "2")]
     pub group: ::prost::alloc::string::String,
     /// The id of the message.
     #[prost(bytes = "bytes", tag = "3")]
     pub id: ::prost::bytes::Bytes,
-    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`.
+    /// The dead letter reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
+    /// `unmatched` or `parts-failed`.
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
-    /// Dead-lettered at this time or later.
+    /// Selects messages dead-lettered at or after this time.
     #[prost(uint64, optional, tag = "5")]
     pub since_ms: ::core::option::Option<u64>,
-    /// Dead-lettered before this time.
+    /// Selects messages dead-lettered before this time.
     #[prost(uint64, optional, tag = "6")]
     pub until_ms: ::core::option::Option<u64>,
-    /// How many at most. 0: 100 for DEAD_LETTERS, no limit otherwise.
+    /// The maximum number to select. 0 means 100 for DEAD_LETTERS, no limit otherwise.
     #[prost(uint32, tag = "7")]
     pub max: u32,
     /// The position in the dead letter queue to begin at. A redrive or purge that continues at the `next_seq` of its last reply, on the same
     /// connection, takes only the dead letters that were there at its first request.
     #[prost(uint64, tag = "8")]
     pub from_seq: u64,
-    /// The `error` of a `DeadLetterKind`. Empty selects those without an error. Needs `status`.
+    /// The `error` of a `DeadLetterKind`. Empty selects those without an error. Requires the `status`
+    /// feature.
     #[prost(string, optional, tag = "9")]
     pub error: ::core::option::Option<::prost::alloc::string::String>,
-    /// As in `Peek`. Needs `values`.
+    /// See the field of the same name in `Peek`. Requires the `values` feature.
     #[prost(string, tag = "10")]
     pub filter: ::prost::alloc::string::String,
 }
 /// DEAD_LETTER_KINDS: the reply to DEAD_LETTERS_BY_ERROR. It counts one bounded step; the client adds the steps up.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeadLetterKinds {
-    /// The kinds of this step, the most frequent first.
+    /// The kinds of this step, most frequent first.
     #[prost(message, repeated, tag = "1")]
     pub kinds: ::prost::alloc::vec::Vec<DeadLetterKind>,
-    /// There may be more. Ask again with this `from_seq`.
+    /// Set if more results may follow. Pass it as `from_seq` in the next request.
     #[prost(uint64, optional, tag = "2")]
     pub next_seq: ::core::option::Option<u64>,
-    /// As in `Fetched`.
+    /// See the field of the same name in `Fetched`.
     #[prost(message, optional, tag = "3")]
     pub searched: ::core::option::Option<Searched>,
 }
 /// Dead letters with the same reason, whose errors differ only in numbers and ids.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeadLetterKind {
-    /// As in `DeadLetters`.
+    /// See the field of the same name in `DeadLetters`.
     #[prost(string, tag = "1")]
     pub reason: ::prost::alloc::string::String,
-    /// Their error, with `<*>` for each value that differs among them.
+    /// The error pattern, with `<*>` for each varying value.
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
-    /// The whole error of the newest one.
+    /// The full error of the newest dead letter.
     #[prost(string, tag = "3")]
     pub example: ::prost::alloc::string::String,
-    /// How many they are.
+    /// The number of dead letters of this kind.
     #[prost(uint64, tag = "4")]
     pub count: u64,
-    /// When the first one was dead-lettered.
+    /// When the first message of this kind was dead-lettered.
     #[prost(uint64, tag = "5")]
     pub first_ms: u64,
-    /// When the last one was.
+    /// When the last message of this kind was dead-lettered.
     #[prost(uint64, tag = "6")]
     pub last_ms: u64,
 }
@@ -1713,20 +1785,21 @@ pub struct DeadLetterKind {
 /// again. Each message moves in one durable step, so it is never in two places and never lost.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Redrive {
-    /// The dead letters.
+    /// Selects the dead letters to redrive.
     #[prost(message, optional, tag = "1")]
     pub letters: ::core::option::Option<DeadLetters>,
-    /// Another queue to send them to. All of its groups get them.
+    /// An alternative destination queue. All of its groups receive the messages.
     #[prost(string, tag = "2")]
     pub to: ::prost::alloc::string::String,
-    /// Send them to all groups of the queue that they come from.
+    /// Sends the messages to all groups of their source queue.
     #[prost(bool, tag = "3")]
     pub all_groups: bool,
     /// A new payload instead of the old one. `letters` must then have an `id`.
     #[prost(bytes = "bytes", optional, tag = "4")]
     pub payload: ::core::option::Option<::prost::bytes::Bytes>,
-    /// For a redrive in steps of `letters.max`: it takes only dead letters below this position, and the reply has a `next_seq` also when
-    /// `max` is reached. The first request gives the highest number. Needs `status`.
+    /// For a redrive in steps of `letters.max`: it takes only dead letters below this position, and
+    /// the reply has a `next_seq` also when `max` is reached. The first request passes the maximum
+    /// uint64. Requires the `status` feature.
     #[prost(uint64, optional, tag = "5")]
     pub end_seq: ::core::option::Option<u64>,
 }
@@ -1739,24 +1812,25 @@ pub struct Redriven {
     /// How many were refused and stay dead letters.
     #[prost(uint64, tag = "2")]
     pub refused: u64,
-    /// Why the first of these was refused.
+    /// The first refusal, if any.
     #[prost(message, optional, tag = "3")]
     pub refusal: ::core::option::Option<Error>,
-    /// There may be more. Ask again with this `from_seq`.
+    /// Set if more results may follow. Pass it as `from_seq` in the next request.
     #[prost(uint64, optional, tag = "4")]
     pub next_seq: ::core::option::Option<u64>,
-    /// As in `Fetched`.
+    /// See the field of the same name in `Fetched`.
     #[prost(message, optional, tag = "5")]
     pub searched: ::core::option::Option<Searched>,
-    /// If the request had an `end_seq`: that of the next request.
+    /// The `end_seq` for the next request, if this request had one.
     #[prost(uint64, optional, tag = "6")]
     pub end_seq: ::core::option::Option<u64>,
 }
-/// SCHEDULE_CREATE and SCHEDULE_UPDATE: a message that the broker publishes again and again. An absent field has its default in a new
-/// schedule, and keeps its value in an update. Creating the same schedule again changes nothing.
+/// SCHEDULE_CREATE and SCHEDULE_UPDATE: a message that the broker publishes on a schedule. An absent
+/// field has its default in a new schedule, and keeps its value in an update. Creating the same
+/// schedule again changes nothing.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ScheduleSet {
-    /// The queue. SCHEDULE_CREATE creates a missing one, as PUBLISH does.
+    /// The queue name. SCHEDULE_CREATE creates a missing one, as PUBLISH does.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
     /// The name of the schedule, by the naming rule of queues.
@@ -1768,13 +1842,14 @@ pub struct ScheduleSet {
     /// An interval of at least a second. It counts from the creation.
     #[prost(uint64, optional, tag = "4")]
     pub every_ms: ::core::option::Option<u64>,
-    /// A time zone such as `Europe/Berlin`. Default: `UTC`.
+    /// A time zone such as `Europe/Berlin`. Defaults to `UTC`.
     #[prost(string, optional, tag = "5")]
     pub tz: ::core::option::Option<::prost::alloc::string::String>,
-    /// `last` (default): one message goes for the newest of several times that have waited. `all`: one goes for each, at most 1,000.
+    /// How to catch up on missed runs. `last` (the default) publishes only the latest. `all` publishes
+    /// each one, up to 1,000.
     #[prost(string, optional, tag = "6")]
     pub missed: ::core::option::Option<::prost::alloc::string::String>,
-    /// The payload. Default: no bytes.
+    /// The payload. Empty by default.
     #[prost(bytes = "bytes", optional, tag = "7")]
     pub payload: ::core::option::Option<::prost::bytes::Bytes>,
     /// At most 62 headers. They replace all former ones.
@@ -1783,26 +1858,28 @@ pub struct ScheduleSet {
     /// SCHEDULE_UPDATE: replace the headers even if `headers` is empty.
     #[prost(bool, tag = "9")]
     pub replaces_headers: bool,
-    /// Default: the name of the schedule. Empty: none.
+    /// The ordering key. Defaults to the schedule's name. Set it to empty for no key.
     #[prost(string, optional, tag = "10")]
     pub ordering_key: ::core::option::Option<::prost::alloc::string::String>,
-    /// As in `PublishItem`.
+    /// See the field of the same name in `PublishItem`.
     #[prost(string, optional, tag = "11")]
     pub lane: ::core::option::Option<::prost::alloc::string::String>,
-    /// As in `PublishItem`.
+    /// See the field of the same name in `PublishItem`.
     #[prost(uint32, optional, tag = "12")]
     pub priority: ::core::option::Option<u32>,
-    /// The message expires this long after its scheduled time. 0: never. Default: the queue's `message_ttl`.
+    /// The message expires this long after its scheduled time. 0 means never. Defaults to the queue's
+    /// `message_ttl`.
     #[prost(uint64, optional, tag = "13")]
     pub ttl_ms: ::core::option::Option<u64>,
-    /// Each time is published later by a fixed delay below this one, which comes from the names of queue and schedule. 0: none. Needs `0.1.1`.
+    /// The upper bound of a fixed delay added to every run. The delay is derived from the queue and
+    /// schedule names. 0 disables it. Requires the `0.1.1` feature.
     #[prost(uint64, optional, tag = "14")]
     pub jitter_ms: ::core::option::Option<u64>,
 }
 /// SCHEDULE_INFO, SCHEDULE_PAUSE, SCHEDULE_RESUME, SCHEDULE_RUN and SCHEDULE_DELETE: names a schedule.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScheduleName {
-    /// The queue.
+    /// The queue name.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
     /// The name of the schedule.
@@ -1812,126 +1889,129 @@ pub struct ScheduleName {
 /// SCHEDULE_LIST: asks for one page of schedules, in the order of their queues and names.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScheduleList {
-    /// The queue. Empty: all queues that the token may look at.
+    /// The queue name. Empty means all queues visible to the token.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// The `next` of the previous page. Empty: the first page.
+    /// The `next` of the previous page. Empty means the first page.
     #[prost(string, tag = "2")]
     pub after: ::prost::alloc::string::String,
 }
 /// SCHEDULE_LIST_RESPONSE: the reply to SCHEDULE_LIST.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ScheduleListResponse {
-    /// The schedules, each with one next time and without its message.
+    /// The schedules, each with its next run time and without its message.
     #[prost(message, repeated, tag = "1")]
     pub schedules: ::prost::alloc::vec::Vec<ScheduleInfo>,
-    /// There are more. Ask again with this `after`.
+    /// Set if more results follow. Pass it as `after` in the next request.
     #[prost(string, tag = "2")]
     pub next: ::prost::alloc::string::String,
 }
 /// SCHEDULE_INFO_RESPONSE: a schedule as it is now.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ScheduleInfo {
-    /// The queue.
+    /// The queue name.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
     /// The name of the schedule.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
-    /// Its cron expression. Empty: it has an interval.
+    /// The cron expression, or empty for an interval schedule.
     #[prost(string, tag = "3")]
     pub cron: ::prost::alloc::string::String,
-    /// Its interval. 0: it has a cron expression.
+    /// The interval, or 0 for a cron schedule.
     #[prost(uint64, tag = "4")]
     pub every_ms: u64,
-    /// Its time zone.
+    /// The schedule's time zone.
     #[prost(string, tag = "5")]
     pub tz: ::prost::alloc::string::String,
-    /// `last` or `all`.
+    /// The policy for missed runs: `last` or `all`.
     #[prost(string, tag = "6")]
     pub missed: ::prost::alloc::string::String,
     /// SCHEDULE_INFO only: its message. The fields are those of `ScheduleSet`.
     #[prost(message, optional, tag = "7")]
     pub message: ::core::option::Option<PublishItem>,
-    /// An operator has paused it.
+    /// Whether the schedule is paused.
     #[prost(bool, tag = "8")]
     pub paused: bool,
-    /// Its next five times. A paused schedule has none.
+    /// The next five run times. Empty while paused.
     #[prost(message, repeated, tag = "9")]
     pub next: ::prost::alloc::vec::Vec<ScheduleTime>,
-    /// Its newest message. Absent: it has published none.
+    /// The most recent run, if any.
     #[prost(message, optional, tag = "10")]
     pub last_run: ::core::option::Option<ScheduleRun>,
-    /// How many messages it has published.
+    /// The number of messages that the schedule has published.
     #[prost(uint64, tag = "11")]
     pub runs: u64,
-    /// Times without a message, because no broker ran or the clock was set forward.
+    /// The number of runs missed because no broker was running or the clock jumped forward.
     #[prost(uint64, tag = "12")]
     pub missed_down: u64,
-    /// Times without a message, because the queue refused it.
+    /// The number of runs missed because the queue refused the message.
     #[prost(uint64, tag = "13")]
     pub missed_refused: u64,
-    /// Times without a message, because no group had settled the previous one.
+    /// The number of runs missed because no group had settled the previous message.
     #[prost(uint64, tag = "14")]
     pub missed_unsettled: u64,
-    /// Times that a pause or an update has dropped.
+    /// The number of runs skipped by a pause or an update.
     #[prost(uint64, tag = "15")]
     pub dropped: u64,
-    /// Times that are due and wait.
+    /// The number of runs that are due but not yet published.
     #[prost(uint64, tag = "16")]
     pub waiting: u64,
-    /// Why it does not publish: `unsettled`, `refused`, `clock-set-back` or `unknown-times`. Empty: nothing holds it up.
+    /// Why the schedule is blocked: `unsettled`, `refused`, `clock-set-back` or `unknown-times`. Empty
+    /// if it is not.
     #[prost(string, tag = "17")]
     pub cause: ::prost::alloc::string::String,
-    /// The same in a sentence, with what to do.
+    /// A human-readable explanation of `cause`, with a remedy.
     #[prost(string, tag = "18")]
     pub cause_text: ::prost::alloc::string::String,
-    /// A sentence for people, if other schedulers read its cron expression differently. Needs `0.1.1`.
+    /// A warning if other schedulers would interpret the cron expression differently. Requires the
+    /// `0.1.1` feature.
     #[prost(string, tag = "19")]
     pub warning: ::prost::alloc::string::String,
-    /// As in `ScheduleSet`. The times in `next` include its delay.
+    /// See the field of the same name in `ScheduleSet`. The times in `next` include its delay.
     #[prost(uint64, tag = "20")]
     pub jitter_ms: u64,
 }
-/// A time of a schedule.
+/// A run time of a schedule.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScheduleTime {
-    /// The time.
+    /// The time in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "1")]
     pub at_ms: u64,
-    /// The same in the schedule's zone, such as `2026-12-01T03:00:00+01:00`.
+    /// The time in the schedule's time zone, such as `2026-12-01T03:00:00+01:00`.
     #[prost(string, tag = "2")]
     pub local: ::prost::alloc::string::String,
 }
 /// A message that a schedule has published.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScheduleRun {
-    /// The time that it was for.
+    /// The scheduled run time.
     #[prost(message, optional, tag = "1")]
     pub scheduled_for: ::core::option::Option<ScheduleTime>,
-    /// When it was published.
+    /// When the message was actually published.
     #[prost(message, optional, tag = "2")]
     pub published_at: ::core::option::Option<ScheduleTime>,
-    /// Its position.
+    /// The message's position in the queue.
     #[prost(uint64, tag = "3")]
     pub seq: u64,
 }
-/// EXPLAIN: asks why a message, an ordering key or a group does not move. Set at most one of `id`, `seq` and `ordering_key`.
+/// EXPLAIN: asks why a message, an ordering key or a group is not making progress. Set at most one
+/// of `id`, `seq` and `ordering_key`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Explain {
-    /// The queue.
+    /// The queue name.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// The group to explain. Empty: all groups.
+    /// The group to explain. Empty means all groups.
     #[prost(string, tag = "2")]
     pub group: ::prost::alloc::string::String,
-    /// A message by its id.
+    /// The id of the message to explain.
     #[prost(bytes = "bytes", tag = "3")]
     pub id: ::prost::bytes::Bytes,
-    /// A message by its position.
+    /// The position of the message to explain.
     #[prost(uint64, optional, tag = "4")]
     pub seq: ::core::option::Option<u64>,
-    /// An ordering key.
+    /// The ordering key to explain.
     #[prost(string, tag = "5")]
     pub ordering_key: ::prost::alloc::string::String,
 }
@@ -1942,10 +2022,10 @@ pub struct Explained {
     #[prost(message, repeated, tag = "1")]
     pub explanations: ::prost::alloc::vec::Vec<Explanation>,
 }
-/// Why something does not move.
+/// Why a message, ordering key or group is not making progress.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Explanation {
-    /// The group. Empty: the explanation is about the queue.
+    /// The consumer group. Empty if the explanation is about the queue.
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
     /// The stable name of the cause in kebab case, such as `leased` or `no-consumer`.
@@ -1954,13 +2034,13 @@ pub struct Explanation {
     /// The cause in one sentence.
     #[prost(string, tag = "3")]
     pub text: ::prost::alloc::string::String,
-    /// Facts for programs, such as `seq`, `attempt` and `remaining_ms`.
+    /// Machine-readable details, such as `seq`, `attempt` and `remaining_ms`.
     #[prost(map = "string, string", tag = "4")]
     pub details: ::std::collections::HashMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// What to do about it. Absent: nothing needs to be done.
+    /// The suggested remedy. Absent if no action is needed.
     #[prost(message, optional, tag = "5")]
     pub next: ::core::option::Option<Remedy>,
 }
@@ -1970,16 +2050,16 @@ pub struct MessageList {
     /// The queue or stream.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// The group. Empty: all groups.
+    /// The consumer group. Empty means all groups.
     #[prost(string, tag = "2")]
     pub group: ::prost::alloc::string::String,
-    /// `in-flight`, `retrying` or `snoozed`. Empty: all.
+    /// The state to list: `in-flight`, `retrying` or `snoozed`. Empty lists all three.
     #[prost(string, tag = "3")]
     pub state: ::prost::alloc::string::String,
-    /// The `next` of the page before. Empty: the first page.
+    /// The `next` of the previous page. Empty means the first page.
     #[prost(string, tag = "4")]
     pub after: ::prost::alloc::string::String,
-    /// How many messages, at most 1,000. 0: 100.
+    /// The maximum number of results, up to 1,000. Defaults to 100 if 0.
     #[prost(uint32, tag = "5")]
     pub max: u32,
 }
@@ -1989,72 +2069,73 @@ pub struct MessageStates {
     /// The messages, each with its last failed attempt only.
     #[prost(message, repeated, tag = "1")]
     pub states: ::prost::alloc::vec::Vec<MessageState>,
-    /// There are more. Ask again with this `after`.
+    /// Set if more results follow. Pass it as `after` in the next request.
     #[prost(string, tag = "2")]
     pub next: ::prost::alloc::string::String,
 }
-/// Where a message stands in one group.
+/// The state of a message in one consumer group.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MessageState {
-    /// The group.
+    /// The consumer group.
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
     /// The position of the message.
     #[prost(uint64, tag = "2")]
     pub seq: u64,
-    /// Its id.
+    /// The message's id.
     #[prost(bytes = "bytes", tag = "3")]
     pub id: ::prost::bytes::Bytes,
-    /// Its ordering key. Empty: none.
+    /// The message's ordering key. Empty if there is none.
     #[prost(string, tag = "4")]
     pub ordering_key: ::prost::alloc::string::String,
-    /// `in-flight`, `retrying`, `snoozed`, `waiting` or `settled`.
+    /// The message's state: `in-flight`, `retrying`, `snoozed`, `waiting` or `settled`.
     #[prost(string, tag = "5")]
     pub state: ::prost::alloc::string::String,
-    /// The attempt that runs, or else the next one. 0: the message is settled.
+    /// The number of the current or next attempt. 0 if the message is settled.
     #[prost(uint32, tag = "6")]
     pub attempt: u32,
-    /// The client that holds it. Empty: none, or one without a name.
+    /// The name of the client that holds the lease. Empty if there is none or it is unnamed.
     #[prost(string, tag = "7")]
     pub consumer: ::prost::alloc::string::String,
-    /// Since when that client holds it.
+    /// When the current lease was granted.
     #[prost(uint64, optional, tag = "8")]
     pub held_since_ms: ::core::option::Option<u64>,
     /// When its next attempt is due.
     #[prost(uint64, optional, tag = "9")]
     pub next_try_ms: ::core::option::Option<u64>,
-    /// Failed attempts, the oldest first. The leader keeps a bounded number of them, in memory.
+    /// Failed attempts, oldest first. The leader keeps a bounded number of them, in memory.
     #[prost(message, repeated, tag = "10")]
     pub failures: ::prost::alloc::vec::Vec<FailedAttempt>,
-    /// The address and port of the client that holds it. Empty: none.
+    /// The address and port of the client that holds the lease, if any.
     #[prost(string, tag = "11")]
     pub consumer_address: ::prost::alloc::string::String,
-    /// It is in flight, but waits in that client and has not begun, as far as the broker knows.
+    /// Whether the message is prefetched by the client and not yet started, as far as the broker
+    /// knows.
     #[prost(bool, tag = "12")]
     pub waits_in_client: bool,
-    /// As in `Tracked`.
+    /// See the field of the same name in `Tracked`.
     #[prost(uint32, optional, tag = "13")]
     pub percent: ::core::option::Option<u32>,
-    /// As in `Tracked`.
+    /// See the field of the same name in `Tracked`.
     #[prost(string, tag = "14")]
     pub progress_text: ::prost::alloc::string::String,
 }
 /// An attempt that has failed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FailedAttempt {
-    /// Its number.
+    /// The attempt number.
     #[prost(uint32, tag = "1")]
     pub attempt: u32,
-    /// When it ended.
+    /// When the attempt failed.
     #[prost(uint64, tag = "2")]
     pub at_ms: u64,
     /// The client that held the message.
     #[prost(string, tag = "3")]
     pub consumer: ::prost::alloc::string::String,
-    /// `nack`, `timeout`, `disconnect` or `operator`.
+    /// How the attempt ended: `nack`, `timeout`, `disconnect` or `operator`.
     #[prost(string, tag = "4")]
     pub how: ::prost::alloc::string::String,
-    /// The beginning of the reason that the client gave.
+    /// The start of the error that the client reported.
     #[prost(string, tag = "5")]
     pub error: ::prost::alloc::string::String,
 }
@@ -2065,7 +2146,8 @@ pub struct MessageName {
     /// The queue or stream.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// The group. Empty: for MESSAGE_GET all groups, and otherwise the queue's only group.
+    /// The consumer group. Empty selects all groups for MESSAGE_GET, and otherwise the queue's only
+    /// group.
     #[prost(string, tag = "2")]
     pub group: ::prost::alloc::string::String,
     /// The position of the message.
@@ -2087,7 +2169,7 @@ pub struct MessageInfo {
     /// The message, without a lease.
     #[prost(message, optional, tag = "1")]
     pub message: ::core::option::Option<Delivered>,
-    /// Where it stands in each group, of at most 1,000.
+    /// The message's state in each group, for up to 1,000 groups.
     #[prost(message, repeated, tag = "2")]
     pub states: ::prost::alloc::vec::Vec<MessageState>,
     /// The search for an id has not ended, and the other fields are empty. Ask again with this `from_seq`.
@@ -2097,72 +2179,79 @@ pub struct MessageInfo {
 /// The records of a queue's finished messages.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecordsInfo {
-    /// How many there are.
+    /// The number of records.
     #[prost(uint64, tag = "1")]
     pub count: u64,
-    /// Their size.
+    /// The total size of the records.
     #[prost(uint64, tag = "2")]
     pub bytes: u64,
-    /// How far back they reach: when the message of the oldest one ended. Absent: there is none.
+    /// When the oldest recorded message finished. Absent if there are no records.
     #[prost(uint64, optional, tag = "3")]
     pub oldest_ms: ::core::option::Option<u64>,
-    /// Messages that ended without a record since the broker's start, because the disk was full or the message was damaged.
+    /// The number of messages that ended without a record since the broker started, because the disk
+    /// was full or the message was damaged.
     #[prost(uint64, tag = "4")]
     pub missed: u64,
 }
-/// One message in one group: where it stands, or how it ended.
+/// The state or final outcome of one message in one group.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Tracked {
     /// The message, without a lease. `seq` is its position in the queue, also for a record or a dead letter. A delayed one has none.
     #[prost(message, optional, tag = "1")]
     pub message: ::core::option::Option<Delivered>,
-    /// The group. Empty: the message is delayed, the queue has no group, or the message ended for no particular group.
+    /// The consumer group. Empty if the message is delayed, the queue has no group, or the message
+    /// ended for no particular group.
     #[prost(string, tag = "2")]
     pub group: ::prost::alloc::string::String,
-    /// `delayed`, `waiting`, `in-flight`, `retrying`, `snoozed`, `dead-letter` or `finished`. A `dead-letter` is still in the dead letter
-    /// queue. A message of a stream without groups is `stored`.
+    /// The message's state: `delayed`, `waiting`, `in-flight`, `retrying`, `snoozed`, `dead-letter` or
+    /// `finished`. A `dead-letter` is still in the dead letter queue. A message of a stream without
+    /// groups is `stored`.
     #[prost(string, tag = "3")]
     pub state: ::prost::alloc::string::String,
-    /// How it ended: `acknowledged`, `dead-lettered`, `dropped` or `expired`. Empty: it has not ended, or no record says how.
+    /// The final outcome: `acknowledged`, `dead-lettered`, `dropped` or `expired`. Empty if the
+    /// message is unfinished or has no record.
     #[prost(string, tag = "4")]
     pub outcome: ::prost::alloc::string::String,
-    /// The attempt that runs, or else the next one. Once the message has ended: how many it has had.
+    /// The number of the current or next attempt. For a finished message, the total number of
+    /// attempts.
     #[prost(uint32, tag = "5")]
     pub attempt: u32,
-    /// The client that holds it, or that held it last. Empty: none, or one without a name.
+    /// The name of the current or last consumer. Empty if there is none or it is unnamed.
     #[prost(string, tag = "6")]
     pub consumer: ::prost::alloc::string::String,
-    /// When it was last delivered. Absent: never, or the broker does not know.
+    /// When the message was last delivered, if known.
     #[prost(uint64, optional, tag = "7")]
     pub delivered_at_ms: ::core::option::Option<u64>,
-    /// When it ended. Absent: it has not, or no record says when.
+    /// When the message finished. Absent if it is unfinished or has no record.
     #[prost(uint64, optional, tag = "8")]
     pub ended_at_ms: ::core::option::Option<u64>,
-    /// When a delayed message falls due, or when the next attempt does.
+    /// When a delayed message becomes due, or when the next attempt does.
     #[prost(uint64, optional, tag = "9")]
     pub due_at_ms: ::core::option::Option<u64>,
-    /// Failed attempts, the oldest first, as far as the leader knows or knew them.
+    /// Failed attempts, oldest first, as far as the leader knows or knew them.
     #[prost(message, repeated, tag = "10")]
     pub failures: ::prost::alloc::vec::Vec<FailedAttempt>,
-    /// The reason of its dead letter, as in `DeadLetters`. Empty: it became none.
+    /// The dead letter reason, as in `DeadLetters`. Empty if the message was not dead-lettered.
     #[prost(string, tag = "11")]
     pub reason: ::prost::alloc::string::String,
-    /// The error that ended it, or else that of its last failed attempt. Empty: it was acknowledged, or there is none.
+    /// The final error, or that of the last failed attempt. Empty if there is none or the message was
+    /// acknowledged.
     #[prost(string, tag = "12")]
     pub error: ::prost::alloc::string::String,
-    /// The result of its ack. Absent: the ack had none.
+    /// The result that the handler returned, if any.
     #[prost(bytes = "bytes", optional, tag = "13")]
     pub result: ::core::option::Option<::prost::bytes::Bytes>,
-    /// The contract version that the result was validated against. 0: none.
+    /// The contract version that the result was validated against. 0 if there is none.
     #[prost(uint32, tag = "14")]
     pub result_version: u32,
-    /// 0 to 100: what its running handler reported last, or how many of the parts that it waits for have ended. Absent: neither.
+    /// The progress from 0 to 100: the running handler's latest report, or the share of finished
+    /// parts. Absent if neither applies.
     #[prost(uint32, optional, tag = "15")]
     pub percent: ::core::option::Option<u32>,
-    /// The text of that report.
+    /// The text of the progress report.
     #[prost(string, tag = "16")]
     pub progress_text: ::prost::alloc::string::String,
-    /// The number of its record. Absent: it has none.
+    /// The number of its record. Absent if it has none.
     #[prost(uint64, optional, tag = "17")]
     pub record: ::core::option::Option<u64>,
     /// The size of the payload as published.
@@ -2174,11 +2263,12 @@ pub struct Tracked {
     /// FIND: what has matched: `id`, `field` or `ordering-key`.
     #[prost(string, tag = "20")]
     pub matched: ::prost::alloc::string::String,
-    /// The queue in which a `dead-letter` is.
+    /// The queue that holds the message in the `dead-letter` state.
     #[prost(string, tag = "21")]
     pub dead_letter_queue: ::prost::alloc::string::String,
 }
-/// FIND: looks for messages of one queue in every state, also among its dead letters and records. It must be correlated.
+/// FIND: looks for messages of one queue in every state, also among its dead letters and records. It
+/// must carry a request id.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Find {
     /// The queue or stream, without `.dlq`.
@@ -2188,7 +2278,7 @@ pub struct Find {
     /// queue has no `find_by` or the message has no value in that field. 1 to 1,024 bytes.
     #[prost(string, tag = "2")]
     pub value: ::prost::alloc::string::String,
-    /// How many entries at most, up to 1,000. 0: 100.
+    /// The maximum number of results, up to 1,000. Defaults to 100 if 0.
     #[prost(uint32, tag = "3")]
     pub max: u32,
 }
@@ -2198,35 +2288,38 @@ pub struct Found {
     /// One entry for each message and group, the oldest publish first. A dead letter and its record are one entry.
     #[prost(message, repeated, tag = "1")]
     pub messages: ::prost::alloc::vec::Vec<Tracked>,
-    /// More have matched than `max` or a frame allows. The reply has the newest ones.
+    /// Whether the results were truncated by `max` or the frame limit. The newest matches are kept.
     #[prost(bool, tag = "2")]
     pub more: bool,
-    /// As in `QueueInfo`.
+    /// See the field of the same name in `QueueInfo`.
     #[prost(message, optional, tag = "3")]
     pub records: ::core::option::Option<RecordsInfo>,
-    /// The queue's `find_by`. Empty: it has none.
+    /// The queue's `find_by`. Empty if it has none.
     #[prost(string, tag = "4")]
     pub find_by: ::prost::alloc::string::String,
-    /// Sentences for people. If nothing was found, they say how far back the records reach, or how to switch them on.
+    /// Human-readable notes. If nothing was found, they say how far back the records reach, or how to
+    /// switch them on.
     #[prost(string, repeated, tag = "5")]
     pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// MESSAGE_STATUS: asks where the newest message with an id stands in one group. It needs the right `publish`, `call` or `look`, and it
-/// must be correlated.
+/// MESSAGE_STATUS: requests the state of the newest message with an id in one group. It needs the
+/// `publish`, `call` or `look` permission, and it must carry a request id.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MessageStatus {
-    /// The queue.
+    /// The queue name.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
     /// The id of the message, 16 bytes.
     #[prost(bytes = "bytes", tag = "2")]
     pub id: ::prost::bytes::Bytes,
-    /// The group. Empty: `default` if the queue has that group, or else its oldest group. Before 0.1.2, a queue with several groups and no
-    /// `default` replies with `group-required`.
+    /// The consumer group. Empty means `default` if the queue has that group, or else its oldest
+    /// group. Before 0.1.2, a queue with several groups and no `default` replies with
+    /// `group-required`.
     #[prost(string, tag = "3")]
     pub group: ::prost::alloc::string::String,
-    /// The client asks again until the state is `finished`, which then means `acknowledged`. The broker answers at once, and with an error
-    /// if that cannot come: `records-off`, `message-not-found`, `message-failed`, or `forbidden` if the token may not see the result.
+    /// Whether the client is polling for the state `finished`, which then implies `acknowledged`. The
+    /// broker replies immediately, with an error if the wait cannot succeed: `records-off`,
+    /// `message-not-found`, `message-failed`, or `forbidden` if the token may not see the result.
     #[prost(bool, tag = "4")]
     pub waits: bool,
 }
@@ -2236,51 +2329,53 @@ pub struct MessageStatusResponse {
     /// As in `Tracked`, or `unknown`: the queue has no such message, no dead letter and no record of it.
     #[prost(string, tag = "1")]
     pub state: ::prost::alloc::string::String,
-    /// As in `Tracked`.
+    /// See the field of the same name in `Tracked`.
     #[prost(string, tag = "2")]
     pub outcome: ::prost::alloc::string::String,
-    /// The group that the reply is about. Empty: the queue has none.
+    /// The group that the reply is about. Empty if the queue has none.
     #[prost(string, tag = "3")]
     pub group: ::prost::alloc::string::String,
-    /// As in `Tracked`.
+    /// See the field of the same name in `Tracked`.
     #[prost(uint32, tag = "4")]
     pub attempt: u32,
-    /// As in `Tracked`.
+    /// See the field of the same name in `Tracked`.
     #[prost(uint32, optional, tag = "5")]
     pub percent: ::core::option::Option<u32>,
-    /// As in `Tracked`.
+    /// See the field of the same name in `Tracked`.
     #[prost(string, tag = "6")]
     pub progress_text: ::prost::alloc::string::String,
-    /// As in `Tracked`.
+    /// See the field of the same name in `Tracked`.
     #[prost(bytes = "bytes", optional, tag = "7")]
     pub result: ::core::option::Option<::prost::bytes::Bytes>,
-    /// As in `Tracked`.
+    /// See the field of the same name in `Tracked`.
     #[prost(uint32, tag = "8")]
     pub result_version: u32,
-    /// As in `Tracked`.
+    /// See the field of the same name in `Tracked`.
     #[prost(string, tag = "9")]
     pub error: ::prost::alloc::string::String,
-    /// As in `Tracked`.
+    /// See the field of the same name in `Tracked`.
     #[prost(string, tag = "10")]
     pub reason: ::prost::alloc::string::String,
     /// The token has neither `call` nor `look`, so `result`, `result_version`, `error` and `reason` are left out.
     #[prost(bool, tag = "11")]
     pub withheld: bool,
-    /// When the broker accepted the message. 0: the state is `unknown`.
+    /// When the broker accepted the message. 0 if the state is `unknown`.
     #[prost(uint64, tag = "12")]
     pub published_at_ms: u64,
-    /// As in `Tracked`.
+    /// See the field of the same name in `Tracked`.
     #[prost(uint64, optional, tag = "13")]
     pub due_at_ms: ::core::option::Option<u64>,
-    /// As in `Tracked`.
+    /// See the field of the same name in `Tracked`.
     #[prost(uint64, optional, tag = "14")]
     pub ended_at_ms: ::core::option::Option<u64>,
-    /// A sentence for people. For `unknown` it says how far back the records reach, or how to switch them on.
+    /// A human-readable note. For an unknown message, it explains how far back records go or how to
+    /// enable them.
     #[prost(string, tag = "15")]
     pub note: ::prost::alloc::string::String,
 }
-/// PROGRESS: says how far a handler is. The leader keeps the last report in memory until the lease ends. A report renews no lease, and one
-/// for a lease that has ended changes nothing. Needs `0.1.1`.
+/// PROGRESS: reports a handler's progress. The leader keeps the last report in memory until the
+/// lease ends. A report renews no lease, and one for a lease that has ended changes nothing.
+/// Requires the `0.1.1` feature.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Progress {
     /// A lease, as in `Settle`.
@@ -2289,45 +2384,46 @@ pub struct Progress {
     /// Reply, with `stale-lease` in `refused` if the lease has ended. Without this flag the broker never replies.
     #[prost(bool, tag = "2")]
     pub confirm: bool,
-    /// 0 to 100. More counts as 100.
+    /// The percentage completed. Values above 100 are treated as 100.
     #[prost(uint32, tag = "3")]
     pub percent: u32,
-    /// What the handler does now. The broker keeps 256 bytes of it.
+    /// A description of the current step, truncated to 256 bytes.
     #[prost(string, tag = "4")]
     pub text: ::prost::alloc::string::String,
 }
-/// RECORD_LIST: reads records, the newest first, in one bounded step. A field that is not set selects all.
+/// RECORD_LIST: reads records, newest first, in one bounded step. A field that is not set selects
+/// all.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecordList {
-    /// The queue.
+    /// The queue name.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
     /// The group that ended the message.
     #[prost(string, tag = "2")]
     pub group: ::prost::alloc::string::String,
-    /// As in `Tracked`.
+    /// See the field of the same name in `Tracked`.
     #[prost(string, tag = "3")]
     pub outcome: ::prost::alloc::string::String,
-    /// As in `Peek`. A record without its payload cannot be evaluated.
+    /// See the field of the same name in `Peek`. A record without its payload cannot be evaluated.
     #[prost(string, tag = "4")]
     pub filter: ::prost::alloc::string::String,
-    /// Ended at this time or later.
+    /// Selects messages that finished at or after this time.
     #[prost(uint64, optional, tag = "5")]
     pub since_ms: ::core::option::Option<u64>,
-    /// Ended before this time.
+    /// Selects messages that finished before this time.
     #[prost(uint64, optional, tag = "6")]
     pub until_ms: ::core::option::Option<u64>,
-    /// Only records with a lower number: the `next` of the page before.
+    /// Only records with a lower number: the `next` of the previous page.
     #[prost(uint64, optional, tag = "7")]
     pub before: ::core::option::Option<u64>,
-    /// How many at most, up to 1,000. 0: 100.
+    /// The maximum number of results, up to 1,000. Defaults to 100 if 0.
     #[prost(uint32, tag = "8")]
     pub max: u32,
 }
 /// RECORD_GET: reads one record. If the queue does not have it, the reply is `message-not-found`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecordName {
-    /// The queue.
+    /// The queue name.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
     /// The `record` of a `Tracked`.
@@ -2340,112 +2436,113 @@ pub struct Records {
     /// The records, each in the state `finished`. A page may have none although more follow.
     #[prost(message, repeated, tag = "1")]
     pub records: ::prost::alloc::vec::Vec<Tracked>,
-    /// There may be more. Ask again with this as `before`.
+    /// Set if more results may follow. Pass it as `before` in the next request.
     #[prost(uint64, optional, tag = "2")]
     pub next: ::core::option::Option<u64>,
-    /// As in `Fetched`.
+    /// See the field of the same name in `Fetched`.
     #[prost(message, optional, tag = "3")]
     pub searched: ::core::option::Option<Searched>,
-    /// As in `QueueInfo`.
+    /// See the field of the same name in `QueueInfo`.
     #[prost(message, optional, tag = "4")]
     pub info: ::core::option::Option<RecordsInfo>,
 }
-/// STATUS: asks what is wrong.
+/// STATUS: requests the current problems of the broker and its queues.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Status {
-    /// Only the troubles of this queue. Empty: of all queues that the token may look at, and of the broker.
+    /// The queue to check. Empty checks the broker and all queues visible to the token.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// How many of the worst troubles, at most 1,000. 0: 20.
+    /// The maximum number of problems to return, up to 1,000. Defaults to 20 if 0.
     #[prost(uint32, tag = "2")]
     pub limit: u32,
 }
 /// STATUS_RESPONSE: the reply to STATUS.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StatusResponse {
-    /// The troubles, the worst first.
+    /// The problems, worst first.
     #[prost(message, repeated, tag = "1")]
     pub troubles: ::prost::alloc::vec::Vec<Trouble>,
-    /// How many troubles there are in all.
+    /// How many problems there are in all.
     #[prost(uint64, tag = "2")]
     pub total: u64,
     /// How many queues and streams the broker has checked.
     #[prost(uint64, tag = "3")]
     pub queues: u64,
-    /// How many of them have a trouble.
+    /// The number of queues and streams with a problem.
     #[prost(uint64, tag = "4")]
     pub troubled_queues: u64,
     /// The broker's time.
     #[prost(uint64, tag = "5")]
     pub at_ms: u64,
-    /// What may still be written on the disk.
+    /// The available disk space.
     #[prost(uint64, tag = "6")]
     pub disk_free_bytes: u64,
-    /// The cluster in a few words. Empty: the broker runs alone.
+    /// A short summary of the cluster's state. Empty if the broker is not in a cluster.
     #[prost(string, tag = "7")]
     pub cluster: ::prost::alloc::string::String,
-    /// When the certificate expires. Absent: the broker has none.
+    /// When the certificate expires. Absent if the broker has none.
     #[prost(uint64, optional, tag = "8")]
     pub certificate_until_ms: ::core::option::Option<u64>,
-    /// When the last backup ended. Absent: there was none.
+    /// When the last backup ended. Absent if there was none.
     #[prost(uint64, optional, tag = "9")]
     pub last_backup_ms: ::core::option::Option<u64>,
-    /// The format of the stored data. 0: the broker does not say.
+    /// The format of the stored data. 0 if the broker does not report it.
     #[prost(uint32, tag = "10")]
     pub data_format: u32,
     /// The oldest release that reads this format.
     #[prost(string, tag = "11")]
     pub oldest_release: ::prost::alloc::string::String,
 }
-/// One thing that is wrong.
+/// A problem that the broker has detected.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Trouble {
     /// The stable name of its kind in kebab case, such as `stuck-keys`.
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
-    /// `bad` or `warn`.
+    /// The severity: `bad` or `warn`.
     #[prost(string, tag = "2")]
     pub severity: ::prost::alloc::string::String,
-    /// The queue. Empty: it is a trouble of the broker.
+    /// The affected queue, or empty for a broker-wide problem.
     #[prost(string, tag = "3")]
     pub queue: ::prost::alloc::string::String,
-    /// The group. Empty: it is a trouble of the whole queue.
+    /// The affected group, or empty for a queue-wide problem.
     #[prost(string, tag = "4")]
     pub group: ::prost::alloc::string::String,
-    /// Since when. Absent: the broker does not know.
+    /// When the problem started, if known.
     #[prost(uint64, optional, tag = "5")]
     pub since_ms: ::core::option::Option<u64>,
-    /// What is wrong and why, for people. The texts together are whole sentences.
+    /// A description of the problem and its cause. Concatenate the phrases to form sentences.
     #[prost(message, repeated, tag = "6")]
     pub phrases: ::prost::alloc::vec::Vec<Phrase>,
-    /// What helps, the most likely remedy first.
+    /// Suggested remedies, most likely first.
     #[prost(message, repeated, tag = "7")]
     pub remedies: ::prost::alloc::vec::Vec<Remedy>,
-    /// Facts for programs, such as `client`, `field`, `key`, `seq` and `error`.
+    /// Machine-readable details, such as `client`, `field`, `key`, `seq` and `error`.
     #[prost(map = "string, string", tag = "8")]
     pub details: ::std::collections::HashMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
 }
-/// A part of a sentence.
+/// A styled fragment of a problem's description.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Phrase {
     /// The text. It may come from a client.
     #[prost(string, tag = "1")]
     pub text: ::prost::alloc::string::String,
-    /// `queue` for the name of a queue, `name` for other names, `figure` for the figure that matters, `quote` for the error of a
-    /// client, and `title-end` for the punctuation between the title and the cause. Empty: plain text.
+    /// `queue` for the name of a queue, `name` for other names, `figure` for the figure that matters,
+    /// `quote` for the error of a client, and `title-end` for the punctuation between the title and
+    /// the cause. Empty means plain text.
     #[prost(string, tag = "2")]
     pub style: ::prost::alloc::string::String,
 }
-/// Something that helps.
+/// A suggested action that may fix a problem.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Remedy {
-    /// Its stable name in kebab case, such as `message-drop`. It is that of the command.
+    /// The stable kebab-case name of the action's command, such as `message-drop`.
     #[prost(string, tag = "1")]
     pub action: ::prost::alloc::string::String,
-    /// A few words for a button.
+    /// A short button label.
     #[prost(string, tag = "2")]
     pub label: ::prost::alloc::string::String,
     /// The command line, quoted for a POSIX shell.
@@ -2461,57 +2558,58 @@ pub struct Remedy {
 /// REFUSALS: the reply to REFUSALS_GET. Each node keeps a bounded number of them, in memory.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Refusals {
-    /// The last refusals of a queue, the newest first.
+    /// The last refusals of a queue, newest first.
     #[prost(message, repeated, tag = "1")]
     pub refusals: ::prost::alloc::vec::Vec<Refusal>,
 }
 /// Messages of one client that broke the same rule at the same field.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Refusal {
-    /// The name that the client gives itself.
+    /// The client's self-reported name.
     #[prost(string, tag = "1")]
     pub client: ::prost::alloc::string::String,
-    /// Its last address.
+    /// The client's most recent address.
     #[prost(string, tag = "2")]
     pub from: ::prost::alloc::string::String,
     /// The name of the error, such as `schema-violation`.
     #[prost(string, tag = "3")]
     pub code: ::prost::alloc::string::String,
-    /// The path of the field, without indexes and keys. Empty: the error names none.
+    /// The path of the field, without indexes and keys. Empty if the error names none.
     #[prost(string, tag = "4")]
     pub field: ::prost::alloc::string::String,
-    /// The id of the value rule. Empty: the error names none.
+    /// The id of the value rule. Empty if the error names none.
     #[prost(string, tag = "5")]
     pub rule: ::prost::alloc::string::String,
     /// The text of the last error.
     #[prost(string, tag = "6")]
     pub message: ::prost::alloc::string::String,
-    /// How many messages they are.
+    /// The number of affected messages.
     #[prost(uint64, tag = "7")]
     pub count: u64,
-    /// When the first one came.
+    /// When the first of these messages arrived.
     #[prost(uint64, tag = "8")]
     pub first_ms: u64,
-    /// When the last one came.
+    /// When the last of these messages arrived.
     #[prost(uint64, tag = "9")]
     pub last_ms: u64,
-    /// The beginning of one payload.
+    /// The start of a sample payload.
     #[prost(bytes = "bytes", tag = "10")]
     pub payload: ::prost::bytes::Bytes,
-    /// The size of that payload.
+    /// The full size of the sample payload.
     #[prost(uint64, tag = "11")]
     pub payload_bytes: u64,
     /// `refused`, `dead-lettered`, or `accepted` where the queue only warns.
     #[prost(string, tag = "12")]
     pub outcome: ::prost::alloc::string::String,
 }
-/// HISTORY: asks for the figures of the past. Each node has its own.
+/// HISTORY: requests historical metrics. Each node keeps its own history.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct History {
-    /// The queue or stream. Empty: the sums of all queues that the token may look at.
+    /// The queue or stream. Empty means the sums of all queues visible to the token.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// How far back, at most a week. 0: an hour. Up to an hour a step has 10 s, and otherwise 10 min.
+    /// The time range, up to a week. Defaults to an hour if 0. Steps last 10 s for ranges up to an
+    /// hour, and 10 min otherwise.
     #[prost(uint64, tag = "2")]
     pub span_ms: u64,
 }
@@ -2521,51 +2619,53 @@ pub struct HistoryResponse {
     /// The length of a step.
     #[prost(uint64, tag = "1")]
     pub step_ms: u64,
-    /// The steps, the oldest first. A step in which the node did not lead, or did not follow this queue, is missing.
+    /// The steps, oldest first. A step in which the node did not lead, or did not follow this queue,
+    /// is missing.
     #[prost(message, repeated, tag = "2")]
     pub steps: ::prost::alloc::vec::Vec<HistoryStep>,
-    /// What happened in that time, the oldest first.
+    /// Notable events in the time range, oldest first.
     #[prost(message, repeated, tag = "3")]
     pub marks: ::prost::alloc::vec::Vec<HistoryMark>,
 }
-/// The figures of one step.
+/// The metrics of one step.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HistoryStep {
-    /// When it ended.
+    /// The end time of the step.
     #[prost(uint64, tag = "1")]
     pub at_ms: u64,
-    /// The most messages that waited for a group.
+    /// The peak number of messages waiting for a group.
     #[prost(uint64, tag = "2")]
     pub backlog: u64,
     /// The longest wait of a message.
     #[prost(uint64, tag = "3")]
     pub oldest_wait_ms: u64,
-    /// Messages that were published in it.
+    /// The number of messages published during the step.
     #[prost(uint64, tag = "4")]
     pub published: u64,
-    /// Messages that were acknowledged in it.
+    /// The number of messages acknowledged during the step.
     #[prost(uint64, tag = "5")]
     pub acked: u64,
-    /// Attempts that failed in it.
+    /// The number of attempts that failed during the step.
     #[prost(uint64, tag = "6")]
     pub failed: u64,
-    /// The mean time that a handler took for the attempts that ended in it. Absent: none ended. Needs `0.1.1`.
+    /// The mean handler duration of attempts that ended during the step. Absent if there were none.
+    /// Requires the `0.1.1` feature.
     #[prost(uint64, optional, tag = "7")]
     pub handler_ms: ::core::option::Option<u64>,
 }
-/// Something that may explain a curve.
+/// An event that may explain a change in the metrics.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HistoryMark {
-    /// When it happened.
+    /// When the event happened.
     #[prost(uint64, tag = "1")]
     pub at_ms: u64,
-    /// `contract`, `consumer-lost` or `start`.
+    /// The event type: `contract`, `consumer-lost` or `start`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
-    /// The queue. Empty: it is about the broker.
+    /// The queue name. Empty if it is about the broker.
     #[prost(string, tag = "3")]
     pub queue: ::prost::alloc::string::String,
-    /// A few words for people.
+    /// A short description of the event.
     #[prost(string, tag = "4")]
     pub text: ::prost::alloc::string::String,
 }
@@ -2575,10 +2675,10 @@ pub struct Audit {
     /// Only records of this time or later.
     #[prost(uint64, optional, tag = "1")]
     pub since_ms: ::core::option::Option<u64>,
-    /// Only records of this queue. Empty: all records.
+    /// Only records of this queue. Empty means all records.
     #[prost(string, tag = "2")]
     pub queue: ::prost::alloc::string::String,
-    /// How many records, at most 1,000. 0: 100.
+    /// The maximum number of results, up to 1,000. Defaults to 100 if 0.
     #[prost(uint32, tag = "3")]
     pub limit: u32,
     /// Only records before this number: the `next` of the last reply.
@@ -2588,17 +2688,17 @@ pub struct Audit {
 /// AUDIT_RECORDS: the reply to AUDIT.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AuditRecords {
-    /// The records, the newest first.
+    /// The records, newest first.
     #[prost(message, repeated, tag = "1")]
     pub records: ::prost::alloc::vec::Vec<AuditRecord>,
-    /// There may be more records before this number.
+    /// Set if older records may follow. Pass it as `before` in the next request.
     #[prost(uint64, optional, tag = "2")]
     pub next: ::core::option::Option<u64>,
 }
 /// One record of the audit trail: a change, or refused requests.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AuditRecord {
-    /// The number of the record. Absent: refusals of the current minute, which the broker still counts.
+    /// The record number. Absent for refusals in the current minute, which are still being counted.
     #[prost(uint64, optional, tag = "1")]
     pub number: ::core::option::Option<u64>,
     /// When it happened. For several refusals: when the first one happened.
@@ -2613,13 +2713,13 @@ pub struct AuditRecord {
     /// How the request came: `protocol`, `websocket`, `http`, `sqs` or `setup`.
     #[prost(string, tag = "5")]
     pub by: ::prost::alloc::string::String,
-    /// The name that the client gives itself.
+    /// The client's self-reported name.
     #[prost(string, tag = "6")]
     pub client: ::prost::alloc::string::String,
     /// The action, such as `queue.update`.
     #[prost(string, tag = "7")]
     pub action: ::prost::alloc::string::String,
-    /// The queue. Empty: the action is not about a queue.
+    /// The queue name. Empty if the action is not about a queue.
     #[prost(string, tag = "8")]
     pub queue: ::prost::alloc::string::String,
     /// The group, message type, version or node.
@@ -2644,13 +2744,13 @@ pub struct AuditRecord {
 /// A changed value.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuditValue {
-    /// Its name, for example that of an option.
+    /// The name of the changed setting, such as a queue option.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// The old value as users write it. Empty: there was none.
+    /// The old value as users write it. Empty if there was none.
     #[prost(string, tag = "2")]
     pub before: ::prost::alloc::string::String,
-    /// The new value as users write it. Empty: there is none.
+    /// The new value as users write it. Empty if there is none.
     #[prost(string, tag = "3")]
     pub after: ::prost::alloc::string::String,
 }
@@ -2660,7 +2760,7 @@ pub struct ClusterStatus {}
 /// CLUSTER_STATUS_RESPONSE: the cluster as the node sees it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterStatusResponse {
-    /// The id that the cluster got when it began. Empty: the node belongs to no cluster yet.
+    /// The id that the cluster got when it began. Empty if the node belongs to no cluster yet.
     #[prost(string, tag = "1")]
     pub cluster_id: ::prost::alloc::string::String,
     /// The number of the node that answers.
@@ -2672,7 +2772,7 @@ pub struct ClusterStatusResponse {
     /// The Raft term.
     #[prost(uint64, tag = "4")]
     pub term: u64,
-    /// The number of the leader. Absent: the node knows none.
+    /// The number of the leader. Absent if the node knows none.
     #[prost(uint64, optional, tag = "5")]
     pub leader: ::core::option::Option<u64>,
     /// The last entry of the node's log.
@@ -2702,7 +2802,7 @@ pub struct ClusterStatusResponse {
     /// The Raft term of the last entry of the node's log. When a majority is lost, the node with the highest one has the newest data.
     #[prost(uint64, tag = "14")]
     pub last_log_term: u64,
-    /// The format of the stored data. 0: the broker does not say.
+    /// The format of the stored data. 0 if the broker does not report it.
     #[prost(uint32, tag = "15")]
     pub data_format: u32,
     /// The oldest release that reads this format.
@@ -2718,19 +2818,19 @@ pub struct ClusterMember {
     /// `host:port` for other nodes.
     #[prost(string, tag = "2")]
     pub raft_address: ::prost::alloc::string::String,
-    /// `host:port` for clients. Empty: not known yet.
+    /// `host:port` for clients. Empty if not yet known.
     #[prost(string, tag = "3")]
     pub client_address: ::prost::alloc::string::String,
-    /// `host:port` for HTTP. Empty: not known yet.
+    /// `host:port` for HTTP. Empty if not yet known.
     #[prost(string, tag = "4")]
     pub http_address: ::prost::alloc::string::String,
     /// The node votes. A new node does not vote until it has caught up.
     #[prost(bool, tag = "5")]
     pub voter: bool,
-    /// Its role, as in `ClusterStatusResponse`. Empty: the node that answers does not know it.
+    /// Its role, as in `ClusterStatusResponse`. Empty if the node that answers does not know it.
     #[prost(string, tag = "6")]
     pub role: ::prost::alloc::string::String,
-    /// The last entry that the node has for certain. Only the leader knows it.
+    /// The last log entry known to be replicated to the node. Only the leader knows it.
     #[prost(uint64, optional, tag = "7")]
     pub matched_index: ::core::option::Option<u64>,
     /// How many entries the node is behind the leader's log. Only the leader knows it.
@@ -2778,17 +2878,17 @@ pub struct TokenCreate {
     /// The name of the token, which follows the rule for queue names. Errors, lists and logs show it.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// What the token allows.
+    /// The token's permissions.
     #[prost(message, repeated, tag = "2")]
     pub rights: ::prost::alloc::vec::Vec<TokenRight>,
     /// The SHA-256 hash of the secret's text, 32 bytes.
     #[prost(bytes = "bytes", tag = "3")]
     pub secret_hash: ::prost::bytes::Bytes,
-    /// How long the token is valid. 0: until it is revoked.
+    /// How long the token is valid. 0 means until it is revoked.
     #[prost(uint64, tag = "4")]
     pub valid_ms: u64,
 }
-/// A right of a token.
+/// A permission of a token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TokenRight {
     /// `publish`, `consume`, `call`, `serve`, `look`, `contract`, `manage` or `admin`.
@@ -2799,20 +2899,21 @@ pub struct TokenRight {
     #[prost(string, tag = "2")]
     pub queues: ::prost::alloc::string::String,
 }
-/// TOKEN_ROTATE: gives a token a new secret. Its name and rights stay. It is valid again for as long as it was at first.
+/// TOKEN_ROTATE: replaces a token's secret and restarts its original validity period. Its name and
+/// permissions are unchanged.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TokenRotate {
     /// The name of the token.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// As in `TokenCreate`.
+    /// See the field of the same name in `TokenCreate`.
     #[prost(bytes = "bytes", tag = "2")]
     pub secret_hash: ::prost::bytes::Bytes,
-    /// How long the old secret stays valid. 0: it ends at once.
+    /// How long the old secret stays valid. 0 revokes it immediately.
     #[prost(uint64, tag = "3")]
     pub keep_former_ms: u64,
 }
-/// TOKEN_REVOKE: ends a token and closes its connections.
+/// TOKEN_REVOKE: revokes a token and closes its connections.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TokenRevoke {
     /// The name of the token.
@@ -2825,10 +2926,10 @@ pub struct TokenList {}
 /// TOKEN_LIST_RESPONSE: the reply to TOKEN_LIST.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TokenListResponse {
-    /// The tokens, in the order of their names.
+    /// The tokens, sorted by name.
     #[prost(message, repeated, tag = "1")]
     pub tokens: ::prost::alloc::vec::Vec<Token>,
-    /// There is no token, so everybody may do everything.
+    /// Whether the broker has no tokens, so all requests are allowed.
     #[prost(bool, tag = "2")]
     pub open: bool,
 }
@@ -2838,13 +2939,13 @@ pub struct Token {
     /// The name of the token.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// What the token allows.
+    /// The token's permissions.
     #[prost(message, repeated, tag = "2")]
     pub rights: ::prost::alloc::vec::Vec<TokenRight>,
-    /// When it was created, or last rotated.
+    /// When the token was created or last rotated.
     #[prost(uint64, tag = "3")]
     pub created_at_ms: u64,
-    /// When it expires. Absent: never.
+    /// When the token expires, if ever.
     #[prost(uint64, optional, tag = "4")]
     pub expires_at_ms: ::core::option::Option<u64>,
     /// Who created it: the name of a token, `admin` for `--auth-token`, `anybody`, or `settings`.
@@ -2854,10 +2955,10 @@ pub struct Token {
     #[prost(bool, tag = "6")]
     pub declared: bool,
 }
-/// BACKUP: asks for the next part of a backup's file. It must be correlated.
+/// BACKUP: asks for the next part of a backup's file. It must carry a request id.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Backup {
-    /// The bytes of the file that the client has got so far. 0 begins a backup.
+    /// The number of bytes received so far. 0 starts a new backup.
     #[prost(uint64, tag = "1")]
     pub offset: u64,
     /// The client has stored the whole file. The broker records that, and replies with an empty part.
@@ -2870,11 +2971,11 @@ pub struct BackupPart {
     /// The next bytes of the file.
     #[prost(bytes = "bytes", tag = "1")]
     pub data: ::prost::bytes::Bytes,
-    /// The file ends with these bytes.
+    /// Whether this is the last part of the file.
     #[prost(bool, tag = "2")]
     pub last: bool,
 }
-/// What a message has survived when the broker acknowledges it.
+/// How durably a message is stored when the broker confirms it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Durability {
@@ -2915,15 +3016,15 @@ impl Durability {
         }
     }
 }
-/// What a subscription does.
+/// The role of a subscription: consuming, serving calls or tailing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Role {
-    /// It consumes messages under leases.
+    /// Consumes messages under leases.
     Consume = 0,
-    /// It answers calls instead of consuming messages.
+    /// Answers calls instead of consuming messages.
     Serve = 1,
-    /// It reads what is published from now on, without a group and without leases. The queue must exist.
+    /// Observes newly published messages without a group or leases. The queue must exist.
     Tail = 2,
 }
 impl Role {

@@ -68,7 +68,7 @@ pub(crate) fn code(tokens: &impl ToTokens) -> String {
 
 #[cfg(test)]
 impl Diagnostics {
-    /// What they say.
+    /// The error messages.
     pub(crate) fn texts(&self) -> Vec<String> {
         self.0.iter().map(ToString::to_string).collect()
     }

@@ -429,7 +429,7 @@ impl State {
                     (Some((client, day)), _) => self.seen_clients.load(client, day, &mut from)?,
                     (_, Some((what, at, number))) => self.audit.load(what, at, number, from.rest()),
                     _ if let Some(id) = handled::parse_pseudo_hash(&hash) => {
-                        drop(self.handled.insert(id, Handled::decode(&mut from)?))
+                        self.handled.insert(id, Handled::decode(&mut from)?);
                     }
                     _ if hash == WALL_CLOCK => self.wall = WallClock::decode(&mut from)?,
                     _ => drop(self.files.insert(hash, SchemaFile { bytes: from.rest().into() })),

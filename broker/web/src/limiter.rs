@@ -206,7 +206,7 @@ impl<'a> Limiter<'a> {
             {
                 Ok(accepted) => self.next = Some(accepted),
                 Err(_) if self.waiting_since.take().is_some() => {
-                    drop(self.is_contended.send_replace(false))
+                    self.is_contended.send_replace(false);
                 }
                 // Clients of the binary protocol need file descriptors too.
                 Err(_) if self.limits.descriptors.are_short() => self.limits.idle.close_oldest(),

@@ -60,7 +60,7 @@ impl Step {
                 contents.entry(queue.clone()).or_default().groups.insert(group.clone());
             }
             Step::EndGroup { queue, group } => {
-                drop(contents.entry(queue.clone()).or_default().groups.remove(group))
+                contents.entry(queue.clone()).or_default().groups.remove(group);
             }
             Step::Purge { queue } => contents.entry(queue.clone()).or_default().messages.clear(),
             Step::Delete { queue } => drop(contents.remove(queue)),

@@ -145,7 +145,7 @@ impl Read {
             match field.kind {
                 FieldType::Message(target) | FieldType::Group(target) => below.push(target),
                 FieldType::Enum(target) => {
-                    drop(self.enums.insert(schema.enumeration(target).full_name.clone()))
+                    self.enums.insert(schema.enumeration(target).full_name.clone());
                 }
                 _ => {}
             }

@@ -36,7 +36,7 @@ impl GroupFilters {
     pub(in crate::shard) fn applied(&mut self, state: &State, applied: &Applied) {
         match *applied {
             Applied::FilterSet(queue, group) | Applied::Group(queue, group) => {
-                drop(self.0.remove(&GroupKey { queue, group }))
+                self.0.remove(&GroupKey { queue, group });
             }
             Applied::Queue(queue) if state.queue(queue).is_none() => {
                 self.0.retain(|key, _| key.queue != queue)

@@ -1,5 +1,5 @@
 # Made from the crate qwerq-proto by `cargo xtask bless`.
-"""Opcodes, one byte each: what a frame asks or says. docs/protocol.md has the table; a number is never reused."""
+"""The one-byte frame opcodes, as listed in docs/protocol.md. Numbers are never reused."""
 
 from __future__ import annotations
 
@@ -126,9 +126,13 @@ RECORDS_PURGE = 0xD8
 MESSAGES_PURGE = 0xE8
 MESSAGES_PURGED = 0xE9
 
-_NAMES = {number: name for name, number in list(globals().items()) if name.isupper() and isinstance(number, int)}
+_NAMES = {
+    number: name
+    for name, number in list(globals().items())
+    if name.isupper() and isinstance(number, int)
+}
 
 
 def name_of(opcode: int) -> str:
-    """What the protocol calls it."""
+    """Returns the name of an opcode."""
     return _NAMES.get(opcode, f"opcode {opcode:#04x}")

@@ -1,8 +1,9 @@
 # Made from the crate qwerq-proto by `cargo xtask bless`.
-"""The messages of the protocol. Those that come by the thousand are read and written by `publish`, `lease` and `delivery_decoder`.
+"""The protocol messages. `publish`, `lease` and `delivery_decoder` have codecs for the hot paths.
 
-They are plain classes and not protoc's, so that the runtime needs no protobuf library and registers nothing in one. The fields of a class
-stand in the order of their numbers, from 1; docs/protocol.md says what they mean. `codec` reads the types. What is None is not sent.
+These are plain dataclasses, so the runtime neither needs a protobuf library nor registers types in
+one. Fields are declared in number order, starting at 1, and documented in docs/protocol.md. `codec`
+encodes them according to their annotations, and omits fields that are None.
 """
 
 from __future__ import annotations

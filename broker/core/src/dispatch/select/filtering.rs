@@ -235,7 +235,7 @@ impl Dispatch {
                 }
                 Verdict::Deliver => {}
                 Verdict::Settle if live.leased.contains_key(&seq) => {
-                    drop(filter.leased.insert(seq))
+                    filter.leased.insert(seq);
                 }
                 Verdict::Settle => filter.settle(seq),
                 Verdict::NotReady => break false,

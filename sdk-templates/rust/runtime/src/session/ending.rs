@@ -97,7 +97,7 @@ impl Session {
             match later {
                 Later::Publish(publish_queue, batch) => batches.push((publish_queue, batch)),
                 Later::Request(request) => {
-                    drop(self.resumable.requests.insert(request.id, request))
+                    self.resumable.requests.insert(request.id, request);
                 }
                 Later::Consume(_) => {}
             }

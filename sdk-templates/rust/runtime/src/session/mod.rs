@@ -315,7 +315,7 @@ impl Session {
                     }
                 }
                 Later::Request(request) => {
-                    drop(self.resumable.requests.insert(request.id, request))
+                    self.resumable.requests.insert(request.id, request);
                 }
                 Later::Consume(number) => self.send_consume(number),
             }
@@ -372,7 +372,7 @@ impl Session {
         for command in commands {
             match command {
                 Command::Request(request) => {
-                    drop(self.resumable.requests.insert(request.id, request))
+                    self.resumable.requests.insert(request.id, request);
                 }
                 Command::Cancel(id) => self.cancel(id),
                 Command::Subscribe(..) if matches!(self.phase, Phase::Draining { .. }) => {
