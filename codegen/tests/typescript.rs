@@ -89,7 +89,7 @@ const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("QueueList", &["search", "limit", "mode", "with_setup"]),
     ("SchemaGet", &["fingerprint"]),
     ("SchemaRegister", &["rules"]),
-    ("SchemaResponse", &["value_rules", "rules", "rule_warnings"]),
+    ("SchemaResponse", &["value_rules", "rules", "rule_warnings", "schema_mode"]),
     ("SchemaSelect", &["compatibility_for"]),
     ("Explanation", &["next"]),
 ];

@@ -806,6 +806,9 @@ pub struct SchemaResponse {
     /// keeps no records.
     #[prost(string, repeated, tag = "13")]
     pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// SCHEMA_GET: the queue's effective `schema_mode`. If it is set, `compatibility` is set too.
+    #[prost(string, tag = "14")]
+    pub schema_mode: ::prost::alloc::string::String,
 }
 /// A breaking change or warning found by comparing two contract versions.
 #[derive(Clone, PartialEq, ::prost::Message)]
