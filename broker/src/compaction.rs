@@ -1,10 +1,9 @@
-//! `qwer-q compact`: writes the data of a stopped broker anew, as small as it can be, and in the
-//! oldest format that holds it.
+//! `qwer-q compact`: rewrites a stopped broker's data at its minimum size, in the oldest format
+//! that can hold it.
 //!
-//! A lone broker's journal goes into the store first, so that no entry and no message stays in it.
-//! A node keeps its log, because only its cluster can say which entries count; its messages go into
-//! the store, too. `store/compaction.rs` makes the copy. This module repairs nothing; `doctor/`
-//! does.
+//! A single broker's journal is first checkpointed into the store. A cluster node keeps its log,
+//! because only the cluster knows which entries are committed, but its messages are also copied
+//! into the store. `store/compaction.rs` makes the copy. For repairs, see `doctor/`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -22,7 +21,7 @@ use crate::files::DiskFiles;
 use crate::journal::{self, Journal, JournalError, Record, ReplayError};
 use crate::replay::checkpoint::{JournalPayloads, checkpoint_of};
 use crate::replay::locations::Locations;
-use crate::replay::{CLUSTER_KINDS, load, refuse_lone_journal, replay};
+use crate::replay::{CLUSTER_KINDS, check_store_exists, load, replay};
 use crate::store::{
     Checkpoint, FILE, NoJournal, Replacement, RowChange, Store, StoreError, StoreOptions,
     has_nothing,
@@ -78,7 +77,7 @@ pub fn compact(
         return Err(CompactionError::NoData(data_dir.to_owned()));
     }
     Replacement::settle(data_dir)?;
-    refuse_lone_journal(data_dir)?;
+    check_store_exists(data_dir)?;
     if has_nothing(&data_dir.join("store").join(FILE)) {
         return Err(CompactionError::NoData(data_dir.to_owned()));
     }

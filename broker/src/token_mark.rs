@@ -1,8 +1,8 @@
-//! The empty file `has-tokens` in the data directory says that the broker stores tokens.
+//! The empty marker file `has-tokens`, which records that the broker stores tokens.
 //!
-//! A broker without tokens lets everybody in. If damage takes all tokens, the file tells
-//! `qwer-q doctor` to keep the broker closed. It is beside the store and the journal, so that it
-//! outlives both. It decides nothing while the broker runs.
+//! A broker without tokens requires no authentication. If damage destroys all tokens, the marker
+//! tells `qwer-q doctor` to keep the broker locked. It is a separate file so that it survives the
+//! loss of the store and journal. It has no effect on a running broker.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -16,8 +16,8 @@ const NAME: &str = "has-tokens";
 pub(crate) const LOCK_TOKEN: &str = "lost-in-repair";
 
 /// What an operator does about that token.
-pub(crate) const HOW_TO_GET_IN: &str = "To get in, start it with --auth-token SECRET, create the \
-    tokens again with that secret, and run `qwer-q token revoke lost-in-repair`";
+pub(crate) const REGAIN_ACCESS_HINT: &str = "To get in, start it with --auth-token SECRET, create \
+    the tokens again with that secret, and run `qwer-q token revoke lost-in-repair`";
 
 /// The file of one data directory.
 pub(crate) struct TokenMark {
@@ -35,7 +35,7 @@ impl TokenMark {
     pub(crate) fn at_start(data_dir: &Path, state: &State) -> TokenMark {
         if state.token(LOCK_TOKEN).is_some_and(<[u8]>::is_empty) {
             tracing::warn!(
-                "A REPAIR HAS LOST THE TOKENS, and the broker stays closed. {HOW_TO_GET_IN}"
+                "A REPAIR HAS LOST THE TOKENS, and the broker stays closed. {REGAIN_ACCESS_HINT}"
             );
         }
         TokenMark { data_dir: data_dir.to_owned(), is_there: TokenMark::is_in(data_dir) }
@@ -56,8 +56,8 @@ impl TokenMark {
         let changed =
             if self.is_there { File::create(&path).map(drop) } else { fs::remove_file(&path) };
         if let Err(error) = changed.and_then(|()| File::open(&self.data_dir)?.sync_all()) {
-            tracing::warn!(%error, path = %path.display(), "cannot note whether there are tokens; \
-                check them after a repair");
+            tracing::warn!(%error, path = %path.display(), "cannot update the has-tokens marker \
+                file; check the tokens after a repair");
         }
     }
 }

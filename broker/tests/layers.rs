@@ -15,7 +15,7 @@ const LAYERS: [&[&str]; 12] = [
     &["front_end"],
     &["net"],
     &["compaction", "doctor", "restore", "shard"],
-&["replay"],
+    &["replay"],
     &["backup", "config", "troubles"],
     &["cluster"],
     &["calls", "store"],
@@ -102,7 +102,10 @@ fn files_naming(folder: &str, names: &[&str]) -> Vec<String> {
         let code = source.split("\nmod tests {").next().unwrap_or_default();
         tokens(code).iter().any(|(_, token)| names.contains(token))
     });
-    files.iter().map(|path| path.strip_prefix(&shard).expect("it was found there").display().to_string()).collect()
+    files
+        .iter()
+        .map(|path| path.strip_prefix(&shard).expect("it was found there").display().to_string())
+        .collect()
 }
 
 #[test]

@@ -1,7 +1,5 @@
 //! Cron expressions as people type them. `croner` parses them, and says which days, hours and
 //! minutes match.
-//!
-//! This module knows no time zone. Read on in `calendar.rs`.
 
 use croner::parser::{CronParser, FixedTimeRule};
 use croner::{Cron, JobType, Weekday};

@@ -1,7 +1,5 @@
 //! Time zones by name, from the database in the binary. The host's database is never read, so all
 //! nodes of one version agree.
-//!
-//! This module knows no schedule. Read on in `calendar.rs`.
 
 use jiff::Timestamp;
 use jiff::tz::{TimeZone, TimeZoneDatabase};

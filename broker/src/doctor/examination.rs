@@ -1,8 +1,8 @@
-//! Everything that can be read of a data directory, and what cannot.
+//! Reads as much of a data directory as possible and records the damage, without writing anything.
 //!
-//! The store's rows (`stored.rs`) and the journal above them (`replay.rs`) make a state, as a start
-//! makes it. `losses.rs` says what that state lacks. The store's file holds several commits, and
-//! this module chooses the one that loses least. It writes nothing.
+//! The state is rebuilt as at startup, from the store's rows (`stored.rs`) and the later journal
+//! entries (`replay.rs`). `losses.rs` reports what is missing. The store file holds several
+//! commits; this module picks the one that loses the least data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -209,7 +209,7 @@ impl Examination {
         if self.report.findings.is_empty() {
             self.find(Finding {
                 file,
-                what: "the last commit is not the one that a head names".to_owned(),
+                what: "the last commit does not match the store's meta pages".to_owned(),
                 ..Finding::default()
             });
         }

@@ -1,6 +1,6 @@
-//! Says what the state lacks after the store and the journal were read: messages, contracts,
-//! filters and tokens. It changes the state so that a broker can start with it, and stays closed if
-//! it was. It does not know how the files are laid out.
+//! Reports the messages, contracts, filters and tokens missing from the recovered state. It also
+//! adjusts the state so that a broker can start from it, and still requires authentication if it
+//! did before.
 
 use std::path::Path;
 
@@ -16,7 +16,7 @@ use super::stored::{ID_BYTES, Index, Stored, numbering};
 use crate::journal::Position;
 use crate::replay::damage::Damage;
 use crate::store::About;
-use crate::token_mark::{HOW_TO_GET_IN, LOCK_TOKEN, TokenMark};
+use crate::token_mark::{LOCK_TOKEN, REGAIN_ACCESS_HINT, TokenMark};
 
 /// What is said to be lost with a message.
 const THE_MESSAGE: &str = "the message; it becomes a dead letter with the reason `damaged`";
@@ -276,7 +276,7 @@ impl Examination {
                 .to_owned()
         } else if lost_row(|key| key.starts_with(b"T")) || self.has_had_tokens(data_dir)? {
             self.decide(Body::Token { name: LOCK_TOKEN.to_owned(), facts: Some(Vec::new()) });
-            format!("all tokens. The broker stays closed. {HOW_TO_GET_IN}")
+            format!("all tokens. The broker stays closed. {REGAIN_ACCESS_HINT}")
         } else {
             return Ok(());
         };

@@ -1,9 +1,8 @@
-//! The doctor: reads a whole data directory while no broker uses it, says what is damaged and
-//! where, and makes it usable again.
+//! `qwer-q doctor`: checks a stopped broker's data directory, reports damage and repairs it.
 //!
-//! It never changes a file: a repair writes a new store and a new journal from everything that can
-//! be read, and moves the old ones aside. What is damaged is found in `examination.rs`;
-//! `rebuild.rs` writes what is left.
+//! Files are never modified in place. A repair writes a new store and journal from the readable
+//! data, and moves the old ones aside. `examination.rs` finds the damage, and `rebuild.rs` writes
+//! the new files.
 
 mod examination;
 mod losses;

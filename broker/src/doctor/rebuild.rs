@@ -1,8 +1,6 @@
-//! Writes a new store and a new journal from what an examination has found, and has them take the
-//! place of the old ones.
+//! Writes a new store and journal from the recovered data, and swaps them in.
 //!
-//! The store's `Builder` writes, and its `Replacement` makes the switch safe against a kill. This
-//! module does not know what is damaged.
+//! The store's `Builder` writes the files, and its `Replacement` makes the swap crash-safe.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
-//! Makes a state of what is left of the store. Messages whose rows are lost are taken in again,
-//! because a message says most of what its row did.
+//! Rebuilds the state from the readable part of the store. Lost message rows are reconstructed from
+//! the stored messages, which contain most of the same data.
 //!
-//! It does not know the journal. `losses.rs` reports the flaws that are found here.
+//! `losses.rs` reports the defects found here.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -228,7 +228,7 @@ impl Examination {
     /// `row.rs`.
     pub(super) fn name_of_row(&self, key: &[u8]) -> (Option<String>, String) {
         let what = match (key.first(), part_of(key)) {
-            (Some(b'A'), _) => "the number of the format, which is found again",
+            (Some(b'A'), _) => "the format version, which is recomputed",
             (Some(b'S'), _) => "counters, which are counted again",
             (Some(b'F'), _) => {
                 "a file of a contract, a known client, a list of handled messages, or a record of \
@@ -252,7 +252,7 @@ impl Examination {
                 "a pause, the own options of a group, or exceptions for lanes; set them again"
             }
             (_, Some((_, 10))) => "a schedule; create it again",
-            (_, Some((_, 11))) => "the counts of a schedule, and its times that have waited",
+            (_, Some((_, 11))) => "the counters and pending runs of a schedule",
             _ => "a row whose key cannot be read",
         };
         (part_of(key).map(|(id, _)| self.name_of(id)), what.to_owned())

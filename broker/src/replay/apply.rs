@@ -1,7 +1,6 @@
-//! Applies a committed entry to the state and to the locations of payloads. The shard, the replay
-//! at a start and `doctor` all use it.
+//! Applies a committed entry to the state and to the payload locations.
 //!
-//! It knows no connections and no dispatch. Read on in `State::apply` in the core.
+//! Live commits, startup replay and `doctor` all use it. See also `State::apply` in the core.
 
 use qwerq_core::entry::{Item, Origin};
 use qwerq_core::{Applied, Body, Space, State};

@@ -1,4 +1,5 @@
-//! Plans the entries that replace a damaged message with a dead letter, for the shard and for `doctor`.
+//! Plans the entries that replace a damaged message with a dead letter, for the shard and for
+//! `doctor`.
 
 use qwerq_core::dispatch::Reason;
 use qwerq_core::entry::{ItemHead, Origin};

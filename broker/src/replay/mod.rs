@@ -1,4 +1,5 @@
-//! Rebuilds the state from a data directory: loads the last checkpoint, applies journal entries, and builds the next checkpoint.
+//! Rebuilds the state from a data directory: loads the last checkpoint, applies journal entries,
+//! and builds the next checkpoint.
 //!
 //! The shard, `doctor` and `compaction` share this code. It has no access to sessions or dispatch.
 
@@ -24,7 +25,7 @@ pub(crate) const CLUSTER_KINDS: u8 = 64;
 
 /// A broker makes its store before its journal. A store that is gone must not be replaced by an
 /// empty one.
-pub(crate) fn refuse_lone_journal(data_dir: &Path) -> Result<(), StoreError> {
+pub(crate) fn check_store_exists(data_dir: &Path) -> Result<(), StoreError> {
     let path = data_dir.join("store").join(store::FILE);
     if journal::has_segments(&data_dir.join("journal")) && store::has_nothing(&path) {
         Err(StoreError::Gone { path })

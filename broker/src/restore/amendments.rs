@@ -1,5 +1,5 @@
-//! What a restore changes in the data of a backup: the schedules, if the operator asks for that,
-//! and a record in the audit trail.
+//! Changes made to restored data: an audit record, and schedule adjustments if the operator
+//! requests them.
 
 use prost::Message;
 use qwerq_core::schedule::{CATCH_UP_MAX, Change, Key, Missed, Schedule, Times};

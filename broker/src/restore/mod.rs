@@ -1,7 +1,6 @@
-//! What a backup holds, and the data directory that is made of it. No broker runs meanwhile.
+//! Inspects a backup and restores it into a data directory, without a running broker.
 //!
-//! This module knows neither the bytes of the file (`backup/`) nor how new files take their place
-//! (`store/replacement.rs`).
+//! `backup/` defines the file format, and `store/replacement.rs` moves the new files into place.
 
 mod amendments;
 

@@ -1,5 +1,5 @@
-//! What connections and HTTP ask of a shard. Commands of one connection are handled in the order in
-//! which it sent them.
+//! The commands that connections and front ends send to a shard. Each connection's commands are
+//! handled in order.
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -1,5 +1,5 @@
-//! Why a shard stops. The current batch is not acknowledged. The process logs the error and exits
-//! non-zero.
+//! Fatal shard errors. The current batch is not acknowledged; the process logs the error and exits
+//! with a non-zero status.
 
 use crate::journal::JournalError;
 use crate::store::StoreError;
@@ -47,7 +47,7 @@ pub enum Fault {
         damage: String,
     },
     /// The cluster's log or its network failed.
-    #[error("this node's part of the cluster failed; the log says how")]
+    #[error("replication failed on this node; see the log for the cause")]
     Cluster,
     /// A committed entry does not decode.
     #[error(

@@ -1,7 +1,7 @@
 //! [`FindField`]: the value by which a queue's messages are found. It is in the field that `find_by` names, or else it is the ordering key.
 //!
-//! Whoever stores a message takes its hashes from here, and `inspect/find/` verifies a candidate with
-//! the same code. A message without the field is never refused.
+//! Whoever stores a message takes its hashes from here, and `inspect/find/` verifies a candidate
+//! with the same code. A message without the field is never refused.
 
 use std::borrow::Cow;
 use std::sync::Arc;

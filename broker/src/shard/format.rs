@@ -1,8 +1,8 @@
-//! Whether the shard may store something in a new format, and how it records the first use. In a
-//! cluster it may only if every node reads it.
+//! Gates the first use of a new data format, and records it in the store. In a cluster, every node
+//! must be able to read the format.
 //!
-//! The leader asks before the first use. The state then has the format, so a later leader does not
-//! need to hear from every node.
+//! After the first use the format is part of the state, so later leaders do not need to check every
+//! node again.
 
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -94,8 +94,8 @@ impl Drop for Note {
 
 fn write_note(store: &Store, format: Format) {
     if let Err(error) = store.note_format(format) {
-        tracing::warn!(%error, "the store cannot note its new format before the next checkpoint; \
-            run no older version on it");
+        tracing::warn!(%error, "the store cannot record its new format until the next checkpoint; \
+            do not run an older version on it");
     }
 }
 
@@ -126,7 +126,8 @@ impl<'a> FormatGate<'a> {
 
     /// Rejects a format that some node cannot read. `feature` is named in the error.
     ///
-    /// Also marks the requesting session as a user of the format, so that its replies wait while the store records the format's first use.
+    /// Also marks the requesting session as a user of the format, so that its replies wait while
+    /// the store records the format's first use.
     pub(super) fn check(self, format: Format, feature: &str) -> Result<(), wire::Error> {
         if let Some(session) = self.context.session.and_then(|id| self.sessions.get(id)) {
             session.format.set(session.format.get().max(format));

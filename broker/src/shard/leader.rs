@@ -1,8 +1,8 @@
-//! All that ends with a leadership: leases, replies that were not sent, and requests in progress.
-//! `Shard::depose` drops it as a whole.
+//! The state that is discarded when leadership ends: leases, unsent replies and requests in
+//! progress.
 //!
-//! Nothing here is durable. A follower has an empty one, and a single broker leads until it stops.
-//! Read on in `replication/mod.rs`.
+//! Nothing here is durable. It is empty on a follower, and a single broker is always the leader.
+//! See `Shard::depose` in `replication/mod.rs`.
 
 use std::collections::BTreeSet;
 use std::time::Instant;

@@ -6,7 +6,7 @@
 //! not wait for the commit (`commit/pipeline/mod.rs`). Nothing leaves the shard before the commit
 //! of what it depends on. It never waits for a socket: frames go into outboxes.
 //!
-//! Read on in `turn` below. A message then passes through `publish/`, `commit/` and `delivery/`. A
+//! See `turn` below. A message then passes through `publish/`, `commit/` and `delivery/`. A
 //! command that cannot run yet waits in `waiting.rs`, and a long request becomes a job (`jobs/`).
 //! docs/architecture.md lists all folders.
 
@@ -286,7 +286,7 @@ impl Shard {
         let (audit_action, replies) = (audit::denials::audit_action(&command), self.replies_made());
         match self.refusal_for_room(&command) {
             Some(refusal) => self.leader.replies.push(refusal),
-            None => self.carry_out(context, command)?,
+            None => self.execute(context, command)?,
         }
         if let Some(meter) = meter {
             self.leader.jobs.budget.charge(&meter);
@@ -297,7 +297,7 @@ impl Shard {
         Ok(())
     }
 
-    fn carry_out(&mut self, context: RequestContext, command: Command) -> Result<(), Fault> {
+    fn execute(&mut self, context: RequestContext, command: Command) -> Result<(), Fault> {
         match command {
             Command::Opened {
                 session,
@@ -329,7 +329,7 @@ impl Shard {
             Command::Receive(requester, fetch, with) => {
                 self.receive_with_receipts(requester, &fetch, with)?
             }
-            Command::Local(requester, request) => self.carry_out_local(requester, &request)?,
+            Command::Local(requester, request) => self.execute_local(requester, &request)?,
             Command::Cancel(session, cancel) => self.cancel(session, cancel),
             Command::Credit(session, credit) => self.credit(session, &credit),
             Command::Unsubscribe(requester, unsubscribe) => {

@@ -1,9 +1,8 @@
-//! The handler of each operation: a request that the shard gets as it is. A handler returns its
-//! reply or its error, and the frame is made here. A `deferred` handler works in steps, or writes
-//! stored messages into its frame without decoding them, so it replies by itself.
+//! Routes each operation to its handler, and encodes the reply or error. A `deferred` handler sends
+//! its own reply, because it runs in steps or copies stored messages directly into the frame.
 //!
-//! The connection has decoded the request and checked its right, by its row in
-//! `proto/src/opcode/table.rs`. Read on in `admin/`.
+//! The connection has already decoded the request and checked its permission
+//! (`proto/src/opcode/table.rs`). Most handlers are in `admin/` and `inspect/`.
 
 use prost::Message;
 use qwerq_core::dispatch::Intervention;
@@ -121,7 +120,7 @@ impl Shard {
     }
 
     /// Carries out a request that only a front end can make, and replies.
-    pub(super) fn carry_out_local(
+    pub(super) fn execute_local(
         &mut self,
         requester: Requester,
         request: &LocalRequest,

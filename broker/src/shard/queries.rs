@@ -62,7 +62,7 @@ impl Query {
 impl Shard {
     /// The figures of one queue.
     pub(crate) fn stats_of(&self, queue: &str) -> Option<QueueStats> {
-        self.state.queue_named(queue).map(|queue| self.view().figures(queue, false))
+        self.state.queue_named(queue).map(|queue| self.view().queue_stats(queue, false))
     }
 
     /// The options and labels of one queue.

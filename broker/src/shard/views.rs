@@ -1,4 +1,5 @@
-//! Lends out the fields of the shard as narrow views, so that a signature shows what a function may touch.
+//! Lends out the fields of the shard as narrow views, so that a signature shows what a function may
+//! touch.
 
 use super::Shard;
 use super::admin::{Admin, Planner};
@@ -7,7 +8,8 @@ use super::context::RequestContext;
 use super::format::FormatGate;
 use super::inspect::{Cursors, Reader, View};
 
-/// Borrows the fields of a [`View`]. Unlike a method, it leaves the other fields free to be borrowed mutably.
+/// Borrows the fields of a [`View`]. Unlike a method, it leaves the other fields free to be
+/// borrowed mutably.
 macro_rules! view {
     ($shard:ident) => {
         View {

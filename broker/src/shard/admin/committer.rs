@@ -1,6 +1,8 @@
 //! [`Committer`] runs the admin handlers that commit before they reply.
 //!
-//! A commit applies entries to every part of the shard, so no field can stay borrowed across it. These handlers therefore borrow a narrower view between commits. This is the only file in `admin/` that can reach the shard itself.
+//! A commit applies entries to every part of the shard, so no field can stay borrowed across it.
+//! These handlers therefore borrow a narrower view between commits. This is the only file in
+//! `admin/` that can reach the shard itself.
 
 use qwerq_core::dispatch::{GroupKey, Inapplicable, Intervention};
 use qwerq_core::schedule::Run;
@@ -63,6 +65,7 @@ impl Committer<'_> {
         self.shard.formats(self.context)
     }
 
+    /// Adds a change and its audit record to the batch.
     pub(super) fn push_change(&mut self, body: Body) {
         self.shard.audit_log(self.context).push_change(body);
     }

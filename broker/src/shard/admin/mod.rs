@@ -1,6 +1,8 @@
-//! Administration: requests that change queues, groups, contracts, schedules, tokens and dead letters.
+//! Administration: requests that change queues, groups, contracts, schedules, tokens and dead
+//! letters.
 //!
-//! The receiver of a method shows what it may touch. [`Planner`] validates a change, [`Admin`] adds it to the batch, and [`committer::Committer`] commits it. `tokens.rs` is the shortest example.
+//! The receiver of a method shows what it may touch. [`Planner`] validates a change, [`Admin`] adds
+//! it to the batch, and [`committer::Committer`] commits it. `tokens.rs` is the shortest example.
 
 pub(super) mod committer;
 pub(super) mod tokens;

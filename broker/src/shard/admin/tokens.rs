@@ -1,5 +1,5 @@
-//! Creates, rotates, revokes and lists tokens. `crate::token` defines what is stored of a token.
-//! Connections look tokens up in a shared table, which this file keeps current.
+//! Creates, rotates and revokes tokens, and updates the shared table in which connections look them
+//! up. `crate::token` defines their stored form.
 
 use qwerq_core::{Body, Format};
 use qwerq_proto::{ErrorCode, Opcode, encode_frame, wire};

@@ -1,7 +1,7 @@
-//! Backups in the audit trail. The trail also says when the last whole one was, so that time
-//! outlives a restart, and every node knows it.
+//! Records backups in the audit trail. The time of the last complete backup is read from the trail,
+//! so it survives restarts and is known on every node.
 //!
-//! This file does not know how a backup is made: `storage/backup.rs` does that.
+//! `storage/backup.rs` produces the backups.
 
 use std::cell::Cell;
 

@@ -1,7 +1,7 @@
-//! The audit trail: who has changed what, from where, and what came of it.
+//! Writes the audit trail: who changed what, from which address, and with what outcome.
 //!
-//! A record goes into the same batch as its change, so that both are durable or neither is.
-//! Refusals are summed up first (`metrics/denied.rs`). The core decides how long records are kept.
+//! A record shares a batch with its change, so both become durable together. Denials are aggregated
+//! first (`metrics/denied.rs`). The core handles retention.
 
 pub(super) mod backups;
 pub(super) mod denials;

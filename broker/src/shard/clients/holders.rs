@@ -1,8 +1,7 @@
-//! The names and addresses of the clients that hold messages. A detached lease outlives its
-//! session, as with each fetch over REST, so the name of such a session is kept while it may have a
-//! lease.
+//! Remembers the names and addresses of lease holders.
 //!
-//! It knows no messages. `messages/list.rs` and `messages/failed_attempts.rs` show the names.
+//! A detached lease, such as one from a REST fetch, outlives its session. The session's name is
+//! kept as long as it may hold a lease.
 
 use std::sync::Arc;
 

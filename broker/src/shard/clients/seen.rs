@@ -1,8 +1,7 @@
-//! Who publishes to a queue, consumes from it, calls it and serves it, and the contract that each
+//! Tracks each queue's publishers, consumers, callers and responders, and the contract version each
 //! was generated from.
 //!
-//! The list is in memory. `stored.rs` stores it for the next run, and `impact.rs` checks a new
-//! version against it.
+//! `stored.rs` persists the list, and `admin/contracts/impact.rs` checks new versions against it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

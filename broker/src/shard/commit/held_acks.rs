@@ -1,8 +1,8 @@
-//! An ack that nothing waits for gets no sync of its own. It stays in the batch until a publish
-//! needs a sync, or for [`HELD_MAX`].
+//! Defers the sync for acks that nothing is waiting on. They stay in the batch until a publish
+//! needs a sync, or for at most [`HELD_MAX`].
 //!
-//! It is not applied meanwhile, so nobody sees what a crash could undo. Dispatch says whether a
-//! message waits for it. A cluster holds no ack.
+//! A held ack is not applied, so no client sees a change that a crash could undo. Dispatch reports
+//! whether a message is waiting on it. Clusters never hold acks.
 
 use std::time::Duration;
 

@@ -1,8 +1,7 @@
-//! The commit: the shard makes a batch durable, applies it, and sends the replies that waited for
-//! it.
+//! Commits a batch: makes it durable, applies it, and sends the replies that waited for it.
 //!
-//! It does not know which requests filled the batch. `log.rs` collects the batch, `pipeline.rs`
-//! overlaps commits that take long, and `apply.rs` applies one entry.
+//! `log.rs` collects the batch, `pipeline/` overlaps slow commits, and `crate::replay` applies each
+//! entry.
 
 mod held_acks;
 pub(super) mod log;

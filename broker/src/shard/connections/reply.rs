@@ -130,8 +130,8 @@ pub(in crate::shard) fn frame(
     let length = message.encoded_len();
     if length + REQUEST_ID_BYTES > MAX_FRAME_BYTES as usize {
         let text = format!(
-            "the answer has {length} bytes, more than fit one frame; ask for less, such as for \
-             one queue"
+            "the answer has {length} bytes, which exceeds the frame limit; narrow the request, \
+             for example to one queue"
         );
         return error(
             requester,
@@ -211,7 +211,7 @@ pub(super) fn put_stored_result(
 
 /// Shortens an item's error if earlier errors have filled the reply. The reply must fit into a
 /// frame, however many items there are.
-fn in_brief(out: &[u8], error: wire::Error) -> wire::Error {
+fn shorten_if_full(out: &[u8], error: wire::Error) -> wire::Error {
     if out.len() < PUBLISH_ACK_LONG_BYTES { error } else { brief(error) }
 }
 
@@ -223,14 +223,14 @@ pub(crate) fn for_each_item(error: &wire::Error) -> impl Iterator<Item = wire::E
 }
 
 fn brief(error: wire::Error) -> wire::Error {
-    let message = "the errors before this one say more".to_owned();
+    let message = "details omitted; see the earlier errors in this reply".to_owned();
     wire::Error { message, details: HashMap::new(), ..error }
 }
 
 /// A refused item's result, appended as a field of a PUBLISH_ACK.
 pub(super) fn put_refused_result(out: &mut Vec<u8>, refused: wire::Error) {
     let result = wire::PublishResult {
-        error: Some(in_brief(out, refused)),
+        error: Some(shorten_if_full(out, refused)),
         ..wire::PublishResult::default()
     };
     field_bytes(out, 1, &result.encode_to_vec());
@@ -240,7 +240,7 @@ pub(super) fn put_refused_result(out: &mut Vec<u8>, refused: wire::Error) {
 pub(super) fn put_dead_lettered_result(out: &mut Vec<u8>, id: MessageId, violation: wire::Error) {
     let result = wire::PublishResult {
         id: Bytes::copy_from_slice(&id.0),
-        error: Some(in_brief(out, violation)),
+        error: Some(shorten_if_full(out, violation)),
         dead_lettered: true,
         ..wire::PublishResult::default()
     };

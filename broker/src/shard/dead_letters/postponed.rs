@@ -1,7 +1,7 @@
 //! Dead letters that wait: for room on the disk, or for the next batch when many messages expire at
 //! once.
 //!
-//! Their messages stay in their queues, and no consumer of the group gets them. Read on in
+//! Their messages stay in their queues, and no consumer of the group gets them. See
 //! `dispatch/lease/postponed.rs` in the core.
 
 use std::collections::VecDeque;

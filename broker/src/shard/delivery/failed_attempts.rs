@@ -1,9 +1,9 @@
-//! The failed attempts of messages that are not settled: when, at which consumer, how and why. Only
-//! the leader has them, in memory.
+//! Keeps the recent failed attempts of unsettled messages in the leader's memory: time, consumer,
+//! cause and error.
 //!
-//! A message keeps its last attempts. If all of them together take too much, the queue that has
-//! most loses those of its newest messages, because the oldest ones block others. A queue without
-//! failures costs one look-up for each entry. `list.rs` shows them.
+//! At the memory limit, the queue that uses most drops the attempts of its newest messages, because
+//! the oldest are the ones that block others. A queue without failures costs one lookup per entry.
+//! `inspect/messages.rs` reports them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -253,8 +253,8 @@ impl Shard {
         }
         if fetch.wait_ms > 0 && self.leader.fetches.of(requester.session).count() >= WAITING_MAX {
             let text = format!(
-                "{WAITING_MAX} fetches of this connection wait already; wait for one of them, or \
-                 send CANCEL"
+                "{WAITING_MAX} fetches are already waiting on this connection; wait for one of \
+                 them, or send CANCEL"
             );
             return Err(ErrorCode::Overloaded.with(text).retry_after_ms(1_000));
         }
@@ -416,20 +416,20 @@ impl Shard {
 
     /// CANCEL, as far as fetches go.
     pub(in crate::shard) fn cancel(&mut self, session: SessionId, cancel: wire::Cancel) {
-        let is_meant = |requester: &Requester| {
+        let is_match = |requester: &Requester| {
             requester.session == session && requester.request_id == Some(cancel.request_id)
         };
         let cancelled = ErrorCode::Cancelled.with("the client sent CANCEL");
         for reply in self.leader.pipeline.replies().chain([&mut self.leader.replies]).flatten() {
             if let Reply::Fetch(fetch) = reply
-                && is_meant(&fetch.requester)
+                && is_match(&fetch.requester)
             {
                 *reply = reply::error(fetch.requester, &cancelled);
                 return;
             }
         }
         if let Some(at) =
-            self.leader.fetches.postponed.iter().position(|fetch| is_meant(&fetch.requester))
+            self.leader.fetches.postponed.iter().position(|fetch| is_match(&fetch.requester))
         {
             let fetch = self.leader.fetches.postponed.remove(at);
             self.leader.replies.push(reply::error(fetch.requester, &cancelled));
@@ -439,7 +439,7 @@ impl Shard {
             .leader
             .fetches
             .of(session)
-            .find(|(_, waiting)| is_meant(&waiting.requester))
+            .find(|(_, waiting)| is_match(&waiting.requester))
             .map(|(key, _)| key);
         if let Some(key) = meant {
             self.fail_fetch(key, &cancelled);

@@ -1,7 +1,7 @@
-//! The checks of a token that is limited to groups, where they need the state: the group of a
-//! lease, and the mode of a queue.
+//! Permission checks for group-scoped tokens that depend on the state: the group of a lease, and
+//! the mode of a queue.
 //!
-//! The connection has checked the group that a request names (`session/permission.rs`).
+//! The connection has already checked the group named in the request (`session/permission.rs`).
 
 use qwerq_core::{LeaseId, SessionId};
 use qwerq_proto::{Opcode, wire};

@@ -1,4 +1,7 @@
-//! PROGRESS: a handler says how far it is. `delivery/progress.rs` keeps the report.
+//! PROGRESS: keeps each handler's latest progress report in the leader's memory.
+//!
+//! A report belongs to a lease, so it ends with the attempt and a late report has no effect. Stale
+//! reports are swept once they accumulate, which keeps this work off the ack path.
 
 use qwerq_core::dispatch::{GroupKey, Holding};
 use qwerq_core::{Dispatch, Seq};

@@ -1,8 +1,7 @@
-//! RECALL frames: the broker asks a client for messages that wait in it, or says that it has ended
-//! their leases.
+//! RECALL frames, which ask a client to return prefetched messages or notify it of revoked leases.
 //!
-//! The core decides (`dispatch/consumers/recall.rs`, `dispatch/consumers/notices.rs`). This file
-//! has the texts.
+//! The core decides when to send them (`dispatch/consumers/recall.rs`,
+//! `dispatch/consumers/notices.rs`).
 
 use bytes::Bytes;
 use qwerq_core::dispatch::NoticeKind;

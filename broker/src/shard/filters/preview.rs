@@ -38,8 +38,10 @@ impl Cursor {
                 end: bytes.get_u64(),
                 held: Held { messages: bytes.get_u64(), bytes: bytes.get_u64() },
             }),
-            _ => Err(ErrorCode::InvalidArgument
-                .with("`after` is not the `next` of a reply; leave it empty to begin")),
+            _ => Err(ErrorCode::InvalidArgument.with(
+                "`after` must be the `next` cursor of a previous reply; leave it empty for \
+                    the first page",
+            )),
         }
     }
 

@@ -1,4 +1,5 @@
-//! Which queues have a series when there are too many: the troubled ones first, then the busiest.
+//! Selects the queues that get a time series when there are too many: those with problems first,
+//! then the busiest.
 
 use qwerq_core::{Millis, QueueId};
 

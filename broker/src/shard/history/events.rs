@@ -1,4 +1,4 @@
-//! Makes marks of new contract versions and of consumers that are gone.
+//! Adds history marks for new contract versions and lost consumers.
 
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::{QueueId, SessionId, SubscriptionKey};

@@ -50,7 +50,7 @@ impl Unsaved {
         let written =
             File::create(&new).and_then(|file| write(&self.history, BufWriter::new(file)));
         if let Err(error) = written.and_then(|()| fs::rename(&new, &self.path)) {
-            tracing::warn!(%error, path = %self.path.display(), "cannot save the history of figures; no message is affected");
+            tracing::warn!(%error, path = %self.path.display(), "cannot save the metrics history; no message is affected");
             // A full disk needs the room.
             let _ = fs::remove_file(&new);
         }
@@ -66,8 +66,8 @@ pub(super) fn load(path: &Path) -> History {
             } else {
                 error.to_string()
             };
-            tracing::warn!(why, path = %path.display(), "cannot read the history of figures, so \
-                it begins anew; no message is affected");
+            tracing::warn!(why, path = %path.display(), "cannot read the metrics history, so it \
+                starts empty; no message is affected");
         }
         History::default()
     })

@@ -1,5 +1,5 @@
-//! Marks: events that may explain a curve. Their number is bounded, and an event that repeats
-//! pushes out only its own kind.
+//! Marks: events that annotate a chart. Their number is bounded, and a repeating event evicts only
+//! marks of its own kind.
 
 use qwerq_core::{Millis, QueueId};
 use qwerq_proto::Excerpt;

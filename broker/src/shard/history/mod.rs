@@ -2,7 +2,7 @@
 //! queues, and marks of events.
 //!
 //! All times are logical ones, so a wall clock that is set leaves no gap and no overlap. Replies
-//! convert them. The history decides nothing, and is no part of the state. Read on in
+//! convert them. The history decides nothing, and is no part of the state. See
 //! `sampling.rs`; docs/adr/operations/0049-metrics-history.md has the reasons.
 
 mod choice;

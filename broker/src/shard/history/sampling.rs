@@ -205,7 +205,7 @@ impl Shard {
             (self.clock.now(), Arc::clone(&pass.after), pass.candidates.len());
         for queue in self.state.queues_after(&after).take(QUEUES_PER_TURN) {
             let (figures, wait_ms) =
-                (self.view().figures(queue, false), self.view().oldest_wait_ms(queue, now));
+                (self.view().queue_stats(queue, false), self.view().oldest_wait_ms(queue, now));
             let severity = pass.surroundings.as_ref().map_or(Severity::None, |surroundings| {
                 self.severity(queue, &figures, surroundings)
             });
@@ -244,8 +244,10 @@ impl Shard {
         figures: &QueueStats,
         surroundings: &Surroundings,
     ) -> Severity {
-        let dlq =
-            self.state.queue_named(&queue.dlq_name()).map(|dlq| self.view().figures(dlq, false));
+        let dlq = self
+            .state
+            .queue_named(&queue.dlq_name())
+            .map(|dlq| self.view().queue_stats(dlq, false));
         match troubles(figures, dlq.as_ref(), surroundings)
             .troubles
             .first()

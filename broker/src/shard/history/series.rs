@@ -1,6 +1,6 @@
-//! The figures of one queue, or of the broker, step by step.
+//! The time series of one queue or of the whole broker.
 //!
-//! Step `n` ends at the logical time `n` times the length of a step. This module reads no clock.
+//! Step `n` ends at the logical time `n` multiplied by the step length.
 
 use std::collections::VecDeque;
 

@@ -1,7 +1,5 @@
-//! Shows pauses and own options: CONTROLS_GET, and the sentences about pauses in other replies.
-//! Logical times become wall-clock times here.
-//!
-//! It only reads. `control.rs` makes the changes.
+//! CONTROLS_GET: reports pauses and option overrides, with wall-clock times. Also writes the notes
+//! about pauses in other replies.
 
 use qwerq_core::controls::{Controls, GroupOptions, Pause};
 use qwerq_core::dispatch::GroupKey;

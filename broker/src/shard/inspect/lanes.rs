@@ -2,7 +2,8 @@
 //! the shard reads their names from stored messages. Each request is a job.
 //!
 //! Requests are served one after the other, so only one count takes memory. Each job therefore
-//! works on the oldest request, which may be that of another job. `control.rs` sets the exceptions.
+//! works on the oldest request, which may be that of another job. `admin/queues/control.rs` sets
+//! the exceptions.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError, Weak};

@@ -1,8 +1,5 @@
-//! MESSAGE_LIST and MESSAGE_GET: where single messages stand in their groups. Each request reads a
-//! bounded number of stored messages and says where to continue.
-//!
-//! It changes nothing. `interventions.rs` acts on a message, and `failed_attempts.rs` keeps why it
-//! has failed.
+//! MESSAGE_LIST and MESSAGE_GET: the state of individual messages in their groups. Each request
+//! reads a bounded number of messages and returns a cursor.
 
 use bytes::Bytes;
 use prost::Message;
@@ -165,12 +162,12 @@ impl Reader<'_> {
         if self.view.state.queue(queue).and_then(|queue| queue.messages().get(seq)).is_none() {
             return Ok(None);
         }
-        let is_meant = |stored: &[u8]| {
+        let is_match = |stored: &[u8]| {
             name.id.is_empty() || Fields::of(stored).id().is_some_and(|id| id == *name.id)
         };
         Ok(self
             .read_message((queue, Space::Live), seq, |stored| {
-                is_meant(stored).then(|| read(stored))
+                is_match(stored).then(|| read(stored))
             })?
             .flatten())
     }
@@ -222,8 +219,10 @@ impl View<'_> {
             .and_then(|(seq, group)| Some((seq.parse::<Seq>().ok()?, group)));
         let Some((first_seq, first_group)) = place.or(list.after.is_empty().then_some((0, "")))
         else {
-            return Err(ErrorCode::InvalidArgument
-                .with("`after` is not the `next` of a page; leave it out for the first page"));
+            return Err(ErrorCode::InvalidArgument.with(
+                "`after` must be the `next` cursor of a previous page; omit it for the \
+                    first page",
+            ));
         };
         let (mut begun, now) = (Vec::new(), self.clock.now());
         let is_wanted = |state: &str| list.state.is_empty() || list.state == state;

@@ -1,6 +1,9 @@
 //! Read-only requests: diagnosis, find, listings and statistics.
 //!
-//! Everything here works on a [`View`] of borrowed state, or on a [`Reader`] if it needs stored messages. Handlers return their replies, and long requests return a [`Step`] for `jobs/reads.rs` to schedule. `broker/tests/layers.rs` keeps this module from importing the shard, its log or `admin`.
+//! Everything here works on a [`View`] of borrowed state, or on a [`Reader`] if it needs stored
+//! messages. Handlers return their replies, and long requests return a [`Step`] for `jobs/reads.rs`
+//! to schedule. `broker/tests/layers.rs` keeps this module from importing the shard, its log or
+//! `admin`.
 
 pub(super) mod access;
 pub(super) mod consumers;
@@ -57,7 +60,8 @@ pub(super) struct View<'a> {
 
 /// A [`View`] that can also read stored messages.
 ///
-/// Reads need `&mut self` because they advance the prefetcher, report damage and use up the turn's work budget. They never change the state.
+/// Reads need `&mut self` because they advance the prefetcher, report damage and use up the turn's
+/// work budget. They never change the state.
 pub(super) struct Reader<'a> {
     view: View<'a>,
     payloads: &'a mut Payloads,

@@ -94,7 +94,7 @@ impl View<'_> {
     }
 
     fn info(&self, queue: &Queue) -> wire::QueueInfo {
-        let figures = self.figures(queue, true);
+        let figures = self.queue_stats(queue, true);
         let groups =
             figures.groups.into_iter().take(GROUPS_LISTED_MAX).map(|group| wire::GroupInfo {
                 name: group.name,

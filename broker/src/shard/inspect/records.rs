@@ -1,5 +1,5 @@
-//! RECORD_LIST and RECORD_GET, and a record as the wire has it. The reply says where the next step
-//! begins, so the broker keeps nothing.
+//! RECORD_LIST and RECORD_GET: reads the records of finished messages. The client keeps the cursor
+//! between pages.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -63,8 +63,11 @@ fn check_outcome(given: &str) -> Result<(), wire::Error> {
     if given.is_empty() || outcome::ALL.contains(&given) {
         return Ok(());
     }
-    let text =
-        format!("`{}` is no outcome; use one of {}", excerpt(given), outcome::ALL.join(", "));
+    let text = format!(
+        "`{}` is not a valid outcome; use one of {}",
+        excerpt(given),
+        outcome::ALL.join(", ")
+    );
     Err(ErrorCode::InvalidArgument.with(text).detail("field", "outcome"))
 }
 

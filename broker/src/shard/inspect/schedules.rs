@@ -1,7 +1,5 @@
-//! Describes and lists schedules: their next times, their last run, what they have missed, and why
-//! they wait.
-//!
-//! It changes nothing. Read on in `manage.rs`.
+//! Describes and lists schedules: upcoming times, last run, missed runs, and the reason for any
+//! delay.
 
 use jiff::tz::TimeZone;
 use qwerq_core::schedule::{Blocker, Key, Schedule, Times, Timing};

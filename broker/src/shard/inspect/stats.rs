@@ -23,7 +23,7 @@ impl View<'_> {
         let count = self.state.queue_count();
         stats.queues.reserve(count.min(QUEUES_AT_ONCE));
         for queue in self.state.queues_after(after).take(QUEUES_AT_ONCE) {
-            let figures = self.figures(queue, groups_of.wants(count));
+            let figures = self.queue_stats(queue, groups_of.wants(count));
             stats.consumers += figures.consumers;
             stats.groups += figures.group_count;
             stats.lag += figures.lag;
@@ -33,7 +33,7 @@ impl View<'_> {
     }
 
     /// What a queue holds; with `groups`, each group too.
-    pub(in crate::shard) fn figures(&self, queue: &Queue, groups: bool) -> QueueStats {
+    pub(in crate::shard) fn queue_stats(&self, queue: &Queue, groups: bool) -> QueueStats {
         let (is_stream, now) = (queue.options.mode == Mode::Stream, self.clock.now());
         let (schedules, schedules_waiting) = self.agenda.count(queue.id);
         let mut figures = QueueStats {

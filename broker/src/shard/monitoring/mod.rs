@@ -1,8 +1,5 @@
-//! What the shard reports about itself: figures of queues, lists of consumers, rates, latencies and
-//! traces.
-//!
-//! Nothing here changes the state or decides anything. `crate::metrics` and `crate::traces` take
-//! the reports further.
+//! Collects shard-wide statistics, rates, latencies and traces for `crate::metrics` and
+//! `crate::traces`.
 
 pub(super) mod activity;
 pub(super) mod latencies;

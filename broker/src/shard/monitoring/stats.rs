@@ -1,4 +1,4 @@
-//! The figures of the shard and its queues, for the metrics page and the dashboard.
+//! Collects the shard-wide gauges. `inspect/stats.rs` adds the statistics of each queue.
 
 use crate::metrics::{GroupsOf, Stats};
 use crate::shard::Shard;

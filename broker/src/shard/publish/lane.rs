@@ -1,8 +1,8 @@
 //! How a new message gets its lane and priority: from its publisher, or from the field that the
 //! queue's `lane_by` names.
 //!
-//! Whoever stores a message calls [`give_lane`] or [`give_lanes`], then [`check_lane`], then the
-//! core's admission. This module does not know the limits of a lane.
+//! Whoever stores a message calls [`assign_lane`] or [`assign_lanes`], then [`check_lane`], then
+//! the core's admission. This module does not know the limits of a lane.
 //! `admin/queues/field_options.rs` keeps the option and the contract in agreement.
 
 use qwerq_core::options::Mode;
@@ -14,7 +14,7 @@ use crate::shard::command::PublishCommand;
 use crate::shard::format::FormatGate;
 
 /// Replaces the lanes that a publisher has named, if the queue has `lane_by`.
-pub(super) fn give_lanes(
+pub(super) fn assign_lanes(
     parts: &Parts,
     queue: &Queue,
     command: &mut PublishCommand,
@@ -39,7 +39,7 @@ pub(super) fn give_lanes(
 
 /// Replaces the lane of one message, if the queue has `lane_by`. `version` of the queue's contract
 /// has accepted the payload.
-pub(in crate::shard) fn give_lane(
+pub(in crate::shard) fn assign_lane(
     parts: &Parts,
     queue: &Queue,
     version: u32,

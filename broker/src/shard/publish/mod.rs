@@ -39,7 +39,7 @@ use crate::policies::contract_required;
 use crate::replay::MovedMessage;
 use crate::session::check_headers;
 use crate::store::Write;
-use lane::{check_lane, give_lanes};
+use lane::{assign_lanes, check_lane};
 use rules::enforce_rules;
 use ties::{Tied, UniqueItem};
 
@@ -68,7 +68,7 @@ impl Shard {
         let checked = self.check_again(queue, &mut command).and_then(|()| {
             enforce_rules(&self.parts, &mut self.leader.rule_time, target, &mut command)
         });
-        if let Err(error) = checked.and_then(|()| give_lanes(&self.parts, target, &mut command)) {
+        if let Err(error) = checked.and_then(|()| assign_lanes(&self.parts, target, &mut command)) {
             self.refuse_publish(&mut command, &error);
             return Ok(());
         }

@@ -2,7 +2,7 @@
 //! need them wait for its commit. So a client that publishes to a thousand new queues costs one
 //! more sync, not a thousand.
 //!
-//! Commands that need a new group wait in the same way. Read on in `delivery/new_groups.rs`.
+//! Commands that need a new group wait in the same way. See `delivery/new_groups.rs`.
 
 use qwerq_core::Body;
 use qwerq_core::options::SchemaMode;

@@ -199,7 +199,7 @@ impl Shard {
             let key = excerpt(&part.delay_key);
             let text = format!(
                 "no message of queue `{waits_in}` waits for parts under the delay key `{key}`; \
-                 publish that message first, or it has come already"
+                 publish that message first, unless it was already released"
             );
             return Err(ErrorCode::MessageNotFound.with(text).detail("queue", waits_in));
         };

@@ -1,5 +1,4 @@
-//! Tells the list of refusals about the messages of a publish, or of a schedule, that broke a rule,
-//! and answers REFUSALS_GET. It decides nothing.
+//! Records published or scheduled messages that violated a rule, and answers REFUSALS_GET.
 
 use qwerq_core::schedule::Key;
 use qwerq_proto::{ErrorCode, wire};

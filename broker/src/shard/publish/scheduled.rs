@@ -1,7 +1,7 @@
 //! The message of a schedule: it is checked and admitted like a publish, and gets headers that say
 //! which time it is for.
 //!
-//! This module does not know when a schedule runs. Read on in `schedules/mod.rs`.
+//! This module does not know when a schedule runs. See `schedules/mod.rs`.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use qwerq_core::{Priority, Queue, Rejection};
 use qwerq_proto::wire::{self, PublishItem};
 use qwerq_proto::{ErrorCode, size};
 
-use super::lane::{check_lane, give_lane};
+use super::lane::{assign_lane, check_lane};
 use super::{check_item, content, message_size, new_message, priority_of, properties};
 use crate::limits::{HEADERS_MAX, SCHEDULE_MESSAGE_BYTES_MAX};
 use crate::metrics::{Outcome, now_ms};
@@ -147,7 +147,7 @@ fn accepted(
             }
             None => (0, None),
         };
-    give_lane(parts, queue, version, &item.payload, &mut item.lane)?;
+    assign_lane(parts, queue, version, &item.payload, &mut item.lane)?;
     check_lane(formats, queue, &item.lane, message.priority)?;
     Ok(Accepted { item, version, warning })
 }

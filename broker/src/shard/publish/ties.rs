@@ -278,8 +278,7 @@ fn check(item: &PublishItem) -> Result<(), wire::Error> {
     let pairs = [
         (
             is_unique && has_delay_key,
-            "a message has a unique key or a delay key, not both; a delay key keeps one of a kind \
-             too",
+            "a message has a unique key or a delay key, not both; a delay key also deduplicates",
         ),
         (
             is_unique && item.parts.is_some(),
@@ -293,7 +292,7 @@ fn check(item: &PublishItem) -> Result<(), wire::Error> {
         ),
         (
             item.max_delay_ms.is_some() && !has_delay_key,
-            "max_delay limits how long replacements put a message off; give a delay key too",
+            "max_delay limits how long replacements can postpone a message; give a delay key too",
         ),
         (
             item.max_delay_ms.is_some() && item.parts.is_some(),
@@ -344,9 +343,10 @@ fn check_parts(item: &PublishItem, parts: &wire::Parts) -> Result<(), wire::Erro
         (false, _) if parts.ended.is_empty() => {
             Err(invalid("a message that waits for parts needs a delay, which is its deadline"))
         }
-        (true, true) if parts.ended.is_empty() => {
-            Err(invalid("a message that waits for parts needs a delay key, by which they name it"))
-        }
+        (true, true) if parts.ended.is_empty() => Err(invalid(
+            "a message that waits for parts needs a delay key, which the parts use to \
+                refer to it",
+        )),
         _ => Ok(()),
     }
 }

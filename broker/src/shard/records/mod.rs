@@ -1,9 +1,8 @@
-//! Records of finished messages, and the entries for all endings whose outcome matters.
+//! Writes the outcomes of finished messages, and their records, into the batch.
 //!
-//! This file collects the endings of a batch, and writes them with their records before the batch
-//! ends. A record never fails an ending: if the disk has no room or the message cannot be read, the
-//! message ends without one, and that is counted. `read.rs` answers requests, and `eviction.rs`
-//! frees disk space.
+//! A record never blocks a settlement: if the disk is full or the message is unreadable, the record
+//! is skipped and counted as missed. `inspect/records.rs` reads records, and `eviction.rs` frees
+//! disk space.
 
 pub(super) mod eviction;
 
@@ -280,7 +279,7 @@ impl Shard {
             record.encode(stored, out);
             complete_record(&self.parts, queue, facts.properties.find, stored, out)
         };
-        let find = self.payloads.if_sound(id, seq, encode)?;
+        let find = self.payloads.if_intact(id, seq, encode)?;
         Some(Properties { find, ..facts.properties.of_record() })
     }
 }

@@ -247,7 +247,7 @@ impl Shard {
         if !Leadership::counts(turn.term, entry.term) {
             tracing::debug!(
                 index = entry.index,
-                "a turn has outlived its leadership; no node applies it"
+                "a batch was proposed after its leadership ended; no node applies it"
             );
             return Ok(());
         }

@@ -1,9 +1,7 @@
-//! Runs the schedules: when one is due by the wall clock, the leader puts its message into the
-//! batch.
+//! Runs schedules: when one is due by the wall clock, the leader adds its message to the batch.
 //!
-//! The core's `Agenda` decides which times are published, and `calendar.rs` says what the times
-//! are. `publish/scheduled.rs` makes the message. This module does not know requests: read on in
-//! `admin/schedules/manage.rs` for those.
+//! `crate::calendar` computes the times, the core's `Agenda` selects those to publish, and
+//! `publish/scheduled.rs` builds the message. `admin/schedules/` handles requests.
 
 mod overdue;
 #[cfg(test)]

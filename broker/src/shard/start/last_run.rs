@@ -1,5 +1,5 @@
-//! Logs how the previous run ended: whether it stopped in order, and how many messages an
-//! unreadable last write may have had.
+//! Logs whether the previous run shut down gracefully, and how many messages an unreadable final
+//! write may have contained.
 
 use bytes::Bytes;
 use qwerq_core::{Body, Entry};
@@ -11,10 +11,7 @@ use crate::replay::CLUSTER_KINDS;
 /// Tells the log how the journal ended.
 pub(super) fn report(ending: &LastShutdown) {
     if ending.in_order == Some(false) {
-        tracing::info!(
-            "the broker was not stopped in order; it reads everything again that it had \
-             acknowledged"
-        );
+        tracing::info!("the broker was not stopped in order; recovering all acknowledged writes");
     }
     if ending.mended {
         tracing::warn!(
@@ -31,8 +28,8 @@ pub(super) fn report(ending: &LastShutdown) {
             offset,
             messages,
             "the last write of the journal cannot be read. It was cut off by a kill or a power \
-             loss, and nothing of it was acknowledged; or the disk has damaged it, and up to so \
-             many messages are lost"
+             loss, and nothing of it was acknowledged; or the disk has damaged it, and at most \
+             the reported number of messages are lost"
         );
     }
 }

@@ -37,7 +37,7 @@ use crate::metrics::Metrics;
 use crate::policies::Policies;
 use crate::replay::checkpoint::{JournalPayloads, checkpoint_of};
 use crate::replay::locations::Locations;
-use crate::replay::{load, refuse_lone_journal, replay};
+use crate::replay::{check_store_exists, load, replay};
 use crate::runtime;
 use crate::store::{self, Applied, Checkpointer, Store, StoreError, StoreOptions};
 use crate::system::remote_file_system;
@@ -297,7 +297,7 @@ fn open(parts: &Parts, opening: OpenAs<'_>) -> Result<Recovered, StartError> {
              and may be damaged. Use a local disk"
         );
     }
-    refuse_lone_journal(&config.data_dir)?;
+    check_store_exists(&config.data_dir)?;
     let store_options = StoreOptions { sync_delay: config.sync_delay, ..StoreOptions::default() };
     let store =
         Store::open_with_reserve(&config.data_dir.join("store"), store_options, &parts.reserve)?;
@@ -364,7 +364,7 @@ fn compact_if_mostly_empty(
     match store.compact(data_dir, JournalPayloads(journal.reader()), true, &mut |_| {}) {
         Ok(()) => tracing::info!("the store was mostly empty, and is compacted"),
         Err(error) => {
-            tracing::warn!(%error, "the store is mostly empty, but this start does not compact it")
+            tracing::warn!(%error, "the store is mostly empty, but compacting it at startup failed")
         }
     }
     drop(store);

@@ -107,7 +107,7 @@ impl Backups {
     /// Ends the backup of a connection that is gone.
     pub(in crate::shard) fn closed(&mut self, session: SessionId) {
         if self.running.take_if(|running| running.session == session).is_some() {
-            tracing::warn!("the client of a backup has left before the backup was whole");
+            tracing::warn!("the client disconnected before its backup was complete");
         }
     }
 }
@@ -131,8 +131,7 @@ impl Shard {
             Some(running) if running.session == requester.session => {
                 let is_next = running.requester.is_none() && request.offset == running.offset;
                 if !is_next || request.stored != matches!(running.stage, Stage::Sent) {
-                    let text =
-                        "ask for one part after the other, and set `stored` after the last one";
+                    let text = "request the parts in order, and set `stored` after the last one";
                     ErrorCode::InvalidArgument.with(text).detail("offset", running.offset)
                 } else if request.stored {
                     return self.end_backup(requester, request.offset);
@@ -241,7 +240,7 @@ impl Shard {
         let Some(requester) = running.requester else {
             if waited >= STALL_TIMEOUT {
                 let text = format!(
-                    "the backup has ended, because its reader took nothing for {} s",
+                    "the backup has ended, because the client read nothing for {} s",
                     STALL_TIMEOUT.as_secs()
                 );
                 self.fail_backup(ErrorCode::Timeout.with(text));
@@ -292,8 +291,8 @@ impl Shard {
 }
 
 fn disk_is_low() -> wire::Error {
-    let text = "the broker's disk is almost full, and during a backup it cannot reuse space; make \
-        room on it, and back up again";
+    let text = "the broker's disk is almost full, and during a backup it cannot reuse space; free \
+        some space, and back up again";
     ErrorCode::StorageFull.with(text)
 }
 

@@ -1,9 +1,7 @@
-//! FETCH, PEEK and CONSUME answer with the messages that there are. If these are not in the page
-//! cache, the request waits until the prefetch has read them, so the shard does not wait for the
-//! disk.
+//! Parks a FETCH, PEEK or CONSUME until its messages are prefetched into the page cache, so that
+//! the shard does not block on the disk.
 //!
-//! This file only estimates which messages a request gets. The shard reads the others by itself.
-//! Read on in `prefetch.rs`.
+//! The set of messages is an estimate; the shard reads any others synchronously. See `prefetch/`.
 
 use qwerq_core::QueueId;
 use qwerq_proto::name::DEFAULT_GROUP;

@@ -1,9 +1,8 @@
-//! The room for messages: on the disk, in the store's map, and in a cluster on the disks of the
-//! others.
+//! Tracks the free space on the disk, in the store's memory map, and on the other cluster nodes.
 //!
-//! Whatever writes a payload asks [`Shard::has_room_for`] first. `store/capacity.rs` says how much
-//! each kind of write must leave. Entries without a payload do not ask: they make room or are
-//! small, and `files/reserve.rs` keeps room for them.
+//! Call [`Shard::has_room_for`] before writing a payload. `store/capacity.rs` defines the headroom
+//! for each kind of write. Entries without a payload skip the check: they are small or free space,
+//! and `files/reserve.rs` reserves space for them.
 
 use std::time::{Duration, Instant};
 
@@ -78,8 +77,8 @@ impl FreeSpace {
         if low != self.is_low() {
             tracing::warn!(
                 low,
-                "the space for messages has changed; the broker refuses publishes while there is \
-                 too little"
+                "the free space for messages has changed; the broker refuses publishes while it \
+                 is too low"
             );
         }
         (self.room, self.shortage) = (room, shortage);

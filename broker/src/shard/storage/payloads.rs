@@ -135,7 +135,7 @@ impl Payloads {
 
     /// The same for a caller that can do without the message. Neither damage nor a read error has
     /// any effect.
-    pub(in crate::shard) fn if_sound<T>(
+    pub(in crate::shard) fn if_intact<T>(
         &mut self,
         queue: QueueId,
         seq: Seq,

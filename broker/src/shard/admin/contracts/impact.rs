@@ -68,7 +68,7 @@ impl Planner<'_> {
     /// Names the clients that the breaking changes affect: readers and writers of an old version.
     /// It leaves out consumers that declare their fields and read no broken one. It leaves out
     /// writers if only known clients are protected.
-    pub(in crate::shard) fn clients_hit(
+    pub(super) fn clients_hit(
         &self,
         queue: &Queue,
         checked: &Checked,

@@ -13,7 +13,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::oneshot;
 
 use super::compatibility::{Progress, refusal};
-use super::value_rules::{check_sense, with_rules};
+use super::value_rules::{check_rules_are_valid, with_rules};
 use crate::shard::Fault;
 use crate::shard::admin::Planner;
 use crate::shard::admin::committer::Committer;
@@ -60,7 +60,7 @@ impl Committer<'_> {
         if command.contract.result_type().is_some() {
             self.formats().check(Format::V0_1_1, "a result type")?;
         }
-        check_sense(&command.queue, &command.contract, rules)?;
+        check_rules_are_valid(&command.queue, &command.contract, rules)?;
         let notes = Vec::from_iter(lost_results(&command.queue, &command.contract, &options));
         if is_new && command.dry_run {
             return Ok(with_rules(
@@ -206,7 +206,7 @@ impl Committer<'_> {
         self.planner().install(command, version, true);
         self.planner().follow_policy(&command.queue);
         self.mark_contract(id, version);
-        self.tell_schema_changed(id);
+        self.notify_schema_changed(id);
         Ok(version)
     }
 

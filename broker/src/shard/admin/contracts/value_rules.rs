@@ -1,7 +1,7 @@
-//! Keeps a queue's option `rules` and its contract in agreement: a queue enforces only rules that
-//! make sense and that its schedules keep.
+//! Keeps a queue's `rules` option consistent with its contract: enforced rules must be valid, and
+//! scheduled messages must satisfy them.
 //!
-//! It evaluates no message of a client. `net/rules.rs` and `publish/rules.rs` do that.
+//! Published messages are checked in `net/rules.rs` and `publish/rules.rs`.
 
 use qwerq_contracts::Contract;
 use qwerq_core::Queue;
@@ -25,7 +25,7 @@ impl Planner<'_> {
         let Some(active) = contract.as_ref().and_then(|contract| contract.active()) else {
             return Ok(());
         };
-        check_sense(&queue.name, &active.contract, rules)?;
+        check_rules_are_valid(&queue.name, &active.contract, rules)?;
         let findings = self.schedules_broken_by(queue, &active.contract, rules);
         let Some(first) = findings.first() else { return Ok(()) };
         let lines: String = findings
@@ -45,7 +45,7 @@ impl Planner<'_> {
     }
 
     /// Checks a registered version that is to become the active one again.
-    pub(in crate::shard::admin) fn check_version_makes_sense(
+    pub(in crate::shard::admin) fn check_version_rules(
         &self,
         queue: &Queue,
         version: u32,
@@ -53,7 +53,7 @@ impl Planner<'_> {
         let contract = self.view.parts.registry.get(&queue.name);
         let version = contract.as_ref().and_then(|contract| contract.version(version));
         version.map_or(Ok(()), |version| {
-            check_sense(&queue.name, &version.contract, queue.options.rules)
+            check_rules_are_valid(&queue.name, &version.contract, queue.options.rules)
         })
     }
 
@@ -96,7 +96,7 @@ impl Planner<'_> {
 
 /// Refuses to enforce a contract with a rule that the broker would leave out. `force` does not
 /// override this.
-pub(in crate::shard::admin) fn check_sense(
+pub(in crate::shard::admin) fn check_rules_are_valid(
     queue: &str,
     contract: &Contract,
     rules: Rules,

@@ -28,7 +28,7 @@ impl Committer<'_> {
             .ok_or_else(|| no_such_version(queue, select.version))?;
         self.planner().check_version_suits_dead_letters(queue, version)?;
         self.planner().check_version_keeps_fields(queue, select.version)?;
-        self.planner().check_version_makes_sense(queue, select.version)?;
+        self.planner().check_version_rules(queue, select.version)?;
         self.planner().check_version_keeps_filters(
             queue,
             select.version,
@@ -80,11 +80,11 @@ impl Committer<'_> {
         let queue = self.state().queue(id).expect("the caller has just found it");
         self.parts().registry.activate(&queue.name, Some(version));
         self.mark_contract(id, version);
-        self.tell_schema_changed(id);
+        self.notify_schema_changed(id);
     }
 
     /// Sends SCHEMA_CHANGED to the connections that have asked for it.
-    pub(in crate::shard::admin) fn tell_schema_changed(&mut self, id: QueueId) {
+    pub(in crate::shard::admin) fn notify_schema_changed(&mut self, id: QueueId) {
         let queue = self.state().queue(id).expect("the caller has just changed it");
         let listens =
             |session: &Session| session.schema_events && session.caller.who.knows(&queue.name);

@@ -36,7 +36,7 @@ use crate::shard::filters::search::Search;
 use crate::shard::find_field::hashes_in;
 use crate::shard::inspect::dead_letters::source_name;
 use crate::shard::lookup::{group_of, queue_of};
-use crate::shard::publish::lane::{check_lane, give_lane};
+use crate::shard::publish::lane::{assign_lane, check_lane};
 use crate::shard::publish::priority_of;
 use crate::{runtime, timestamp};
 
@@ -245,7 +245,7 @@ impl Admin<'_> {
         let message = transfer.message;
         let damaged = || {
             ErrorCode::InvalidArgument
-                .with("the disk has damaged this message: redrive it with the payload that it had")
+                .with("the disk has damaged this message: redrive it with its original payload")
         };
         let facts = self
             .view
@@ -310,7 +310,7 @@ impl Admin<'_> {
         let warning =
             self.planner().check_values(queue, &dead_letter.payload, schema_version, now_ms)?;
         let (mut lane, priority) = (dead_letter.lane.clone(), priority_of(dead_letter.priority));
-        give_lane(self.view.parts, queue, schema_version, &dead_letter.payload, &mut lane)?;
+        assign_lane(self.view.parts, queue, schema_version, &dead_letter.payload, &mut lane)?;
         check_lane(self.planner().formats, queue, &lane, priority)?;
         let kept = || dead_letter.headers.iter().filter(|header| is_kept(&header.name));
         let size = dead_letter.payload.len()

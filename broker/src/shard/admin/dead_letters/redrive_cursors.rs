@@ -1,8 +1,7 @@
-//! Where each redrive or purge of dead letters ends. Such a scan takes many requests, and a
-//! consumer may reject the redriven messages meanwhile. So the broker remembers the end that the
-//! dead letter queue had at the first request, and clients need not.
+//! Remembers the end position of each redrive or purge of dead letters.
 //!
-//! It knows no messages. Read on in `redrive.rs`.
+//! A scan spans many requests, and consumers may reject redriven messages in the meantime. It
+//! therefore stops where the dead letter queue ended at the first request.
 
 use std::collections::VecDeque;
 

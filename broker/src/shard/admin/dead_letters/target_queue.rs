@@ -1,8 +1,8 @@
-//! Which queue the option `dead_letter_queue` may name: one that exists, sends no dead letters
-//! back, and has no other contract.
+//! Validates the `dead_letter_queue` option: the target must exist, form no cycle, and have no
+//! conflicting contract.
 //!
-//! Two contracts *agree* if they have the same message type and a version in common. So each of the
-//! two queues can get a new version first. This module moves no message: `dead_letters/` does.
+//! Two contracts *agree* if they have the same message type and share a version, so either queue
+//! can be upgraded first.
 
 use qwerq_core::options::Mode;
 use qwerq_core::{Queue, SchemaRecord};

@@ -51,9 +51,9 @@ impl Planner<'_> {
     fn check_filter(&self, queue: &Queue, expression: &str) -> Result<(), wire::Error> {
         let name = &queue.name;
         if Matcher::new(&self.view.parts.registry, name, expression)?.uses_now() {
-            let text = "the filter of a group may not use `now`, because it must say the same of \
-                a message at all times; compare with a fixed `timestamp(...)`, or give the \
-                messages a time to live";
+            let text = "the filter of a group may not use `now`, because its result for a message \
+                must never change; compare with a fixed `timestamp(...)`, or give the messages a \
+                time to live";
             return Err(ErrorCode::InvalidExpression.with(text).detail("queue", name));
         }
         self.formats.check(qwerq_core::Format::VALUES, "the filter of a group")

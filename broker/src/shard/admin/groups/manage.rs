@@ -68,7 +68,7 @@ impl Committer<'_> {
             None => Body::GroupDeleted { queue: queue.id, group },
             Some(wire::StartAt { at: None }) => {
                 return Err(ErrorCode::InvalidArgument
-                    .with("say where the group continues: beginning, end, a position or a time")
+                    .with("specify where the group continues: beginning, end, a position or a time")
                     .into());
             }
             Some(to) => Body::Sought {

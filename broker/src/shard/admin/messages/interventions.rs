@@ -113,8 +113,10 @@ impl Planner<'_> {
             }
         };
         let seq = name.seq.ok_or_else(|| {
-            ErrorCode::InvalidArgument
-                .with("name the message by its position; MESSAGE_GET finds that of an id")
+            ErrorCode::InvalidArgument.with(
+                "name the message by its position; MESSAGE_GET returns the position for an \
+                    id",
+            )
         })?;
         Ok((GroupKey { queue: queue.id, group }, seq))
     }

@@ -1,5 +1,4 @@
-//! Single messages: list, retry, reject and drop them, and keep their failed attempts and their
-//! progress.
+//! Operator actions on messages: retry, reject, drop, purge, and releasing a set.
 
 pub(super) mod interventions;
 

@@ -1,8 +1,8 @@
-//! CONTROL: pauses and resumes a queue, a group or a lane, and changes the own options of a group
-//! or a lane, and a group's filter.
+//! CONTROL: pauses or resumes a queue, group or lane, and changes option overrides and group
+//! filters.
 //!
-//! It stores settings and knows no deliveries: dispatch obeys them. `own_options.rs` reads the
-//! options, and `controls_view.rs` shows the result.
+//! This module stores the settings, and dispatch enforces them. `own_options.rs` parses the
+//! overrides, and `inspect/controls.rs` reports them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -380,7 +380,7 @@ fn changed(
             Ok(Own { options, ..before })
         }
         Some(Change::Resume(false)) | None => {
-            refused("say what to do: set `pause`, `resume` or `update`")
+            refused("no action was specified: set `pause`, `resume` or `update`")
         }
     }
 }

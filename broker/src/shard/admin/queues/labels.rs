@@ -1,6 +1,6 @@
-//! What front ends ask about queues: options together with labels, views of both, and names.
+//! Creates and updates queues with labels, on behalf of front ends.
 //!
-//! A label means nothing to the broker. `manage.rs` checks the options.
+//! Labels are opaque to the broker. `manage.rs` validates the options.
 
 use qwerq_core::options::Labels;
 use qwerq_core::{Body, Format, Queue, QueueOptions};

@@ -1,7 +1,5 @@
-//! Finds the lane that an operator means. A lane from an enum or an integer is stored under its
-//! number, and people write the value's name.
-//!
-//! It changes nothing: `control.rs` does.
+//! Resolves the lane name in an operator's request. Lanes from enum or integer fields are stored by
+//! number, but operators may use the enum value's name.
 
 use qwerq_contracts::LaneField;
 use qwerq_core::Queue;

@@ -1,4 +1,4 @@
-//! Administration of queues: create, update, purge, delete, describe and list.
+//! Creates, updates, purges and deletes queues.
 
 use qwerq_core::{Body, Queue, QueueId, QueueOptions};
 use qwerq_proto::{ErrorCode, wire};

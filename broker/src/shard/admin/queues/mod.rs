@@ -1,5 +1,4 @@
-//! Queues: create, update, purge, delete and describe them; their labels and lanes; pauses and
-//! limits.
+//! Creates, updates, purges and deletes queues, and manages their labels, pauses and limits.
 
 pub(super) mod control;
 pub(super) mod field_options;

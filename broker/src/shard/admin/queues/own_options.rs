@@ -1,7 +1,7 @@
-//! The own options of a group or a lane between the wire and the core. A lane has the limits of
-//! [`GroupOptions::limits`] only.
+//! Parses and compares the option overrides of a group or lane. A lane supports only
+//! [`GroupOptions::limits`].
 //!
-//! It knows no state. The table in `qwerq_proto::queue_option` says which scope takes which option.
+//! The table in `qwerq_proto::queue_option` defines the options of each scope.
 
 use qwerq_core::controls::{GroupOptions, OwnLimits};
 use qwerq_proto::controls::INHERIT;

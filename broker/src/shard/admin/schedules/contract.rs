@@ -1,8 +1,7 @@
-//! A version of a contract becomes active only if it accepts the messages of the queue's schedules.
-//! `force` does not override this, because the schedules would stop without a publisher who hears
-//! of it.
+//! Checks that a contract version accepts the queue's scheduled messages before it becomes active.
 //!
-//! It does not compare versions: `contracts/compatibility.rs` does.
+//! `force` does not override this check, because no publisher would notice that a schedule had
+//! stopped.
 
 use std::time::Duration;
 

@@ -1,8 +1,7 @@
-//! What a request sets of a schedule, checked and in its stored form; and how two definitions
-//! differ, for the audit trail.
+//! Validates a requested schedule, converts it to its stored form, and compares definitions for the
+//! audit trail.
 //!
-//! It knows no queue: `publish/scheduled.rs` checks the message against one. Read on in
-//! `manage.rs`.
+//! `publish/scheduled.rs` checks the message against its queue.
 
 use std::ops::RangeInclusive;
 
@@ -41,7 +40,10 @@ pub(in crate::shard::admin) fn definition_of(
         Some(other) => {
             return Err(invalid(
                 "missed",
-                format!("`{}` is no rule for missed times; use last or all", excerpt(other)),
+                format!(
+                    "`{}` is not a valid policy for missed runs; use last or all",
+                    excerpt(other)
+                ),
             ));
         }
     };

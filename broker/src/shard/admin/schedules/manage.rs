@@ -1,7 +1,6 @@
-//! Administration of schedules: create, update, pause, resume, run and delete.
+//! Creates, updates, pauses, resumes, runs and deletes schedules.
 //!
-//! It does not know when a schedule is due. `definition.rs` reads what a request sets, and
-//! `info.rs` makes the replies.
+//! `definition.rs` parses the requests, and `inspect/schedules.rs` builds the replies.
 
 use qwerq_core::Body;
 use qwerq_core::schedule::{Change, Definition, Key, Run, Schedule};
@@ -198,8 +197,8 @@ impl Planner<'_> {
         let schedules = self.view.state.schedules();
         if replaced.is_none() && schedules.count() >= SCHEDULES_MAX {
             let text = format!(
-                "the broker has {SCHEDULES_MAX} schedules, which is the most; delete some, or let \
-                 one message start several jobs"
+                "the broker has {SCHEDULES_MAX} schedules, which is the limit; delete some, or \
+                 let one message start several jobs"
             );
             return Err(ErrorCode::InvalidArgument.with(text).detail("limit", SCHEDULES_MAX));
         }

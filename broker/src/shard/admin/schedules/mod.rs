@@ -1,4 +1,4 @@
-//! Schedules: create, change, describe and delete them.
+//! Creates, changes and deletes schedules.
 
 pub(super) mod contract;
 pub(super) mod definition;

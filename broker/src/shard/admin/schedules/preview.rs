@@ -1,7 +1,5 @@
-//! What the broker would say about a schedule or about filters, as far as that needs no queue.
-//! `qwer-q apply` asks before its first change.
-//!
-//! It knows no state, and has no rule of its own. `definition.rs` has those of a schedule.
+//! Exposes the schedule and filter checks that need no broker state, so that `qwer-q apply` can run
+//! them before its first change.
 
 use qwerq_core::schedule::Timing;
 use qwerq_proto::wire;

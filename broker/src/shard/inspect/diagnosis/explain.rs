@@ -13,7 +13,7 @@ use qwerq_core::stored::{Fields, key_hash};
 use qwerq_core::{Candidates, DelayedKey, MessageId, Probe, Queue, QueueId, Seq, Space};
 use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, Opcode, wire};
 
-use super::explanation::{DeadLetter, Teller, finished, with_progress};
+use super::explanation::{DeadLetter, Explainer, finished, with_progress};
 use crate::dead_letter::{ERROR, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ};
 use crate::limits::KEY_BYTES_MAX;
 use crate::session::Requester;
@@ -58,7 +58,7 @@ enum Cursor {
 
 impl ExplainJob {
     /// Looks at a stored message: whether it has the id that is asked for.
-    fn is_meant(&mut self, stored: &[u8]) -> bool {
+    fn is_match(&mut self, stored: &[u8]) -> bool {
         self.bytes += stored.len();
         has_id(stored, &self.request.id)
     }
@@ -160,10 +160,10 @@ impl View<'_> {
         let queue = self.state.queue(id).expect("just looked up");
         let request = &search.request;
         let client = |session| self.sessions.get(session).map_or("", |session| &*session.client);
-        let teller =
-            Teller { queue, now: self.clock.now(), clock: self.clock, client: &client, lanes };
+        let explainer =
+            Explainer { queue, now: self.clock.now(), clock: self.clock, client: &client, lanes };
         if let Some(key) = search.delayed {
-            return vec![teller.delayed(key)];
+            return vec![explainer.delayed(key)];
         }
         let is_asked = |group: &str| request.group.is_empty() || request.group == group;
         if search.seq.is_none() && !request.id.is_empty() {
@@ -180,30 +180,32 @@ impl View<'_> {
             let finished =
                 search.records.iter().rev().filter(|record| !is_told(record)).map(finished);
             let mut told: Vec<_> = finished
-                .chain(dead_letters.map(|dead_letter| teller.dead_lettered(dead_letter)))
+                .chain(dead_letters.map(|dead_letter| explainer.dead_lettered(dead_letter)))
                 .collect();
             if told.is_empty() {
-                let mut unknown = teller.unknown(&request.group, "with that id");
-                unknown.text.extend(self.reach_of_records(queue).map(|reach| format!("; {reach}")));
+                let mut unknown = explainer.unknown(&request.group, "with that id");
+                unknown
+                    .text
+                    .extend(self.record_retention_note(queue).map(|reach| format!("; {reach}")));
                 told.push(unknown);
             }
             return told;
         }
         if heads.is_empty() {
-            return vec![self.explain_without_group(&teller, queue, search)];
+            return vec![self.explain_without_group(&explainer, queue, search)];
         }
         let explain = |(name, head): (&String, &Head)| {
             let group = queue.group(name).expect("just listed");
             let Some(seq) = search.seq else {
                 return if request.ordering_key.is_empty() {
-                    teller.group(
+                    explainer.group(
                         name,
                         head,
                         self.dispatch.group_stats(GroupKey { queue: id, group: group.id }),
                         queue.lag(group),
                     )
                 } else {
-                    teller.key(name, &request.ordering_key, head)
+                    explainer.key(name, &request.ordering_key, head)
                 };
             };
             match &head.obstacle {
@@ -211,12 +213,12 @@ impl View<'_> {
                     match search.dead_letters.iter().find(|dead_letter| {
                         dead_letter.group.as_deref().is_none_or(|name| name == group.name)
                     }) {
-                        Some(dead_letter) => teller.dead_lettered(dead_letter),
+                        Some(dead_letter) => explainer.dead_lettered(dead_letter),
                         None => match search.records.iter().find(|record| {
                             record.group == group.name && seq_of(record) == Some(seq)
                         }) {
                             Some(record) => finished(record),
-                            None => teller.message(&group.name, seq, &Obstacle::Settled),
+                            None => explainer.message(&group.name, seq, &Obstacle::Settled),
                         },
                     }
                 }
@@ -224,7 +226,7 @@ impl View<'_> {
                     let holding =
                         self.dispatch.holding(GroupKey { queue: id, group: group.id }, seq);
                     with_progress(
-                        teller.message(name, seq, obstacle),
+                        explainer.message(name, seq, obstacle),
                         holding.and_then(|holding| self.progress.of(&holding)),
                     )
                 }
@@ -235,16 +237,16 @@ impl View<'_> {
 
     fn explain_without_group(
         &self,
-        teller: &Teller<'_>,
+        explainer: &Explainer<'_>,
         queue: &Queue,
         search: &ExplainJob,
     ) -> wire::Explanation {
         match (search.seq, search.dead_letters.first()) {
-            (Some(_), Some(dead_letter)) => teller.dead_lettered(dead_letter),
+            (Some(_), Some(dead_letter)) => explainer.dead_lettered(dead_letter),
             (Some(seq), None) if queue.messages().get(seq).is_none() => {
-                teller.unknown("", &format!("at position {seq}"))
+                explainer.unknown("", &format!("at position {seq}"))
             }
-            (seq, _) => teller.no_group(seq),
+            (seq, _) => explainer.no_group(seq),
         }
     }
 }
@@ -307,7 +309,7 @@ impl Reader<'_> {
     ) -> Result<Cursor, Fault> {
         let queue = self.view.state.queue(id).expect("just looked up");
         let Some(key) = queue.delayed().after(after) else { return Ok(Cursor::Live(0)) };
-        if self.read_message((id, Space::Delayed), key.number, |stored| search.is_meant(stored))?
+        if self.read_message((id, Space::Delayed), key.number, |stored| search.is_match(stored))?
             != Some(true)
         {
             return Ok(Cursor::Delayed(Some(key)));
@@ -326,7 +328,7 @@ impl Reader<'_> {
         else {
             return Ok(Cursor::DeadLetters(0));
         };
-        if self.read_message((id, Space::Live), seq, |stored| search.is_meant(stored))?
+        if self.read_message((id, Space::Live), seq, |stored| search.is_match(stored))?
             != Some(true)
         {
             return Ok(Cursor::Live(seq + 1));
@@ -354,8 +356,8 @@ impl Reader<'_> {
                 .map_or(Cursor::Done, Cursor::DeadLetters));
         };
         let decode = |stored: &[u8]| {
-            let may_be_meant = search.is_meant(stored) || search.seq.is_some();
-            may_be_meant
+            let may_match = search.is_match(stored) || search.seq.is_some();
+            may_match
                 .then(|| wire::Delivered::decode(stored).expect("what is stored was encoded by us"))
         };
         if let Some(delivered) = self.read_message((dlq.id, Space::Live), seq, decode)?.flatten() {
@@ -401,7 +403,7 @@ impl Reader<'_> {
         let Some(Candidates { from, seqs }) = found else { return Ok(Cursor::Done) };
         let Some(&number) = seqs.last() else { return Ok(Cursor::Records(from)) };
         let read = |stored: &[u8]| {
-            search.is_meant(stored).then(|| records::tracked(number, stored)).flatten()
+            search.is_match(stored).then(|| records::tracked(number, stored)).flatten()
         };
         let record = self.read_message((id.records(), Space::Live), number, read)?.flatten();
         if let Some(record) = record.filter(|record| {

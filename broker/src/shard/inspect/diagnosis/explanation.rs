@@ -1,7 +1,7 @@
-//! What EXPLAIN says: a stable cause, one sentence for people, and details for programs. It decides
-//! nothing.
+//! Formats EXPLAIN results: a stable cause, a human-readable sentence, and machine-readable
+//! details.
 //!
-//! The sentences about pauses, limits and turns are in `explanation_flow.rs`.
+//! `explanation_flow.rs` covers flow control.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -30,7 +30,7 @@ pub(in crate::shard) struct DeadLetter {
 }
 
 /// Writes the explanations for one queue.
-pub(in crate::shard) struct Teller<'a> {
+pub(in crate::shard) struct Explainer<'a> {
     pub(in crate::shard) queue: &'a Queue,
     pub(in crate::shard) now: Millis,
     pub(in crate::shard) clock: &'a Clock,
@@ -43,7 +43,7 @@ pub(in crate::shard) struct Teller<'a> {
 /// Details for programs.
 pub(in crate::shard) type Details = Vec<(&'static str, String)>;
 
-impl<'a> Teller<'a> {
+impl<'a> Explainer<'a> {
     pub(in crate::shard) fn message(
         &self,
         group: &str,

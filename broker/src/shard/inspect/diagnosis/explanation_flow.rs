@@ -1,14 +1,12 @@
-//! What EXPLAIN says of pauses, limits, priorities and other lanes: the numbers, and the command
-//! that changes them.
-//!
-//! It decides nothing. `explanation.rs` has the other causes.
+//! Formats EXPLAIN results for pauses, limits, priorities and lanes, with the command that changes
+//! each setting.
 
 use qwerq_core::Seq;
 use qwerq_core::dispatch::{AHEAD_COUNTED_MAX, Obstacle, Scope};
 
-use super::explanation::{Details, Teller, duration};
+use super::explanation::{Details, Explainer, duration};
 
-impl Teller<'_> {
+impl Explainer<'_> {
     /// The sentence and the details. `None`: the obstacle is of another kind.
     pub(in crate::shard) fn flow(
         &self,

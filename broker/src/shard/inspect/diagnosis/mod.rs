@@ -1,4 +1,4 @@
-//! Diagnosis: why a message does not move (EXPLAIN), and the causes of troubles (STATUS).
+//! Diagnosis: why a message is not being delivered (EXPLAIN), and the causes of problems (STATUS).
 
 pub(super) mod causes;
 pub(in crate::shard) mod explain;

@@ -1,6 +1,4 @@
-//! From the place of a message to its entries: where it stands in each group, or how it has ended.
-//!
-//! It does not know how the message was found.
+//! Builds the result entries for a matched message: its state in each group, or its final outcome.
 
 use bytes::Bytes;
 use prost::Message;

@@ -1,8 +1,7 @@
-//! FIND and MESSAGE_STATUS: what has become of a message, in whatever state it is.
+//! FIND and MESSAGE_STATUS: look up a message in any state.
 //!
-//! Both are one job (`scan.rs`) that collects the places of the messages that match. `entries.rs`
-//! says where each one stands. This file answers FIND, and `status.rs` answers MESSAGE_STATUS. None
-//! of them changes anything.
+//! Both use the job in `scan.rs` to locate matches, and `entries.rs` to describe them. This file
+//! answers FIND, and `status.rs` answers MESSAGE_STATUS.
 
 mod entries;
 pub(in crate::shard) mod scan;
@@ -47,7 +46,7 @@ fn id_in(text: &str) -> Option<MessageId> {
 }
 
 /// The command that switches records on.
-fn switch_on(queue: &Queue) -> String {
+fn enable_records_hint(queue: &Queue) -> String {
     format!("switch them on with `qwer-q queue update {} --keep-finished 7d`", queue.name)
 }
 
@@ -88,19 +87,19 @@ impl View<'_> {
                 queue.name
             )
         });
-        self.reach_of_records(queue).into_iter().chain(field).collect()
+        self.record_retention_note(queue).into_iter().chain(field).collect()
     }
 
     /// Says how far back the records of a queue reach, or how to switch them on. `None`: it cannot
     /// have any.
-    pub(in crate::shard) fn reach_of_records(&self, queue: &Queue) -> Option<String> {
+    pub(in crate::shard) fn record_retention_note(&self, queue: &Queue) -> Option<String> {
         let name = &queue.name;
         let Some(info) = self.records_info(queue) else {
             let could_keep = queue.options.mode == Mode::Queue && !queue.is_dlq();
             return could_keep.then(|| {
                 format!(
                     "queue `{name}` keeps no records of finished messages; {}",
-                    switch_on(queue)
+                    enable_records_hint(queue)
                 )
             });
         };
@@ -119,7 +118,8 @@ impl View<'_> {
         })
     }
 
-    /// Encodes a job's reply. A job cannot wait for its client to read, so a reply that does not fit the outbox becomes an error.
+    /// Encodes a job's reply. A job cannot wait for its client to read, so a reply that does not
+    /// fit the outbox becomes an error.
     pub(in crate::shard) fn reply_if_fits(
         &self,
         requester: Requester,
@@ -135,7 +135,7 @@ impl View<'_> {
             return reply::frame(requester, opcode, reply);
         }
         let error = ErrorCode::Overloaded
-            .with("too many replies are not read yet; read them, then ask again")
+            .with("too many unread replies on this connection; read them, then retry")
             .retry_after_ms(10);
         reply::error(requester, &error)
     }

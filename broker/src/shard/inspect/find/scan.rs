@@ -36,7 +36,7 @@ const CATCH_UP_UNITS: usize = 1_000;
 const UNIT_BYTES: usize = 8 << 10;
 
 /// Messages with the same id and time that MESSAGE_STATUS keeps of each place.
-const TWINS_MAX: usize = 16;
+const DUPLICATES_MAX: usize = 16;
 
 /// How much older than a message a chunk must be to have no newer one. The clocks of both differ a
 /// little.
@@ -230,7 +230,8 @@ impl FindJob {
 
     /// Whether the place that is being scanned has given more hits than a reply can have.
     fn has_enough(&self) -> bool {
-        self.hits_here > if let Purpose::Find { max, .. } = self.purpose { max } else { TWINS_MAX }
+        self.hits_here
+            > if let Purpose::Find { max, .. } = self.purpose { max } else { DUPLICATES_MAX }
     }
 
     /// Ends the scan of a place. The shelf with this index is next.

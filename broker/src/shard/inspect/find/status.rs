@@ -1,17 +1,17 @@
-//! MESSAGE_STATUS: where the newest message with an id stands in one group, as far as the token may
-//! see that.
+//! MESSAGE_STATUS: the state of the newest message with a given id in one group, limited by the
+//! token's permissions.
 //!
-//! A client that waits asks again and again, so the broker keeps no waiters. It gets an error as
-//! soon as waiting is of no use.
+//! Waiting clients poll, so the broker tracks no waiters. They get an error once the message can no
+//! longer succeed.
 
 use qwerq_core::{MessageId, Queue};
 use qwerq_proto::name::DEFAULT_GROUP;
 use qwerq_proto::tracked::{outcome, state};
 use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, excerpt, wire};
 
+use super::enable_records_hint;
 use super::entries::{Groups, merged, place_in_time};
 use super::scan::FindJob;
-use super::switch_on;
 use crate::session::Requester;
 use crate::shard::connections::reply::Handled;
 use crate::shard::inspect::{Reader, View};
@@ -63,7 +63,7 @@ impl View<'_> {
         let needs_records = entry.state == state::UNKNOWN
             || is_unexplained(entry)
             || (has_results && !queue.keeps_records());
-        needs_records.then(|| self.reach_of_records(queue)).flatten().unwrap_or_default()
+        needs_records.then(|| self.record_retention_note(queue)).flatten().unwrap_or_default()
     }
 }
 
@@ -179,10 +179,11 @@ fn records_off(queue: &Queue) -> wire::Error {
     let advice = if queue.options.mode == qwerq_core::options::Mode::Stream || queue.is_dlq() {
         "only an ordinary queue can keep them".to_owned()
     } else {
-        switch_on(queue)
+        enable_records_hint(queue)
     };
     let text = format!(
-        "queue `{}` keeps no records of finished messages, so it cannot say how one ends; {advice}",
+        "queue `{}` keeps no records of finished messages, so it cannot report their outcomes; \
+         {advice}",
         queue.name
     );
     ErrorCode::RecordsOff.with(text).detail("queue", &queue.name)

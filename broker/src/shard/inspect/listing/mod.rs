@@ -55,7 +55,8 @@ impl fmt::Display for Cursor {
 
 fn no_cursor(text: &str) -> wire::Error {
     ErrorCode::InvalidArgument.with(format!(
-        "`after` is {:?}; give the `next` of the page before, or nothing for the first page",
+        "`after` is {:?}; use the `next` cursor of the previous page, or omit it for the first \
+         page",
         &*excerpt(text)
     ))
 }
@@ -118,7 +119,7 @@ impl Reader<'_> {
     }
 
     /// Reads the messages of a page. A damaged message is left out; it becomes a dead letter.
-    pub(in crate::shard) fn read_page(&mut self, page: Page) -> Handled<wire::StoredPage> {
+    fn read_page(&mut self, page: Page) -> Handled<wire::StoredPage> {
         let mut messages = Vec::with_capacity(page.messages.len());
         for (cursor, Listed { stored: (space, number), expires_at, .. }) in page.messages {
             let decode = |stored: &[u8]| {

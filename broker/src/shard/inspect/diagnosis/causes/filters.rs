@@ -13,7 +13,7 @@ use crate::troubles::{Report, remedy};
 
 impl View<'_> {
     pub(super) fn unmatched(&self, report: &mut Report, queue: &Queue) {
-        let dropped = self.figures(queue, true).activity.unmatched_dropped;
+        let dropped = self.queue_stats(queue, true).activity.unmatched_dropped;
         report.since(self.clock.wall_at(dropped.first_at)).detail("unmatched", dropped.count);
         report.text(" has dropped ").figure(counted(dropped.count, "message", "messages"));
         report.end_title(": ").text(format!(
@@ -28,7 +28,7 @@ impl View<'_> {
     }
 
     pub(super) fn unevaluated(&self, report: &mut Report, queue: &Queue) {
-        let all = self.figures(queue, true).activity.unevaluated;
+        let all = self.queue_stats(queue, true).activity.unevaluated;
         report.since(self.clock.wall_at(all.first_at)).detail("unevaluated", all.count);
         let troubles = queue.groups().values().map(|group| {
             (self.filters.groups.trouble(GroupKey { queue: queue.id, group: group.id }), group)

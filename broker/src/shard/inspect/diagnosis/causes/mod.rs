@@ -1,9 +1,8 @@
-//! The causes of troubles, as sentences with remedies. `crate::troubles` has found the troubles.
-//! Only the shard knows who holds a message, which error it had, and who consumed last.
+//! Adds causes and remedies to the problems that `crate::troubles` detects, using details such as
+//! lease holders and last errors.
 //!
-//! Each trouble takes bounded work, and nothing changes. `groups.rs` and `lateness.rs` have the
-//! troubles of a group, `filters.rs` those of filters, `sets.rs` those of parts, and `queues.rs`
-//! the others. `next_step.rs` adds them to EXPLAIN.
+//! The work per problem is bounded. `groups.rs` and `lateness.rs` cover groups, `filters.rs`
+//! filters, `sets.rs` fan-in sets, and `queues.rs` the rest. `next_step.rs` adds them to EXPLAIN.
 
 mod filters;
 mod groups;

@@ -1,5 +1,4 @@
-//! Adds to the answers of EXPLAIN what STATUS knows about the same queue, and the command that
-//! helps.
+//! Adds the queue's STATUS problems and a suggested command to EXPLAIN replies.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +28,7 @@ impl Reader<'_> {
         let surroundings = Surroundings::of_refusals(&self.view.parts.metrics, &queue.name);
         let (name, found) = (
             queue.name.clone(),
-            troubles::troubles(&self.view.figures(queue, true), None, &surroundings).troubles,
+            troubles::troubles(&self.view.queue_stats(queue, true), None, &surroundings).troubles,
         );
         let of_publishers =
             found.iter().find(|trouble| is_about_groups && is_of_publishers(**trouble));

@@ -33,7 +33,7 @@ impl View<'_> {
         describe_publishers(
             report,
             trouble,
-            (&self.figures(queue, true), &refusals),
+            (&self.queue_stats(queue, true), &refusals),
             Some(raise),
             self.clock.wall(),
         );
