@@ -64,7 +64,11 @@ impl Shard {
             SchemaRetire(select) => self.committer(context).schema_retire(select),
             SchemaClients(queue) => self.view().schema_clients(&queue.name),
             SchemaDelete(queue) => self.committer(context).schema_delete(&queue.name),
-            Peek(peek) => deferred(if peek.filter.is_empty() { self.peek(requester, peek) } else { self.search(requester, peek) }),
+            Peek(peek) => deferred(if peek.filter.is_empty() {
+                self.peek(requester, peek)
+            } else {
+                self.search(requester, peek)
+            }),
             PeekDelayed(peek) => self.reader().peek_delayed(peek),
             Dump(dump) => {
                 let (mut reader, cursors) = self.reader_with_cursors();
@@ -83,16 +87,22 @@ impl Shard {
             MessageList(list) => self.reader().message_list(list),
             MessageGet(name) => self.reader().message_get(name),
             MessageRetry(name) => self.committer(context).intervene(name, Intervention::Retry),
-            MessageReject(name) => self.committer(context).intervene(name, Intervention::Reject(&name.reason)),
+            MessageReject(name) => {
+                self.committer(context).intervene(name, Intervention::Reject(&name.reason))
+            },
             SetRelease(request) => self.committer(context).release_set(request),
             MessageDrop(name) => self.committer(context).intervene(name, Intervention::Drop),
-            DeadLettersByError(dead_letters) => self.admin(context).dead_letters_by_error(dead_letters),
+            DeadLettersByError(dead_letters) => {
+                self.admin(context).dead_letters_by_error(dead_letters)
+            },
             History(history) => self.history_get(requester, history),
             RefusalsGet(queue) => self.refusals_get(&queue.name),
             DeadLetters(dead_letters) => self.admin(context).dead_letters(dead_letters),
             Redrive(redrive) => self.committer(context).redrive(requester, redrive),
             MessagesPurge(purge) => self.committer(context).messages_purge(purge),
-            DeadLettersPurge(dead_letters) => self.committer(context).dead_letters_purge(requester, dead_letters),
+            DeadLettersPurge(dead_letters) => {
+                self.committer(context).dead_letters_purge(requester, dead_letters)
+            },
             ScheduleCreate(set) => self.committer(context).schedule_create(set),
             ScheduleUpdate(set) => self.committer(context).schedule_update(set),
             SchedulePause(schedule) => self.committer(context).schedule_pause(schedule),

@@ -3,7 +3,7 @@
 //! large dead letter queue does not block the shard.
 //!
 //! A queue may have dead letters in a named queue and in its `.dlq`. A request reads one of the
-//! two; [`OWN_DLQ_BASE`] joins them.
+//! two; `inspect/dead_letters.rs` joins them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
