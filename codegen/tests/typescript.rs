@@ -74,7 +74,7 @@ const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("PublishItem", &["attachment"]),
     ("Parts", &["ended"]),
     ("MessageStatusResponse", &["result_version", "published_at_ms", "due_at_ms", "ended_at_ms"]),
-    ("QueueOptions", &["groups", "dead_letter_queue", "on_unmatched"]),
+    ("QueueOptions", &["groups", "on_unmatched"]),
     ("QueueUpdate", &["labels", "removed_labels"]),
     ("QueueInfo", &["unmatched", "unmatched_dropped", "records"]),
     ("Consume", &["filter"]),
@@ -92,6 +92,8 @@ const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("SchemaResponse", &["value_rules", "rules", "rule_warnings", "schema_mode"]),
     ("SchemaSelect", &["compatibility_for"]),
     ("Explanation", &["next"]),
+    ("Control", &["update", "create_at", "others"]),
+    ("Controls", &["groups"]),
 ];
 
 /// Removes the unused fields of a message, and the oneofs that are empty then.

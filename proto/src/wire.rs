@@ -353,6 +353,14 @@ pub struct Consume {
     /// The consumer returns results. A strict queue refuses it unless its result type is registered. An older broker ignores the flag.
     #[prost(bool, tag = "15")]
     pub returns_results: bool,
+    /// Subscriptions of one connection with the same nonzero id share a concurrency limit, and take
+    /// turns. It requires `follows_controls`. Brokers before `0.1.2` ignore it.
+    #[prost(uint32, tag = "16")]
+    pub shared_limit_id: u32,
+    /// The number of messages that those subscriptions handle concurrently in total. A batch handler
+    /// sends 0: its messages may wait for a slot, but the broker does not count them.
+    #[prost(uint32, tag = "17")]
+    pub shared_limit: u32,
 }
 /// The fields of a message that a consumer reads. The broker names these consumers when a new contract version changes one of the fields. It
 /// always delivers whole messages. More than 100 fields, or more than 2 KiB, mean all fields.
@@ -443,6 +451,10 @@ pub struct Delivered {
     /// The payload as published.
     #[prost(bytes = "bytes", tag = "15")]
     pub payload: ::prost::bytes::Bytes,
+    /// Whether the message is dead-lettered or dropped if this attempt fails. Brokers before `0.1.2`
+    /// never set it.
+    #[prost(bool, tag = "16")]
+    pub last_attempt: bool,
 }
 /// CREDIT: changes how much a subscription may hold.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1878,6 +1890,10 @@ pub struct ScheduleSet {
     /// schedule names. 0 disables it. Requires the `0.1.1` feature.
     #[prost(uint64, optional, tag = "14")]
     pub jitter_ms: ::core::option::Option<u64>,
+    /// SCHEDULE_CREATE: an application manages the schedule. The request replaces an existing
+    /// definition, and `apply --prune` keeps the schedule. Brokers before `0.1.2` ignore it.
+    #[prost(bool, tag = "15")]
+    pub from_code: bool,
 }
 /// SCHEDULE_INFO, SCHEDULE_PAUSE, SCHEDULE_RESUME, SCHEDULE_RUN and SCHEDULE_DELETE: names a schedule.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1974,6 +1990,9 @@ pub struct ScheduleInfo {
     /// See the field of the same name in `ScheduleSet`. The times in `next` include its delay.
     #[prost(uint64, tag = "20")]
     pub jitter_ms: u64,
+    /// See the field of the same name in `ScheduleSet`.
+    #[prost(bool, tag = "21")]
+    pub from_code: bool,
 }
 /// A run time of a schedule.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

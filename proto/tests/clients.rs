@@ -18,11 +18,18 @@ const PYTHON_MESSAGES: &str = "Hello HelloAck Header Error Parts Part PublishIte
     Settled Fetch Unsubscribe SubscriptionEnded Done GoAway Call CallResponse Cancel QueueOptions \
     QueueCreate QueueName QueueInfo Searched Purged GroupRequest CommitOffset Peek CancelDelayed \
     DelayedCancelled DeadLetters Redrive Redriven ClusterMember ClusterStatusResponse \
-    MessageStatus MessageStatusResponse Progress";
+    MessageStatus MessageStatusResponse Progress PauseFor Control Pause Controlled Controls \
+    ScheduleSet ScheduleName ScheduleList ScheduleTime ScheduleRun ScheduleInfo \
+    ScheduleListResponse";
 
 /// The last field that the Python client reads of these messages. It skips the others.
-const PYTHON_LAST_FIELDS: [(&str, u32); 3] =
-    [("QueueInfo", 10), ("ClusterMember", 3), ("ClusterStatusResponse", 12)];
+const PYTHON_LAST_FIELDS: [(&str, u32); 5] = [
+    ("QueueInfo", 10),
+    ("ClusterMember", 3),
+    ("ClusterStatusResponse", 12),
+    ("Control", 5),
+    ("Controls", 2),
+];
 
 #[test]
 fn the_typescript_runtimes_opcodes_and_codes_are_current() {

@@ -199,5 +199,6 @@ async fn request(
         lane: args.lane.clone(),
         priority: args.priority.map(u32::from),
         ttl_ms: args.ttl,
+        from_code: false,
     })
 }

@@ -81,6 +81,7 @@ impl ScheduleSettings {
         let (replaces_headers, headers) =
             (headers.is_some(), headers.unwrap_or_default().into_wire());
         Ok(wire::ScheduleSet {
+            from_code: false,
             queue,
             name,
             cron,

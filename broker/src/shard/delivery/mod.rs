@@ -424,6 +424,7 @@ mod tests {
             priority: Some(0),
             delay_key: "d".to_owned(),
             payload: "payload".into(),
+            last_attempt: false,
         };
         let read = wire::Delivered {
             lease_id: Bytes::new(),

@@ -148,6 +148,7 @@ fn schedule(info: wire::ScheduleInfo) -> Schedule {
         lane: Some(message.lane),
         priority: Some(message.priority.unwrap_or(qwerq_proto::PRIORITY_DEFAULT.into())),
         ttl_ms: message.ttl_ms,
+        from_code: false,
     };
     Schedule { set, is_paused: info.paused }
 }

@@ -194,6 +194,7 @@ mod tests {
                     .map(|(name, value)| wire::Header { name, value })
                     .collect(),
                 payload: payload.into(),
+                last_attempt: false,
             },
         )
     }

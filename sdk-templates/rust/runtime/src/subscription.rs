@@ -155,6 +155,8 @@ impl ConsumeOptions {
             filter: String::new(),
             follows_controls: !serve && !self.tail,
             returns_results: false,
+            shared_limit_id: 0,
+            shared_limit: 0,
         }
     }
 }

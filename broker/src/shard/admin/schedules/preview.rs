@@ -63,6 +63,7 @@ pub fn schedule(set: &wire::ScheduleSet) -> Result<Schedule, wire::Error> {
         priority: Some(definition.message.priority.number().into()),
         ttl_ms: item.ttl_ms,
         jitter_ms: Some(definition.jitter.max_ms),
+        from_code: set.from_code,
     };
     Ok(Schedule { set, stored_bytes: definition.message.bytes(), message_bytes, warning })
 }
