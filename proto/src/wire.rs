@@ -339,8 +339,9 @@ pub struct Consume {
     /// The fields that the consumer reads. Absent means all fields.
     #[prost(message, optional, tag = "11")]
     pub reads: ::core::option::Option<Reads>,
-    /// Where lanes, priorities or limits are in use, the subscription holds only `concurrency` messages, or as many as it has settled in the
-    /// last 100 ms. It never holds more than `prefetch`. An older broker ignores the flag.
+    /// The subscription holds only `concurrency` messages, or as many as it has settled recently, up
+    /// to `prefetch`. Without `follows_controls`, or before `0.1.2`, this applies only where lanes,
+    /// priorities or limits are in use. The oldest brokers ignore the flag.
     #[prost(bool, tag = "12")]
     pub adaptive: bool,
     /// Only for `ROLE_TAIL`: a CEL expression over the payload's fields. The broker sends only

@@ -20,6 +20,9 @@ __all__ = [
     "CommitOffset",
     "Consume",
     "ConsumeAck",
+    "Control",
+    "Controlled",
+    "Controls",
     "Credit",
     "DeadLetters",
     "DelayedCancelled",
@@ -35,6 +38,8 @@ __all__ = [
     "MessageStatusResponse",
     "Part",
     "Parts",
+    "Pause",
+    "PauseFor",
     "Peek",
     "Progress",
     "Publish",
@@ -51,6 +56,13 @@ __all__ = [
     "Redrive",
     "Redriven",
     "RefusedLease",
+    "ScheduleInfo",
+    "ScheduleList",
+    "ScheduleListResponse",
+    "ScheduleName",
+    "ScheduleRun",
+    "ScheduleSet",
+    "ScheduleTime",
     "Searched",
     "Settle",
     "Settled",
@@ -197,6 +209,8 @@ class Consume:
     filter: str = ""
     follows_controls: bool = False
     returns_results: bool = False
+    shared_limit_id: int = 0
+    shared_limit: int = 0
 
 
 @dataclass
@@ -517,3 +531,110 @@ class Progress:
     confirm: bool = False
     percent: int = 0
     text: str = ""
+
+
+@dataclass
+class PauseFor:
+    for_ms: int | None = None
+
+
+@dataclass
+class Control:
+    queue: str = ""
+    group: str = ""
+    lane: str | None = None
+    pause: PauseFor | None = None
+    resume: bool | None = None
+
+
+@dataclass
+class Pause:
+    group: str = ""
+    until_ms: int | None = None
+
+
+@dataclass
+class Controlled:
+    pause: Pause | None = None
+    notes: list[str] = field(default_factory=list[str])
+
+
+@dataclass
+class Controls:
+    queue: str = ""
+    pause: Pause | None = None
+
+
+@dataclass
+class ScheduleSet:
+    queue: str = ""
+    name: str = ""
+    cron: str | None = None
+    every_ms: int | None = None
+    tz: str | None = None
+    missed: str | None = None
+    payload: bytes | None = None
+    headers: list[Header] = field(default_factory=list[Header])
+    replaces_headers: bool = False
+    ordering_key: str | None = None
+    lane: str | None = None
+    priority: int | None = None
+    ttl_ms: int | None = None
+    jitter_ms: int | None = None
+    from_code: bool = False
+
+
+@dataclass
+class ScheduleName:
+    queue: str = ""
+    name: str = ""
+
+
+@dataclass
+class ScheduleList:
+    queue: str = ""
+    after: str = ""
+
+
+@dataclass
+class ScheduleTime:
+    at_ms: int = 0
+    local: str = ""
+
+
+@dataclass
+class ScheduleRun:
+    scheduled_for: ScheduleTime | None = None
+    published_at: ScheduleTime | None = None
+    seq: int = 0
+
+
+@dataclass
+class ScheduleInfo:
+    queue: str = ""
+    name: str = ""
+    cron: str = ""
+    every_ms: int = 0
+    tz: str = ""
+    missed: str = ""
+    message: PublishItem | None = None
+    paused: bool = False
+    next: list[ScheduleTime] = field(default_factory=list[ScheduleTime])
+    last_run: ScheduleRun | None = None
+    runs: int = 0
+    missed_down: int = 0
+    missed_refused: int = 0
+    missed_unsettled: int = 0
+    dropped: int = 0
+    waiting: int = 0
+    cause: str = ""
+    cause_text: str = ""
+    warning: str = ""
+    jitter_ms: int = 0
+    from_code: bool = False
+
+
+@dataclass
+class ScheduleListResponse:
+    schedules: list[ScheduleInfo] = field(default_factory=list[ScheduleInfo])
+    next: str = ""
