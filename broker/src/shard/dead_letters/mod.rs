@@ -15,7 +15,7 @@ use qwerq_core::{DelayedMessage, GroupId, Millis, Properties, Queue, QueueId, Se
 use super::records::Finishing;
 use super::{Fault, Shard};
 use crate::dead_letter::Cause;
-use crate::limits::{DEAD_LETTER_TEXT_BYTES_MAX, MOVED_BYTES};
+use crate::limits::MOVED_BYTES;
 use crate::replay::MovedMessage;
 
 pub(super) use named::{arriving_in, contract_queue, is_kept, version_in};
@@ -179,6 +179,7 @@ mod tests {
     use qwerq_proto::wire;
 
     use super::*;
+    use crate::limits::DEAD_LETTER_TEXT_BYTES_MAX;
     use crate::limits::{DEAD_LETTER_HEADERS, DEAD_LETTER_OVERHEAD_BYTES};
 
     #[test]
