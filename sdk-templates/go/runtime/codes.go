@@ -1,11 +1,11 @@
 // Made from the crate qwerq-proto by `cargo xtask bless`.
 //
-// The broker's error codes. Each has a page, docs/errors/<name>.md; read on in code.go.
+// Broker error codes. Each is documented in docs/errors/<name>.md. See also code.go.
 
 package qwerq
 
 const (
-	// ErrInvalidArgument: A field of the request has a value that it cannot have.
+	// ErrInvalidArgument: A request field has an invalid value.
 	ErrInvalidArgument Code = 1001
 	// ErrInvalidName: A queue or group name breaks the naming rule.
 	ErrInvalidName Code = 1002
@@ -45,9 +45,9 @@ const (
 	ErrGroupExists Code = 1019
 	// ErrOriginRefused: The broker does not answer HTTP requests with this Host or Origin.
 	ErrOriginRefused Code = 1020
-	// ErrTlsRequired: The broker speaks TLS only, and the connection is a plain one.
+	// ErrTlsRequired: The broker requires TLS, but the connection is not encrypted.
 	ErrTlsRequired Code = 1021
-	// ErrForbidden: The token does not have the right that the request needs.
+	// ErrForbidden: The token lacks the permission that the request requires.
 	ErrForbidden Code = 1022
 	// ErrTokenNotFound: There is no token of that name.
 	ErrTokenNotFound Code = 1023
@@ -89,7 +89,7 @@ const (
 	ErrInvalidExpression Code = 1110
 	// ErrOverloaded: Too many requests are waiting.
 	ErrOverloaded Code = 2001
-	// ErrNotLeader: Another node leads; the details name it.
+	// ErrNotLeader: This node is not the leader; the details name the leader.
 	ErrNotLeader Code = 2002
 	// ErrTimeout: The deadline passed.
 	ErrTimeout Code = 2003
@@ -103,7 +103,7 @@ const (
 	ErrDraining Code = 2007
 	// ErrCancelled: The client cancelled the request.
 	ErrCancelled Code = 2008
-	// ErrStarting: The broker is starting: it reads what it has stored.
+	// ErrStarting: The broker is starting and is still loading its data.
 	ErrStarting Code = 2009
 	// ErrFrameTooLarge: A frame is longer than the negotiated limit.
 	ErrFrameTooLarge Code = 3001

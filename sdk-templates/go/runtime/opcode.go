@@ -1,6 +1,6 @@
 // Made from the crate qwerq-proto by `cargo xtask bless`.
 //
-// Opcodes, one byte each: what a frame asks or says. docs/protocol.md has the table; a number is never reused.
+// Opcodes identify the type of a frame. See docs/protocol.md. Numbers are never reused.
 
 package qwerq
 

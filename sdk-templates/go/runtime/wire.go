@@ -1,8 +1,8 @@
 // Made from the crate qwerq-proto by `cargo xtask bless`.
 //
-// The messages of the protocol, field for field as in proto/proto/qwerq/v1/wire.proto. They are plain structs and not generated
-// messages, so that two copies of this package in one program never meet in protobuf's registry. `codec.go` reads the tags;
-// docs/protocol.md says what the fields mean.
+// The protocol messages, mirroring proto/proto/qwerq/v1/wire.proto. They are plain structs rather than protobuf messages,
+// so that two copies of this package in one program do not conflict in the protobuf registry. `codec.go` reads the tags,
+// and docs/protocol.md documents the fields.
 
 package qwerq
 
@@ -122,6 +122,8 @@ type wireConsume struct {
 	Filter              string       `wire:"13,filter"`
 	FollowsControls     bool         `wire:"14,follows_controls"`
 	ReturnsResults      bool         `wire:"15,returns_results"`
+	SharedLimitID       uint32       `wire:"16,shared_limit_id"`
+	SharedLimit         uint32       `wire:"17,shared_limit"`
 }
 
 type wireReads struct {
@@ -158,6 +160,7 @@ type wireDelivered struct {
 	Priority      *uint32       `wire:"12,priority"`
 	DelayKey      string        `wire:"13,delay_key"`
 	Payload       []byte        `wire:"15,payload"`
+	LastAttempt   bool          `wire:"16,last_attempt"`
 }
 
 type wireCredit struct {
@@ -306,6 +309,7 @@ type wireSchemaResponse struct {
 	Rules            string               `wire:"11,rules"`
 	RuleWarnings     []string             `wire:"12,rule_warnings"`
 	Notes            []string             `wire:"13,notes"`
+	SchemaMode       string               `wire:"14,schema_mode"`
 }
 
 type wireSchemaFinding struct {
@@ -742,6 +746,7 @@ type wireScheduleSet struct {
 	Priority        *uint32       `wire:"12,priority"`
 	TtlMS           *uint64       `wire:"13,ttl_ms"`
 	JitterMS        *uint64       `wire:"14,jitter_ms"`
+	FromCode        bool          `wire:"15,from_code"`
 }
 
 type wireScheduleName struct {
@@ -780,6 +785,7 @@ type wireScheduleInfo struct {
 	CauseText       string              `wire:"18,cause_text"`
 	Warning         string              `wire:"19,warning"`
 	JitterMS        uint64              `wire:"20,jitter_ms"`
+	FromCode        bool                `wire:"21,from_code"`
 }
 
 type wireScheduleTime struct {

@@ -1,6 +1,6 @@
 // Made from the crate qwerq-proto by `cargo xtask bless`.
 //
-// What the tests compare the protocol's page with.
+// Tables that the tests compare with docs/protocol.md.
 
 package qwerq
 

@@ -17,7 +17,7 @@ PublishAck resultsK*PublishResult durabilityM contract_unknownH
 PublishResult idL seqD? schema_versionM duplicateH errorKError dead_letteredH replacedH lateH
 Error codeM nameI messageI detailsK% retry_after_msD subscriptionM?
 Deliver subscriptionM messagesK*Delivered searchedKSearched report_begunH
-Delivered lease_idL seqD attemptM skippedD lease_msD idL published_at_msD schema_versionM headersK*Header ordering_keyI laneI priorityM? delay_keyI payloadL15
+Delivered lease_idL seqD attemptM skippedD lease_msD idL published_at_msD schema_versionM headersK*Header ordering_keyI laneI priorityM? delay_keyI payloadL15 last_attemptH
 Searched readD unevaluatedD reasonI leftD
 Progress lease_idL confirmH percentM textI`);
 
@@ -269,6 +269,11 @@ export type Delivered = Message<"qwerq.v1.Delivered"> & {
    * @generated from field: bytes payload = 15;
    */
   payload: Uint8Array;
+
+  /**
+   * @generated from field: bool last_attempt = 16;
+   */
+  lastAttempt: boolean;
 };
 
 /**

@@ -12,12 +12,12 @@ from . import edition_pb2 as _edition__pb2
 
 qwerq.require_runtime("0.1")
 
-# What each queue's contract was when this was generated.
+# The contract of each queue at the time this code was generated.
 FEATURES = qwerq.Contract("features", _edition__pb2.Features, version=0, fingerprint="")
 
 
 class Queues(qwerq.Queues):
-    """A typed member for each queue. All share one connection."""
+    """A typed client for each queue, all sharing one connection."""
 
     def __init__(self, client: qwerq.Client) -> None:
         super().__init__(client)
@@ -29,7 +29,7 @@ connect = Queues.connect
 
 
 class _Outbox:
-    """Publishes in a transaction of PostgreSQL. It needs no broker."""
+    """Publishes within a PostgreSQL transaction. No broker connection is needed."""
 
     def __init__(self) -> None:
         self.features = qwerq.QueueOutbox(FEATURES)

@@ -7,7 +7,7 @@ import type { AnyClient, Client, ClientFor, ConnectOptions, Queue, QueueOutbox }
 import { connectClient, makeOutbox, makeQueue } from "./qwerq/index.js";
 import { FeaturesSchema } from "./edition_pb.js";
 
-/** A typed member for each queue. All share one connection. */
+/** A typed client for each queue, all sharing one connection. */
 export class Queues implements AsyncDisposable {
   /** The untyped client. */
   readonly client: ClientFor<"0.1.1">;
@@ -15,14 +15,14 @@ export class Queues implements AsyncDisposable {
   /** Queue `features`, which carries `edition.v1.Features`. */
   readonly features: Queue<typeof FeaturesSchema>;
 
-  /** The queues of a client that is connected already, this output's or another one's. */
+  /** Wraps a connected client, which may come from another generated folder. */
   constructor(connected: AnyClient) {
     const client = connected as Client;
     this.client = client;
     this.features = makeQueue(client, FeaturesSchema, { queue: "features", version: 0, fingerprint: "" });
   }
 
-  /** Sends all that waits, has it confirmed, gives leases back, and closes the connection. */
+  /** Flushes pending messages, waits for confirmation, releases leases, and closes the connection. */
   close(): Promise<void> {
     return this.client.close();
   }
@@ -32,12 +32,12 @@ export class Queues implements AsyncDisposable {
   }
 }
 
-/** Connects to the broker at `address`, such as `localhost:9876` or, where there is no TCP, `ws://localhost:9877`. */
+/** Connects to the broker at `address`, such as `localhost:9876` or, where TCP is unavailable, `ws://localhost:9877`. */
 export async function connect(address: string, options?: ConnectOptions): Promise<Queues> {
   return new Queues(await connectClient(address, options));
 }
 
-/** Publishes in a transaction of PostgreSQL: `await outbox.QUEUE.publish(transaction, message)`. It needs no broker. */
+/** Publishes within a PostgreSQL transaction: `await outbox.QUEUE.publish(transaction, message)`. No broker connection is needed. */
 export const outbox: {
   /** The outbox of queue `features`. */
   readonly features: QueueOutbox<typeof FeaturesSchema>;

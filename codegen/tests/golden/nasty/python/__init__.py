@@ -17,7 +17,7 @@ from . import types_pb2 as _types__pb2
 
 qwerq.require_runtime("0.1")
 
-# What each queue's contract was when this was generated.
+# The contract of each queue at the time this code was generated.
 _1ST_QUEUE = qwerq.Contract("1st.Queue", _types__pb2._1.Inner, version=0, fingerprint="")
 A_QUEUE_WHOSE_NAME_IS_SO_LONG_THAT_ITS_MEMBER_CANNOT_STAND_IN_ONE_LINE = qwerq.CallContract("a.queue.whose.name.is.so.long.that.its.member.cannot.stand.in.one.line", _long__pb2.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt, _long__pb2.Widths, version=0, fingerprint="")
 CLIENT_QUEUE = qwerq.Contract("client", _rootless__pb2.Queues.Nested, version=0, fingerprint="")
@@ -30,7 +30,7 @@ TYPE = qwerq.Contract("type", _fields__pb2.Fields, version=0, fingerprint="")
 
 
 class Queues(qwerq.Queues):
-    """A typed member for each queue. All share one connection."""
+    """A typed client for each queue, all sharing one connection."""
 
     def __init__(self, client: qwerq.Client) -> None:
         super().__init__(client)
@@ -58,7 +58,7 @@ connect = Queues.connect
 
 
 class _Outbox:
-    """Publishes in a transaction of PostgreSQL. It needs no broker."""
+    """Publishes within a PostgreSQL transaction. No broker connection is needed."""
 
     def __init__(self) -> None:
         self._1st_queue = qwerq.QueueOutbox(_1ST_QUEUE)

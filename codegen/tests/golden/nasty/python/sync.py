@@ -2,7 +2,7 @@
 # flake8: noqa
 # fmt: off
 # pyright: reportConstantRedefinition=false, reportPrivateUsage=false, reportUnusedImport=false
-"""The same clients for programs without asyncio: their methods block."""
+"""Blocking clients for programs that do not use asyncio."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from . import _1ST_QUEUE, A_QUEUE_WHOSE_NAME_IS_SO_LONG_THAT_ITS_MEMBER_CANNOT_S
 
 
 class Queues(qwerq.SyncQueues):
-    """A typed member for each queue. All share one connection."""
+    """A typed client for each queue, all sharing one connection."""
 
     def __init__(self, client: qwerq.SyncClient) -> None:
         super().__init__(client)
@@ -39,7 +39,7 @@ connect = Queues.connect
 
 
 class _Outbox:
-    """Publishes in a transaction of PostgreSQL. It needs no broker."""
+    """Publishes within a PostgreSQL transaction. No broker connection is needed."""
 
     def __init__(self) -> None:
         self._1st_queue = qwerq.SyncQueueOutbox(_1ST_QUEUE)

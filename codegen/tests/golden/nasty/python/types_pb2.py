@@ -10,7 +10,7 @@ from ._descriptors import POOL as _POOL
 from ._pool import find_file as _find_file
 
 DESCRIPTOR = _find_file(_POOL, "types.proto")
-# A message may be called so too.
+# Save these builtins, because a message with the same name would shadow them.
 _globals, _getattr = globals(), getattr
 
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, globals())

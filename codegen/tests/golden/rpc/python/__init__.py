@@ -16,7 +16,7 @@ from . import rootless_pb2 as _rootless__pb2
 
 qwerq.require_runtime("0.1")
 
-# What each queue's contract was when this was generated.
+# The contract of each queue at the time this code was generated.
 DESK = qwerq.Contract("desk", _rootless__pb2.A, version=0, fingerprint="")
 DESK_FIND = qwerq.CallContract("desk.find", _rootless__pb2.A, _rootless__pb2.A, version=0, fingerprint="")
 EU_A_SERVICE_UNDER_A_PREFIX_A_METHOD_WHOSE_NAME_IS_SO_LONG_THAT_ITS_LINE_IS_FULL_OF_IT = qwerq.CallContract("eu.a_service_under_a_prefix.a_method_whose_name_is_so_long_that_its_line_is_full_of_it", _pricing__pb2.ARequestWithANameSoLongThatItFillsMostOfALineByItselfAlone, _pricing__pb2.AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo, version=0, fingerprint="")
@@ -28,7 +28,7 @@ TYPE_MATCH = qwerq.CallContract("type.match", _rootless__pb2.A, _rootless__pb2.A
 
 
 class Queues(qwerq.Queues):
-    """A typed member for each queue. All share one connection."""
+    """A typed client for each queue, all sharing one connection."""
 
     def __init__(self, client: qwerq.Client) -> None:
         super().__init__(client)
@@ -73,7 +73,7 @@ class EuAServiceUnderAPrefixServer(Protocol):
 
 
 def eu_a_service_under_a_prefix_handlers(server: EuAServiceUnderAPrefixServer) -> qwerq.CallHandlers:
-    """A handler for each rpc of `eu.a_service_under_a_prefix`."""
+    """Returns a handler for each RPC of `eu.a_service_under_a_prefix`."""
     return (
         qwerq.call_handler(EU_A_SERVICE_UNDER_A_PREFIX_A_METHOD_WHOSE_NAME_IS_SO_LONG_THAT_ITS_LINE_IS_FULL_OF_IT, server.a_method_whose_name_is_so_long_that_its_line_is_full_of_it),
     )
@@ -96,7 +96,7 @@ class PricingServer(Protocol):
 
 
 def pricing_handlers(server: PricingServer) -> qwerq.CallHandlers:
-    """A handler for each rpc of `pricing`."""
+    """Returns a handler for each RPC of `pricing`."""
     return (
         qwerq.call_handler(PRICING_GET_QUOTE, server.get_quote),
         qwerq.call_handler(PRICING_WITHDRAW, server.withdraw),
@@ -117,14 +117,14 @@ class TypeServer(Protocol):
 
 
 def type_handlers(server: TypeServer) -> qwerq.CallHandlers:
-    """A handler for each rpc of `type`."""
+    """Returns a handler for each RPC of `type`."""
     return (
         qwerq.call_handler(TYPE_MATCH, server.match),
     )
 
 
 class _Outbox:
-    """Publishes in a transaction of PostgreSQL. It needs no broker."""
+    """Publishes within a PostgreSQL transaction. No broker connection is needed."""
 
     def __init__(self) -> None:
         self.desk = qwerq.QueueOutbox(DESK)

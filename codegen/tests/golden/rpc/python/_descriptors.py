@@ -2,7 +2,7 @@
 # flake8: noqa
 # fmt: off
 # pyright: reportConstantRedefinition=false, reportPrivateUsage=false, reportUnusedImport=false
-"""What protobuf has to know of the messages in this folder."""
+"""Protobuf descriptors for the messages in this package."""
 
 from google.protobuf import empty_pb2 as google_dot_protobuf_dot_empty__pb2
 from ._pool import register

@@ -2,7 +2,7 @@
 # flake8: noqa
 # fmt: off
 # pyright: reportConstantRedefinition=false, reportPrivateUsage=false, reportUnusedImport=false
-"""The same clients for programs without asyncio: their methods block."""
+"""Blocking clients for programs that do not use asyncio."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from . import DESK, DESK_FIND, EU_A_SERVICE_UNDER_A_PREFIX_A_METHOD_WHOSE_NAME_I
 
 
 class Queues(qwerq.SyncQueues):
-    """A typed member for each queue. All share one connection."""
+    """A typed client for each queue, all sharing one connection."""
 
     def __init__(self, client: qwerq.SyncClient) -> None:
         super().__init__(client)
@@ -37,7 +37,7 @@ connect = Queues.connect
 
 
 class _Outbox:
-    """Publishes in a transaction of PostgreSQL. It needs no broker."""
+    """Publishes within a PostgreSQL transaction. No broker connection is needed."""
 
     def __init__(self) -> None:
         self.desk = qwerq.SyncQueueOutbox(DESK)

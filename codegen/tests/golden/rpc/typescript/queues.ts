@@ -9,7 +9,7 @@ import { ASchema } from "./rootless_pb.js";
 import { AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneTooSchema, ARequestWithANameSoLongThatItFillsMostOfALineByItselfAloneSchema, QuoteRequestSchema, QuoteSchema } from "./pricing_pb.js";
 import { EmptySchema } from "@bufbuild/protobuf/wkt";
 
-/** A typed member for each queue. All share one connection. */
+/** A typed client for each queue, all sharing one connection. */
 export class Queues implements AsyncDisposable {
   /** The untyped client. */
   readonly client: ClientFor<"0.1.1">;
@@ -47,7 +47,7 @@ export class Queues implements AsyncDisposable {
   /** The rpcs of `type`. */
   readonly type: TypeCalls;
 
-  /** The queues of a client that is connected already, this output's or another one's. */
+  /** Wraps a connected client, which may come from another generated folder. */
   constructor(connected: AnyClient) {
     const client = connected as Client;
     this.client = client;
@@ -64,7 +64,7 @@ export class Queues implements AsyncDisposable {
     this.type = new TypeCalls(this);
   }
 
-  /** Sends all that waits, has it confirmed, gives leases back, and closes the connection. */
+  /** Flushes pending messages, waits for confirmation, releases leases, and closes the connection. */
   close(): Promise<void> {
     return this.client.close();
   }
@@ -74,7 +74,7 @@ export class Queues implements AsyncDisposable {
   }
 }
 
-/** Connects to the broker at `address`, such as `localhost:9876` or, where there is no TCP, `ws://localhost:9877`. */
+/** Connects to the broker at `address`, such as `localhost:9876` or, where TCP is unavailable, `ws://localhost:9877`. */
 export async function connect(address: string, options?: ConnectOptions): Promise<Queues> {
   return new Queues(await connectClient(address, options));
 }
@@ -113,7 +113,7 @@ export class TypeCalls {
   }
 }
 
-/** Publishes in a transaction of PostgreSQL: `await outbox.QUEUE.publish(transaction, message)`. It needs no broker. */
+/** Publishes within a PostgreSQL transaction: `await outbox.QUEUE.publish(transaction, message)`. No broker connection is needed. */
 export const outbox: {
   /** The outbox of queue `desk`. */
   readonly desk: QueueOutbox<typeof ASchema>;

@@ -13,13 +13,13 @@ from .shop.v1 import pricing_pb2 as _shop_dot_v1_dot_pricing__pb2
 
 qwerq.require_runtime("0.1")
 
-# What each queue's contract was when this was generated.
+# The contract of each queue at the time this code was generated.
 ORDERS_CREATED = qwerq.Contract("orders.created", _shop_dot_v1_dot_order__pb2.Order, version=0, fingerprint="a83243addabeb68233c513a55379a4543ac21f2b80f1ae72428434b701d1407b")
 PRICING_GET_QUOTE = qwerq.CallContract("pricing.get_quote", _shop_dot_v1_dot_pricing__pb2.QuoteRequest, _shop_dot_v1_dot_pricing__pb2.Quote, version=0, fingerprint="cf1e0de36065eac6f97ec4b190aa235388d09242746c09e39c57d18b21e5cf19")
 
 
 class Queues(qwerq.Queues):
-    """A typed member for each queue. All share one connection."""
+    """A typed client for each queue, all sharing one connection."""
 
     def __init__(self, client: qwerq.Client) -> None:
         super().__init__(client)
@@ -33,7 +33,7 @@ connect = Queues.connect
 
 
 class _Outbox:
-    """Publishes in a transaction of PostgreSQL. It needs no broker."""
+    """Publishes within a PostgreSQL transaction. No broker connection is needed."""
 
     def __init__(self) -> None:
         self.orders_created = qwerq.QueueOutbox(ORDERS_CREATED)

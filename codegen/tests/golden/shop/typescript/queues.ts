@@ -8,7 +8,7 @@ import { connectClient, makeOutbox, makeQueue, makeService } from "./qwerq/index
 import { OrderSchema } from "./shop/v1/order_pb.js";
 import { QuoteRequestSchema, QuoteSchema } from "./shop/v1/pricing_pb.js";
 
-/** A typed member for each queue. All share one connection. */
+/** A typed client for each queue, all sharing one connection. */
 export class Queues implements AsyncDisposable {
   /** The untyped client. */
   readonly client: ClientFor<"0.1.1">;
@@ -19,7 +19,7 @@ export class Queues implements AsyncDisposable {
   /** Queue `pricing.get_quote`, which is called with `shop.v1.QuoteRequest` and replies with `shop.v1.Quote`. */
   readonly pricingGetQuote: Service<typeof QuoteRequestSchema, typeof QuoteSchema>;
 
-  /** The queues of a client that is connected already, this output's or another one's. */
+  /** Wraps a connected client, which may come from another generated folder. */
   constructor(connected: AnyClient) {
     const client = connected as Client;
     this.client = client;
@@ -27,7 +27,7 @@ export class Queues implements AsyncDisposable {
     this.pricingGetQuote = makeService(client, QuoteRequestSchema, QuoteSchema, { queue: "pricing.get_quote", version: 0, fingerprint: "cf1e0de36065eac6f97ec4b190aa235388d09242746c09e39c57d18b21e5cf19" });
   }
 
-  /** Sends all that waits, has it confirmed, gives leases back, and closes the connection. */
+  /** Flushes pending messages, waits for confirmation, releases leases, and closes the connection. */
   close(): Promise<void> {
     return this.client.close();
   }
@@ -37,12 +37,12 @@ export class Queues implements AsyncDisposable {
   }
 }
 
-/** Connects to the broker at `address`, such as `localhost:9876` or, where there is no TCP, `ws://localhost:9877`. */
+/** Connects to the broker at `address`, such as `localhost:9876` or, where TCP is unavailable, `ws://localhost:9877`. */
 export async function connect(address: string, options?: ConnectOptions): Promise<Queues> {
   return new Queues(await connectClient(address, options));
 }
 
-/** Publishes in a transaction of PostgreSQL: `await outbox.QUEUE.publish(transaction, message)`. It needs no broker. */
+/** Publishes within a PostgreSQL transaction: `await outbox.QUEUE.publish(transaction, message)`. No broker connection is needed. */
 export const outbox: {
   /** The outbox of queue `orders.created`. */
   readonly ordersCreated: QueueOutbox<typeof OrderSchema>;

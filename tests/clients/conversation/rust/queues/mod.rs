@@ -2,9 +2,9 @@
 // Contracts: again.go v1, again.python v1, again.rust v1, again.typescript v1, ask.go v1, ask.python v1, ask.rust v1, ask.typescript v1, from.future v1, from.go v1, from.python v1, from.rust v1, from.typescript v1.
 // Runtime: the crate qwerq >=0.1.1, <0.2.
 
-// Formatted by rustfmt's defaults; whatever a project has chosen, `qwer-q gen --check` compares bytes.
+// Do not reformat: `qwer-q gen --check` compares this file byte for byte.
 #![cfg_attr(rustfmt, rustfmt_skip)]
-// Lints are for code that people write: names here are the schema's, and no program uses all of them.
+// Lints are disabled because names come from the schema and programs rarely use every item.
 #![allow(clippy::all, clippy::nursery, clippy::pedantic, clippy::restriction)]
 #![allow(deprecated, missing_docs, rustdoc::all, unreachable_pub, unused)]
 #![allow(missing_copy_implementations, unused_qualifications)]
