@@ -7,6 +7,7 @@ mod contracts;
 mod editions;
 mod folder;
 mod go;
+mod go_packages;
 mod golden;
 mod mutants;
 mod python;

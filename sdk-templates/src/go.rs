@@ -273,6 +273,33 @@ pub struct ContractVariable {
     pub fields: Vec<String>,
 }
 
+/// The file with the types that `strict = true` adds to the clients.
+#[derive(Debug, Template)]
+#[template(path = "strict.go.jinja")]
+pub struct StrictFile {
+    /// The first-line marker by which `gen` recognizes generated files.
+    pub mark: &'static str,
+    /// The Go package's name.
+    pub package: String,
+    /// `name "path"`, sorted by path.
+    pub imports: Vec<String>,
+    /// The interfaces that consumers of a subset receive.
+    pub subsets: Vec<StrictType>,
+    /// The clients of the queues that keep no records.
+    pub without_records: Vec<StrictType>,
+}
+
+/// An interface or struct in a [`StrictFile`].
+#[derive(Debug)]
+pub struct StrictType {
+    /// Its Go name.
+    pub name: String,
+    /// The queue's name.
+    pub queue: String,
+    /// Its methods or fields.
+    pub members: Vec<String>,
+}
+
 macro_rules! print_as_text {
     ($($view:ident: $end:literal;)*) => {
         $(impl $view {
@@ -289,6 +316,7 @@ macro_rules! print_as_text {
 print_as_text! {
     MessagesFile: "\n";
     ClientsFile: "\n";
+    StrictFile: "\n";
     EnumDeclaration: "";
     MessageDeclaration: "";
     Extensions: "";
@@ -300,6 +328,9 @@ pub const RUNTIME_MODULE: &str = "github.com/jonas/qwer-q/sdk-templates/go/runti
 /// The generation of the runtime's interface that generated code needs. A change of templates that
 /// needs more of the runtime raises it here and in `generation.go`.
 pub const GENERATION: u32 = 2;
+
+/// The generation that an output with `strict = true` needs.
+pub const STRICT_GENERATION: u32 = 3;
 
 /// The hooks for OpenTelemetry: name and text. They import the runtime as [`RUNTIME_MODULE`].
 pub const OTEL: &[(&str, &str)] = &[
@@ -321,9 +352,11 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("codes.go", include_str!("../go/runtime/codes.go")),
     ("connect.go", include_str!("../go/runtime/connect.go")),
     ("consume_options.go", include_str!("../go/runtime/consume_options.go")),
+    ("controls.go", include_str!("../go/runtime/controls.go")),
     ("dead_letters.go", include_str!("../go/runtime/dead_letters.go")),
     ("delivery.go", include_str!("../go/runtime/delivery.go")),
     ("dial_options.go", include_str!("../go/runtime/dial_options.go")),
+    ("encode.go", include_str!("../go/runtime/encode.go")),
     ("errors.go", include_str!("../go/runtime/errors.go")),
     ("fetch.go", include_str!("../go/runtime/fetch.go")),
     ("flow_control.go", include_str!("../go/runtime/flow_control.go")),
@@ -340,6 +373,7 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("opcode.go", include_str!("../go/runtime/opcode.go")),
     ("outbox.go", include_str!("../go/runtime/outbox.go")),
     ("outbox_row.go", include_str!("../go/runtime/outbox_row.go")),
+    ("partial.go", include_str!("../go/runtime/partial.go")),
     ("parts.go", include_str!("../go/runtime/parts.go")),
     ("progress.go", include_str!("../go/runtime/progress.go")),
     ("publish.go", include_str!("../go/runtime/publish.go")),
@@ -360,11 +394,14 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("result.go", include_str!("../go/runtime/result.go")),
     ("retry_key.go", include_str!("../go/runtime/retry_key.go")),
     ("run.go", include_str!("../go/runtime/run.go")),
+    ("schedules.go", include_str!("../go/runtime/schedules.go")),
     ("session.go", include_str!("../go/runtime/session.go")),
+    ("shared_limit.go", include_str!("../go/runtime/shared_limit.go")),
     ("shutdown.go", include_str!("../go/runtime/shutdown.go")),
     ("signals.go", include_str!("../go/runtime/signals.go")),
     ("stack.go", include_str!("../go/runtime/stack.go")),
     ("status.go", include_str!("../go/runtime/status.go")),
+    ("strict.go", include_str!("../go/runtime/strict.go")),
     ("subscription.go", include_str!("../go/runtime/subscription.go")),
     ("successor.go", include_str!("../go/runtime/successor.go")),
     ("text.go", include_str!("../go/runtime/text.go")),

@@ -64,7 +64,7 @@ fn broker() -> Broker {
 fn module(broker: &Broker) -> (tempfile::TempDir, PathBuf) {
     let dir = go::module("example.com/shop");
     let path = dir.path().to_owned();
-    for file in ["conversation_test.go", "results_test.go"] {
+    for file in ["conversation_test.go", "management_test.go", "results_test.go"] {
         fs::copy(root().join("tests/data/go").join(file), path.join(file)).expect("copied");
     }
     let out = path.join("queues");

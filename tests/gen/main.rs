@@ -7,6 +7,8 @@ mod apply;
 mod ci;
 // The generated code that this repository keeps.
 mod committed;
+// `strict = true` in Go.
+mod go_strict;
 // Declared groups in the lock, and their constants in each language.
 mod groups;
 // What people complain of in code generators, a test for each.

@@ -4,6 +4,7 @@ package qwerq
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -21,7 +22,10 @@ type consumeOptions struct {
 	tail           bool
 	contract       []byte
 	reads          *wireReads
+	declaredGroups []string
+	requestedLimit *SharedLimit
 	// Handlers only.
+	limit          *SharedLimit
 	timeout        time.Duration
 	adaptive       bool
 	handlerPlace   string
@@ -38,7 +42,7 @@ type consumeOptions struct {
 // newHandlerOptions resolves a handler's options. Prefetch is adaptive unless the user set it or
 // the handler takes batches.
 func newHandlerOptions(handler any, options []ConsumeOption) *consumeOptions {
-	o := newConsumeOptions(options)
+	o := newConsumeOptions(append(slices.Clip(options), applyLimit))
 	if !o.returnsResults {
 		definedAs(handler)(o)
 	}
@@ -76,8 +80,8 @@ const (
 func Group(name string) ConsumeOption { return func(o *consumeOptions) { o.group = name } }
 
 // Prefetch limits the number of unsettled messages that the consumer holds. The default is 32 or
-// [Concurrency], whichever is larger. For a batch handler, the default covers all running batches
-// plus one more.
+// [Concurrency], whichever is larger, and the broker lowers it for a slow message handler. For a
+// batch handler, the default covers all running batches plus one more.
 func Prefetch(messages uint32) ConsumeOption {
 	return func(o *consumeOptions) { o.prefetch = messages }
 }
@@ -88,7 +92,7 @@ func PrefetchBytes(bytes uint64) ConsumeOption { return func(o *consumeOptions) 
 
 // Concurrency sets how many messages are processed at once, up to 65,536. The default is 1 for
 // messages and 32 for calls. After a disconnect, only this many of the oldest unsettled messages
-// use up an attempt.
+// use up an attempt. To limit several handlers together, see [Worker.Concurrency] and [Limit].
 func Concurrency(messages uint32) ConsumeOption {
 	return func(o *consumeOptions) { o.concurrency = messages }
 }
@@ -110,6 +114,9 @@ func Tail() ConsumeOption { return func(o *consumeOptions) { o.tail = true } }
 // "lines.article". A path includes its nested fields. All other fields of typed messages are left
 // unset. The broker uses the declaration to report which consumers a contract change affects. By
 // default, all fields are read.
+//
+// Sending a message that has lost fields this way fails with [ErrInvalidArgument]. To forward it,
+// decode [Delivery.Payload]. The check does not extend to copies made with proto.Clone.
 func Reads(fields ...string) ConsumeOption {
 	return func(o *consumeOptions) { o.reads = &wireReads{Fields: fields} }
 }

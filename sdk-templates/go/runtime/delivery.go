@@ -43,16 +43,17 @@ type Delivery struct {
 	// group could read them.
 	Skipped uint64
 
-	client  *Client
-	lease   *lease // nil for a reader without leases
-	cleanup runtime.Cleanup
+	client      *Client
+	lease       *lease // nil for a reader without leases
+	cleanup     runtime.Cleanup
+	lastAttempt bool
 }
 
 func (c *Client) newDelivery(queue string, d *wireDelivered, l *lease) *Delivery {
 	delivery := &Delivery{
 		Queue: queue, Seq: d.Seq, Attempt: d.Attempt, PublishedAt: time.UnixMilli(int64(d.PublishedAtMS)), Headers: fromWireHeaders(d.Headers),
 		Payload: d.Payload, SchemaVersion: d.SchemaVersion, OrderingKey: d.OrderingKey, Skipped: d.Skipped, client: c, lease: l,
-		Lane: d.Lane, Priority: d.priority(), DelayKey: d.DelayKey,
+		Lane: d.Lane, Priority: d.priority(), DelayKey: d.DelayKey, lastAttempt: d.LastAttempt,
 	}
 	copy(delivery.ID[:], d.ID)
 	if l != nil {
@@ -80,6 +81,10 @@ func toWireHeaders(headers Headers) []*wireHeader {
 	}
 	return result
 }
+
+// IsLastAttempt reports whether the message is dead-lettered or dropped if this attempt fails. It
+// is always false on a queue that retries forever, and with brokers older than 0.1.2.
+func (d *Delivery) IsLastAttempt() bool { return d.lastAttempt }
 
 // LeaseID returns the ID of the message's lease, or nil if it was read without a lease.
 func (d *Delivery) LeaseID() []byte {

@@ -12,6 +12,9 @@ import (
 // is done are released automatically.
 func (c *Client) Fetch(ctx context.Context, queue string, limit int, options ...ConsumeOption) ([]*Delivery, error) {
 	o := newConsumeOptions(options)
+	if err := o.checkGroup(queue); err != nil {
+		return nil, err
+	}
 	fetch := &wireFetch{
 		Queue: queue, Group: o.group, Max: uint32(max(limit, 1)), WaitMS: milliseconds(o.wait), VisibilityTimeoutMS: milliseconds(o.visibility),
 		Detached: o.detached, StartAt: o.start.toWire(), Contract: o.contract, Reads: o.reads,

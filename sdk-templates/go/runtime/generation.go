@@ -6,7 +6,7 @@ package qwerq
 // package supports.
 const (
 	GeneratedMin = 1
-	GeneratedMax = 2
+	GeneratedMax = 3
 )
 
 // Generated is used by generated code for a compile-time version check. An unsupported version

@@ -59,6 +59,9 @@ func (h *handling) run(ctx context.Context, s *Subscription) error {
 	workers := goroutines{
 		take: func() ([]*Delivery, error) {
 			s.awaitRoom()
+			if s.options.limit != nil {
+				return s.nextWithSlot(ctx)
+			}
 			return h.take(ctx, s)
 		},
 		work: func(deliveries []*Delivery, leave func(), title string) bool {
@@ -83,6 +86,7 @@ func (h *handling) settle(ctx, graceful context.Context, r *run) (counts bool) {
 		} else {
 			r.fail(what, err)
 		}
+		s.options.limit.release()
 		s.work.end()
 	}()
 	var own context.Context

@@ -30,6 +30,9 @@ type Contract struct {
 	// ResultType is the full protobuf name of the result type, or empty if handlers return no
 	// results.
 	ResultType string
+	// Groups lists the only groups that consumers may name. Nil allows any group. It is set by
+	// `strict = true`.
+	Groups []string
 }
 
 func (k *Contract) fingerprint() []byte {
@@ -45,11 +48,14 @@ type Queue[M proto.Message] struct {
 	client   *Client
 	contract *Contract
 	to       destination
+	// A nil pointer of the generated message type. M itself is an interface in a SubsetQueue.
+	prototype M
 }
 
 // NewQueue returns a typed handle for a contract's queue. It is called by generated code.
 func NewQueue[M proto.Message](client *Client, contract *Contract) *Queue[M] {
-	return &Queue[M]{client, contract, destination{contract.Queue, string(contract.fingerprint())}}
+	to := destination{contract.Queue, string(contract.fingerprint())}
+	return &Queue[M]{client: client, contract: contract, to: to}
 }
 
 // Contract returns the contract that the code was generated from.
@@ -153,7 +159,7 @@ func (q *Queue[M]) Subscribe(ctx context.Context, options ...ConsumeOption) (*Ty
 	if err != nil {
 		return nil, err
 	}
-	return &TypedSubscription[M]{s, q.contract.MessageType, read}, nil
+	return &TypedSubscription[M]{s, q, read}, nil
 }
 
 // Handle calls handler for each message and settles the message according to the returned error.
@@ -174,7 +180,7 @@ func (q *Queue[M]) Fetch(ctx context.Context, limit int, options ...ConsumeOptio
 	messages := make([]*Message[M], len(deliveries))
 	var broken []error
 	for i, d := range deliveries {
-		messages[i], err = typed[M](d, q.contract.MessageType, read)
+		messages[i], err = q.typed(d, read)
 		if err != nil {
 			broken = append(broken, err)
 		}
@@ -184,17 +190,17 @@ func (q *Queue[M]) Fetch(ctx context.Context, limit int, options ...ConsumeOptio
 
 // declare adds the contract to the options and returns the fields to decode.
 func (q *Queue[M]) declare(options []ConsumeOption) ([]ConsumeOption, parts) {
-	all := make([]ConsumeOption, 0, len(options)+2)
+	all := make([]ConsumeOption, 0, len(options)+3)
 	if q.contract.Reads != nil {
 		all = append(all, Reads(q.contract.Reads...))
 	}
 	all = append(append(all, options...), withContract([]byte(q.to.contract)))
+	all = append(all, func(o *consumeOptions) { o.declaredGroups = q.contract.Groups })
 	reads := newConsumeOptions(all).reads
 	if reads == nil {
 		return all, nil
 	}
-	var none M
-	return all, partsOf(none.ProtoReflect().Descriptor(), reads.Fields)
+	return all, partsOf(q.prototype.ProtoReflect().Descriptor(), reads.Fields)
 }
 
 // Message is a [Delivery] with its decoded payload. Outside a handler, the caller must settle it.
@@ -211,10 +217,10 @@ func (m *Message[M]) delivery() *Delivery {
 	return m.Delivery
 }
 
-func typed[M proto.Message](d *Delivery, messageType string, read parts) (*Message[M], error) {
-	body, err := decodeParts[M](d.Payload, read)
-	if err != nil {
-		return &Message[M]{Delivery: d}, &DecodeError{Queue: d.Queue, Seq: d.Seq, MessageType: messageType, cause: err}
+func (q *Queue[M]) typed(d *Delivery, read parts) (*Message[M], error) {
+	body := q.prototype.ProtoReflect().New().Interface().(M)
+	if err := read.unmarshal(d.Payload, body); err != nil {
+		return &Message[M]{Delivery: d}, &DecodeError{Queue: d.Queue, Seq: d.Seq, MessageType: q.contract.MessageType, cause: err}
 	}
 	return &Message[M]{d, body}, nil
 }
@@ -222,8 +228,8 @@ func typed[M proto.Message](d *Delivery, messageType string, read parts) (*Messa
 // TypedSubscription is an open subscription that yields messages of type M.
 type TypedSubscription[M proto.Message] struct {
 	*Subscription
-	messageType string
-	read        parts
+	source *Queue[M]
+	read   parts
 }
 
 // Next waits for the next message. If it cannot be decoded, Next returns it with a nil Body and a
@@ -233,7 +239,7 @@ func (s *TypedSubscription[M]) Next(ctx context.Context) (*Message[M], error) {
 	if err != nil {
 		return nil, err
 	}
-	return typed[M](d, s.messageType, s.read)
+	return s.source.typed(d, s.read)
 }
 
 // Service is a request/reply queue with requests of type Req and replies of type Rep.
@@ -297,13 +303,6 @@ func (s *Service[Req, Rep]) untyped(
 		return Reply{Payload: payload}, err
 	}
 	return untyped, append(options[:len(options):len(options)], withContract([]byte(s.to.contract)))
-}
-
-func encode(message proto.Message) ([]byte, error) {
-	if err := checkRules(message); err != nil {
-		return nil, err
-	}
-	return proto.Marshal(message)
 }
 
 func decode[M proto.Message](payload []byte) (M, error) {

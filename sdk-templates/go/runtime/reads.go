@@ -75,9 +75,11 @@ func (p parts) addField(field protoreflect.FieldDescriptor, below []string) bool
 	return inside.add(target, below)
 }
 
-// cut returns the payload with only the selected fields.
+// cut returns the payload with only the selected fields, and a strippedField entry for each other
+// field.
 func (p parts) cut(payload []byte) ([]byte, error) {
 	var kept []byte
+	var lastStripped protowire.Number
 	for len(payload) > 0 {
 		number, kind, tag := protowire.ConsumeTag(payload)
 		if tag < 0 {
@@ -98,26 +100,28 @@ func (p parts) cut(payload []byte) ([]byte, error) {
 			kept = protowire.AppendBytes(protowire.AppendTag(kept, number, kind), inside)
 		case read:
 			kept = append(kept, payload[:tag+value]...)
+		case number != lastStripped:
+			kept = appendVarint(kept, strippedField, uint64(number))
+			lastStripped = number
 		}
 		payload = payload[tag+value:]
 	}
 	return kept, nil
 }
 
-// decodeParts decodes the selected fields of a message.
-func decodeParts[M proto.Message](payload []byte, read parts) (M, error) {
-	if read == nil {
-		return decode[M](payload)
+// unmarshal decodes the selected fields of a payload into message.
+func (p parts) unmarshal(payload []byte, message proto.Message) error {
+	if p == nil {
+		return proto.Unmarshal(payload, message)
 	}
-	var none M
-	payload, err := read.cut(payload)
+	payload, err := p.cut(payload)
 	if err != nil {
-		return none, err
+		return err
 	}
-	message := none.ProtoReflect().New().Interface().(M)
 	// Required fields may have been stripped.
 	if err := (proto.UnmarshalOptions{AllowPartial: true}).Unmarshal(payload, message); err != nil {
-		return none, err
+		return err
 	}
-	return message, nil
+	p.track(message.ProtoReflect())
+	return nil
 }

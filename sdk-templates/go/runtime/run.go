@@ -89,6 +89,7 @@ func (r *run) cancel(reason error) {
 		why := fmt.Sprintf("%d cancelled handlers are still running", abandoned)
 		s.client.log.say(line{event: "no message is taken until a stuck handler returns", queue: s.queue, why: why, isError: true})
 	}
+	s.options.limit.release()
 	r.leave()
 	s.work.end()
 }

@@ -4,10 +4,12 @@
 package qwerq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
 	"slices"
+	"sync"
 	"sync/atomic"
 )
 
@@ -35,6 +37,8 @@ type Subscription struct {
 	returned  chan struct{}
 	// The subscription's share of the work that shutdown waits for.
 	work *share
+	// Held while waiting for a slot of a shared limit, so that subscriptions take turns.
+	inLine sync.Mutex
 
 	// Guarded by the client's lock.
 	items      []*Delivery
@@ -63,7 +67,7 @@ func (c *Client) subscribe(ctx context.Context, queue string, options *consumeOp
 		client: c, queue: queue, options: options, serve: serve, arrived: make(chan struct{}, 1), opened: make(chan error, 1),
 		leaving: make(chan struct{}), done: make(chan struct{}), returned: make(chan struct{}, 1), suspects: suspects, work: c.work.share(),
 	}
-	if err := checkTexts(s.toWire()); err != nil {
+	if err := cmp.Or(checkTexts(s.toWire()), options.checkGroup(queue), options.limit.check()); err != nil {
 		return nil, err
 	}
 	c.mu.Lock()
@@ -345,6 +349,12 @@ func (s *Subscription) toWire() *wireConsume {
 	default:
 		consume.FollowsControls = true
 		consume.ReturnsResults = o.returnsResults
+	}
+	if o.limit != nil {
+		consume.SharedLimitID = o.limit.id
+		if !o.inBatches {
+			consume.SharedLimit = uint32(o.limit.size)
+		}
 	}
 	// A reader without a group resumes from its own position after a reconnect.
 	if s.position != nil && (o.tail || o.group == "") {

@@ -110,6 +110,10 @@ type options struct {
 	Concurrency    uint32
 	Prefetch       uint32
 	Lane, ID, Rate string
+	Shared, Group  string
+	Cron, TZ       string
+	ForMs          int `json:"for_ms"`
+	EveryMs        int `json:"every_ms"`
 	Priority       *int
 	Messages       []options
 	DelayKey       string `json:"delay_key"`
@@ -134,6 +138,7 @@ type player struct {
 	messages map[string]*qwerq.Delivery
 	started  map[string]chan outcome
 	stops    map[string]func() error
+	limits   map[string]*qwerq.SharedLimit
 	mu       sync.Mutex
 	begun    map[string]chan struct{}
 	finish   map[string]chan struct{}
@@ -164,6 +169,7 @@ func play(t *testing.T, program, path string) {
 	p := &player{
 		t: t, pid: broker.Process.Pid, told: make(chan string, 64), tell: tell, streams: map[string]*qwerq.Subscription{}, messages: map[string]*qwerq.Delivery{},
 		started: map[string]chan outcome{}, stops: map[string]func() error{}, begun: map[string]chan struct{}{}, finish: map[string]chan struct{}{},
+		limits: map[string]*qwerq.SharedLimit{},
 	}
 	heard := make(chan struct{})
 	go func() {
@@ -255,6 +261,12 @@ func nameOf(err error) string {
 }
 
 func (p *player) run(s *step) (any, error) {
+	if s.verb == "limit" {
+		var slots int
+		err := json.Unmarshal(s.rest, &slots)
+		p.limits[s.As] = qwerq.NewSharedLimit(slots)
+		return nil, err
+	}
 	var word string
 	var o options
 	if s.rest[0] == '"' {
@@ -280,6 +292,8 @@ func (p *player) run(s *step) (any, error) {
 	case "create_queue":
 		_, err := p.client.CreateQueueWithFlow(ctx, o.Queue, qwerq.QueueOptions{}, qwerq.FlowOptions{Rate: o.Rate})
 		return nil, err
+	case "pause", "resume", "counts", "upsert_schedule", "schedules", "delete_schedule":
+		return p.manage(ctx, s.verb, &o)
 	case "look":
 		m := p.messages[word]
 		return fmt.Sprintf("lane=%s priority=%d delay_key=%s", m.Lane, m.Priority, m.DelayKey), nil
@@ -377,6 +391,37 @@ func (p *player) cancel(ctx context.Context, o *options) (bool, error) {
 	return queue.Cancel(ctx, o.DelayKey)
 }
 
+func (p *player) manage(ctx context.Context, verb string, o *options) (any, error) {
+	queue := qwerq.NewQueue[*wrapperspb.StringValue](p.client, &qwerq.Contract{Queue: o.Queue})
+	scope := []qwerq.PauseOption{qwerq.OnlyGroup(o.Group)}
+	if o.ForMs != 0 {
+		scope = append(scope, qwerq.PauseFor(milliseconds(o.ForMs)))
+	}
+	switch verb {
+	case "pause":
+		return nil, queue.Pause(ctx, scope...)
+	case "resume":
+		return nil, queue.Resume(ctx, scope...)
+	case "counts":
+		c, err := queue.Counts(ctx)
+		const format = "ready=%d delayed=%d in_flight=%d backing_off=%d dead=%d paused=%t"
+		return fmt.Sprintf(format, c.Ready, c.Delayed, c.InFlight, c.BackingOff, c.Dead, c.Paused), err
+	case "upsert_schedule":
+		times := qwerq.ScheduleOptions{Cron: o.Cron, Every: milliseconds(o.EveryMs), TZ: o.TZ}
+		return queue.UpsertSchedule(ctx, o.Name, wrapperspb.String(o.Payload), times)
+	case "schedules":
+		schedules, err := queue.Schedules(ctx)
+		names := []any{}
+		for _, schedule := range schedules {
+			names = append(names, schedule.Name)
+		}
+		return names, err
+	default:
+		removed, err := queue.DeleteSchedule(ctx, o.Name)
+		return map[bool]string{false: "absent", true: "removed"}[removed], err
+	}
+}
+
 func reading(o *options) []qwerq.ConsumeOption {
 	reading := []qwerq.ConsumeOption{qwerq.Timeout(milliseconds(o.TimeoutMs))}
 	if o.Concurrency != 0 {
@@ -462,10 +507,16 @@ func (p *player) settle(ctx context.Context, verb string, m *qwerq.Delivery, len
 func (p *player) work(s *step, o *options) error {
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
+	limited := append(reading(o), qwerq.Limit(p.limits[o.Shared]))
 	go func() {
 		if s.verb == "handle" {
-			handler := func(ctx context.Context, d *qwerq.Delivery) error { return p.handle(ctx, string(d.Payload)) }
-			ended <- (&qwerq.Worker{Handlers: []qwerq.Handler{p.client.Handler(o.Queue, handler, reading(o)...)}}).Run(ctx)
+			handler := func(ctx context.Context, d *qwerq.Delivery) error {
+				if strings.HasPrefix(string(d.Payload), "final") && !d.IsLastAttempt() {
+					return errors.New("not the last attempt")
+				}
+				return p.handle(ctx, string(d.Payload))
+			}
+			ended <- (&qwerq.Worker{Handlers: []qwerq.Handler{p.client.Handler(o.Queue, handler, limited...)}}).Run(ctx)
 			return
 		}
 		ended <- p.client.Serve(ctx, o.Queue, func(ctx context.Context, request *qwerq.Request) (qwerq.Reply, error) {

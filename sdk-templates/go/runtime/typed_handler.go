@@ -22,7 +22,7 @@ func (q *Queue[M]) BatchHandler(handler func(context.Context, []*Message[M]) err
 		messages := make([]*Message[M], 0, len(deliveries))
 		var broken []error
 		for _, d := range deliveries {
-			m, err := typed[M](d, q.contract.MessageType, read)
+			m, err := q.typed(d, read)
 			if err != nil {
 				_ = d.Reject(err.Error())
 				broken = append(broken, err)
@@ -46,7 +46,7 @@ func (q *Queue[M]) untyped(
 ) (func(context.Context, *Delivery) error, []ConsumeOption) {
 	options, read := q.declare(options)
 	return func(ctx context.Context, d *Delivery) error {
-		m, err := typed[M](d, q.contract.MessageType, read)
+		m, err := q.typed(d, read)
 		if err != nil {
 			return &rejection{error: err} // The handler has not run, so there is no stack.
 		}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 )
@@ -24,6 +25,10 @@ type Worker struct {
 	// OnReady, if set, is called once when all subscriptions are open. Use it for a readiness
 	// probe.
 	OnReady func()
+	// Concurrency limits how many calls of all message and batch handlers run at once; see
+	// [SharedLimit]. It is also the default [Concurrency] of each message handler. Call handlers and
+	// handlers with their own [Limit] do not count. The default, zero, means no shared limit.
+	Concurrency int
 }
 
 // Handler binds a function to a queue, for a [Worker] to run. A panic in the function is recovered
@@ -31,8 +36,8 @@ type Worker struct {
 type Handler struct {
 	queue string
 	// Subscribes, and returns a function that runs the handler until its context or the
-	// subscription ends.
-	open func(context.Context) (*Subscription, func(context.Context) error, error)
+	// subscription ends. It takes the worker's limit, which may be nil.
+	open func(context.Context, *SharedLimit) (*Subscription, func(context.Context) error, error)
 }
 
 // Run subscribes to all queues and runs the handlers until ctx is done; see [StopOnSignal]. It then
@@ -49,12 +54,16 @@ func (w *Worker) Run(ctx context.Context) error {
 	if len(w.Handlers) == 0 {
 		return errors.New("qwerq: the worker has nothing to do; set Worker.Handlers")
 	}
+	var limit *SharedLimit
+	if w.Concurrency != 0 {
+		limit = NewSharedLimit(w.Concurrency)
+	}
 	running, stop := context.WithCancel(ctx)
 	defer stop()
 	errs := make([]error, len(w.Handlers))
 	runs := make([]func() error, len(w.Handlers))
 	for i, handler := range w.Handlers {
-		subscription, run, err := handler.open(running)
+		subscription, run, err := handler.open(running, limit)
 		if err != nil {
 			errs[i] = err
 			return w.ended(ctx, errs)
@@ -121,7 +130,7 @@ func (w *Worker) ended(ctx context.Context, errs []error) error {
 // Handler returns a message handler for a [Worker] to run. The function's error settles the
 // message, as described at [Client.Handle].
 func (c *Client) Handler(queue string, handler func(context.Context, *Delivery) error, options ...ConsumeOption) Handler {
-	return c.handler(queue, eachMessage(handler), newHandlerOptions(handler, options))
+	return c.handler(queue, eachMessage(handler), handler, options)
 }
 
 // BatchHandler returns a handler for a [Worker] that receives messages in batches. By default, a
@@ -129,12 +138,14 @@ func (c *Client) Handler(queue string, handler func(context.Context, *Delivery) 
 // error applies to every message that it has not settled itself.
 func (c *Client) BatchHandler(queue string, handler func(context.Context, []*Delivery) error, options ...ConsumeOption) Handler {
 	options = append(options[:len(options):len(options)], inBatches())
-	return c.handler(queue, eachBatch(handler), newHandlerOptions(handler, options))
+	return c.handler(queue, eachBatch(handler), handler, options)
 }
 
-func (c *Client) handler(queue string, h *handling, o *consumeOptions) Handler {
+func (c *Client) handler(queue string, h *handling, function any, options []ConsumeOption) Handler {
+	options = slices.Clone(options)
 	h.recovers = true
-	return Handler{queue, func(ctx context.Context) (*Subscription, func(context.Context) error, error) {
+	return Handler{queue, func(ctx context.Context, limit *SharedLimit) (*Subscription, func(context.Context) error, error) {
+		o := newHandlerOptions(function, append([]ConsumeOption{Limit(limit)}, options...))
 		s, err := c.subscribe(ctx, queue, o, false)
 		return s, func(ctx context.Context) error { return h.run(ctx, s) }, err
 	}}
@@ -146,7 +157,7 @@ func (c *Client) CallHandler(queue string, handler func(context.Context, *Reques
 		defer recovered(&err)
 		return handler(ctx, request)
 	}
-	return Handler{queue, func(ctx context.Context) (*Subscription, func(context.Context) error, error) {
+	return Handler{queue, func(ctx context.Context, _ *SharedLimit) (*Subscription, func(context.Context) error, error) {
 		s, err := c.subscribeCalls(ctx, queue, options)
 		return s, func(ctx context.Context) error { return s.serveCalls(ctx, recovering) }, err
 	}}

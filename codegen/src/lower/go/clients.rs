@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use heck::{ToLowerCamelCase, ToUpperCamelCase};
 
-use qwerq_sdk_templates::go::{ClientsFile, ContractVariable, GENERATION, RpcGroup, RpcMember};
+use qwerq_sdk_templates::go::{
+    ClientsFile, ContractVariable, GENERATION, RpcGroup, RpcMember, STRICT_GENERATION,
+};
 use qwerq_sdk_templates::outbox::OutboxQueue;
 
 use super::{
@@ -13,15 +15,17 @@ use super::{
     index::Index,
     names,
     package::{self, Package, RUNTIME},
+    strict::ClientType,
 };
 use crate::{
     contract::{GoOptions, Runtime},
     ir::{
-        ClientModel, QueueContract,
+        ClientModel, Model, QueueContract,
         clients::{Member, Service, ServiceRpc, summary},
     },
     naming,
     output::MARK,
+    settings::Settings,
 };
 
 /// The (path, name) of each import that value rule checks need.
@@ -55,8 +59,8 @@ struct Aliases {
 struct Import {
     path: String,
     alias: String,
-    /// The package's declared name.
-    name: String,
+    /// The package's declared name, which is not known for an existing package.
+    name: Option<String>,
 }
 
 impl Aliases {
@@ -76,7 +80,7 @@ impl Aliases {
         self.packages.push(Import {
             path: package.import_path.clone(),
             alias: alias.clone(),
-            name: package.name.clone(),
+            name: package.is_emitted().then(|| package.name.clone()),
         });
         alias
     }
@@ -85,11 +89,11 @@ impl Aliases {
         self.packages.push(Import {
             path: package::runtime(options),
             alias: RUNTIME.to_owned(),
-            name: RUNTIME.to_owned(),
+            name: Some(RUNTIME.to_owned()),
         });
         self.packages.sort();
         let line = |Import { path, alias, name }: Import| {
-            let says_it = alias == name && path.ends_with(&format!("/{alias}"));
+            let says_it = name.as_ref() == Some(&alias) && path.ends_with(&format!("/{alias}"));
             if says_it { names::quote(&path) } else { format!("{alias} {}", names::quote(&path)) }
         };
         self.packages.into_iter().map(line).collect()
@@ -98,15 +102,15 @@ impl Aliases {
 
 /// The view of the clients' file.
 pub(super) fn view(
-    contracts: &[QueueContract],
+    schema: &Model,
     model: &ClientModel<'_>,
     index: &Index<'_>,
     packages: &[Package],
     options: &GoOptions,
 ) -> ClientsFile {
     // Render a draft first to collect the identifiers that import aliases must avoid.
-    let draft = view_with(BTreeSet::new(), contracts, model, index, &[], options);
-    view_with(identifiers(&draft.text()), contracts, model, index, packages, options)
+    let draft = view_with(BTreeSet::new(), schema, model, index, &[], options);
+    view_with(identifiers(&draft.text()), schema, model, index, packages, options)
 }
 
 /// Returns the identifiers in Go source, skipping comments and string literals.
@@ -122,12 +126,13 @@ fn identifiers(text: &str) -> BTreeSet<String> {
 /// unqualified.
 fn view_with(
     taken: BTreeSet<String>,
-    contracts: &[QueueContract],
+    schema: &Model,
     model: &ClientModel<'_>,
     index: &Index<'_>,
     packages: &[Package],
     options: &GoOptions,
 ) -> ClientsFile {
+    let Model { contracts, settings, .. } = schema;
     let mut aliases = Aliases { taken, packages: Vec::new() };
     let mut go_type = |name: &str| {
         let of = index
@@ -145,28 +150,33 @@ fn view_with(
     });
     let types: Vec<(String, Option<String>)> = types.collect();
     let (mut members, mut values, mut contract_variables) = (Vec::new(), Vec::new(), Vec::new());
-    for (Member { contract, words }, (message, answer)) in model.members.iter().zip(&types) {
+    for (member, (message, answer)) in model.members.iter().zip(&types) {
+        let client = ClientType::of(member, settings);
+        let Member { contract, words } = member;
         let member = member_name(words);
         let queue = &contract.queue;
         let carried = &contract.message_type;
-        let (kind, doc) = match (&contract.reply_type, &contract.result_type) {
-            (Some(reply), _) => {
-                ("Service", format!("is called with {carried} and replies with {reply}"))
-            }
-            (None, Some(result)) => {
-                ("ResultQueue", format!("carries {carried} and has the result type {result}"))
-            }
-            (None, None) => ("Queue", format!("carries {carried}")),
+        let doc = match (&contract.reply_type, &contract.result_type) {
+            (Some(reply), _) => format!("is called with {carried} and replies with {reply}"),
+            (None, Some(result)) => format!("carries {carried} and has the result type {result}"),
+            (None, None) => format!("carries {carried}"),
         };
-        let types = answer
-            .as_ref()
-            .map_or_else(|| message.clone(), |answer| format!("{message}, {answer}"));
-        members.push(format!("// {member} is the client for queue {queue}, which {doc}."));
-        members.push(format!("{member} *{RUNTIME}.{kind}[{types}]"));
+
         let variable = contract_variable(words);
-        let value = format!("{RUNTIME}.New{kind}[{types}](client, &{variable}),");
+        let instance = client.instantiate(message, answer.as_deref());
+        let constructed = format!("{RUNTIME}.New{instance}(client, &{variable})");
+        let (member_type, value) = match &client.wrapper {
+            Some(wrapper) => {
+                (wrapper.clone(), format!("&{wrapper}{{{}: {constructed}}},", client.generic))
+            }
+            None => (format!("{RUNTIME}.{instance}"), format!("{constructed},")),
+        };
+
+        members.push(format!("// {member} is the client for queue {queue}, which {doc}."));
+        members.push(format!("{member} *{member_type}"));
         values.push((Row::Cells(vec![format!("{member}:"), value]), Some(member.len())));
-        contract_variables.push(ContractVariable { variable, fields: contract_fields(contract) });
+        contract_variables
+            .push(ContractVariable { variable, fields: contract_fields(contract, settings) });
     }
     values
         .push((Row::Cells(vec!["client:".to_owned(), "client,".to_owned()]), Some("client".len())));
@@ -185,7 +195,7 @@ fn view_with(
         let import = |(path, name): (&str, &str)| Import {
             path: path.to_owned(),
             alias: name.to_owned(),
-            name: name.to_owned(),
+            name: Some(name.to_owned()),
         };
         aliases.packages.extend(VALIDATION.map(import));
     }
@@ -194,7 +204,7 @@ fn view_with(
         mark: MARK,
         contracts: summary(contracts),
         has_runtime: options.runtime == Runtime::Copy,
-        generation: GENERATION,
+        generation: if settings.strict { STRICT_GENERATION } else { GENERATION },
         package: package_name(&options.module),
         imports: aliases.lines(options),
         members,
@@ -250,12 +260,17 @@ fn group_prefix(words: &str) -> String {
 }
 
 /// An exported name; one that begins with a digit gets a letter in front.
-fn member_name(words: &str) -> String {
+pub(super) fn member_name(words: &str) -> String {
     let name = words.to_upper_camel_case();
     if name.starts_with(|c: char| c.is_ascii_uppercase()) { name } else { format!("X{name}") }
 }
 
-fn contract_fields(contract: &QueueContract) -> Vec<String> {
+fn string_slice<'t>(texts: impl IntoIterator<Item = &'t String>) -> String {
+    let quoted: Vec<String> = texts.into_iter().map(|text| names::quote(text)).collect();
+    format!("[]string{{{}}}", quoted.join(", "))
+}
+
+fn contract_fields(contract: &QueueContract, settings: &Settings) -> Vec<String> {
     let mut fields = vec![
         ("Queue", names::quote(&contract.queue)),
         ("MessageType", names::quote(&contract.message_type)),
@@ -269,8 +284,11 @@ fn contract_fields(contract: &QueueContract) -> Vec<String> {
         fields.push(("Fingerprint", names::quote(&hex)));
     }
     if let Some(reads) = &contract.reads {
-        let reads: Vec<String> = reads.iter().map(|field| names::quote(field)).collect();
-        fields.push(("Reads", format!("[]string{{{}}}", reads.join(", "))));
+        fields.push(("Reads", string_slice(reads)));
+    }
+    let groups = settings.groups.get(&contract.queue);
+    if let Some(groups) = groups.filter(|groups| settings.strict && !groups.is_empty()) {
+        fields.push(("Groups", string_slice(groups)));
     }
     let rows: Vec<Row> = fields
         .into_iter()

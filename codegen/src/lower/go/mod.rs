@@ -20,6 +20,7 @@ mod index;
 mod names;
 mod package;
 mod source;
+mod strict;
 mod twice;
 mod unsupported;
 #[cfg(test)]
@@ -80,9 +81,10 @@ pub(crate) fn lower(
         return Vec::new();
     }
     let files = whole::files(request, schema, diagnostics);
-    let packages = package::assign(&files, options, diagnostics);
+    let packages = package::assign(&files, options, &schema.settings.go_imports, diagnostics);
     let index = Index::new(&files, &packages);
     twice::check(request, &files, &packages, diagnostics);
+    twice::check_imports(&files, &packages, diagnostics);
     if diagnostics.has_errors() {
         return Vec::new();
     }
@@ -102,11 +104,17 @@ pub(crate) fn lower(
         emitted.push(OutputFile { path, text: messages(&files, &packages, &index, &declared, at) });
     }
     if schema.has_client {
-        let view = clients::view(&schema.contracts, clients, &index, &packages, options);
+        let view = clients::view(schema, clients, &index, &packages, options);
         emitted.push(OutputFile {
             path: PathBuf::from(format!("{}.go", clients::package_name(&options.module))),
             text: view.text(),
         });
+        emitted.extend(strict::view(clients, &index, options, &schema.settings).map(|view| {
+            OutputFile {
+                path: PathBuf::from(format!("{}_strict.go", view.package)),
+                text: view.text(),
+            }
+        }));
         emitted.extend(runtime(options));
     }
     emitted.sort_by(|a, b| a.path.cmp(&b.path));

@@ -1,9 +1,10 @@
 //! Assigns each file a Go package and an output path.
 //!
 //! The `files` option takes precedence, and may name an external package, which is imported instead
-//! of generated. Next comes a `go_package` inside the output's import path. Otherwise the folder
-//! follows the protobuf package, since we cannot write outside the output. Files of one protobuf
-//! package stay separate if their `go_package` options differ.
+//! of generated. Next comes a `go_package` that lies inside the output's import path, or that the
+//! settings list as an existing package. Otherwise the folder follows the protobuf package, since
+//! we cannot write outside the output. Files of one protobuf package stay separate if their
+//! `go_package` options differ.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -13,9 +14,9 @@ use qwerq_sdk_templates::go::RUNTIME_MODULE;
 
 use super::names;
 use crate::{
-    config::matches,
     contract::{GoOptions, Runtime},
     diagnostic::{Diagnostic, Diagnostics},
+    file_map::{self, covers, is_prefix},
     ir::whole::WholeFile,
 };
 
@@ -87,10 +88,11 @@ pub(super) fn runtime(options: &GoOptions) -> String {
     }
 }
 
-/// The package of every file, in their order.
+/// The package of every file, in their order. `existing` lists the `go_package` paths to import.
 pub(super) fn assign(
     files: &[WholeFile],
     options: &GoOptions,
+    existing: &BTreeSet<String>,
     diagnostics: &mut Diagnostics,
 ) -> Vec<Package> {
     let module = options.module.as_str();
@@ -106,7 +108,7 @@ pub(super) fn assign(
             stated
                 .get(file.proto.name())
                 .cloned()
-                .unwrap_or_else(|| wish(file, module, is_split(file)))
+                .unwrap_or_else(|| wish(file, module, existing, is_split(file)))
         })
         .collect();
     break_cycles(files, &mut packages, diagnostics);
@@ -132,62 +134,88 @@ fn stated<'a>(
     options: &GoOptions,
     diagnostics: &mut Diagnostics,
 ) -> BTreeMap<&'a str, Package> {
+    let mappable = || files.iter().filter(|file| !file.built_in);
+    for key in options.files.keys() {
+        if !mappable().any(|file| covers(key, file.proto.name())) {
+            let error =
+                Diagnostic::error(format!("`files` has {key}, but the output has no such file"));
+            diagnostics.push(error.help(
+                "use the import path of a .proto file, with `*` as a wildcard, or a folder that \
+                 ends in `/`, or remove the entry",
+            ));
+        }
+    }
+
     let mut packages = BTreeMap::new();
-    for (pattern, stated) in &options.files {
-        let mut found = files
-            .iter()
-            .filter(|file| !file.built_in && matches(pattern, file.proto.name()))
-            .peekable();
-        if found.peek().is_none() {
-            diagnostics.push(
-                Diagnostic::error(format!(
-                    "`files` has {pattern}, but the output has no such file"
-                ))
-                .help(
-                    "use the import path of a .proto file, with `*` as a wildcard, or remove the \
-                     entry",
-                ),
-            );
+    let mut invalid = BTreeSet::new();
+    for file in mappable() {
+        let Some((key, value)) = entry(&options.files, file.proto.name()) else { continue };
+        if let Some(package) = mapped(file, key, value, &options.module) {
+            packages.insert(file.proto.name(), package);
+        } else if invalid.insert(key) {
+            let error =
+                Diagnostic::error(format!("`files`: {key} cannot be the Go package {value:?}"));
+            diagnostics.push(error.help(format!(
+                "use an import path such as {}/shop that differs from those of the clients and \
+                 the runtime",
+                options.module
+            )));
         }
-        let (path, name) = stated.split_once(';').unwrap_or((stated, ""));
-        let below = path
-            .strip_prefix(&options.module)
-            .filter(|rest| rest.is_empty() || rest.starts_with('/'));
-        let reserved = below.is_some_and(|below| {
-            below.is_empty() || below.trim_start_matches('/').split('/').next() == Some(RUNTIME)
-        });
-        if !super::is_import_path(path) || reserved {
-            diagnostics.push(
-                Diagnostic::error(format!(
-                    "`files`: {pattern} cannot be the Go package {stated:?}"
-                ))
-                .help(format!(
-                    "use an import path such as {}/shop that differs from those of the clients \
-                     and the runtime",
-                    options.module
-                )),
-            );
-            continue;
-        }
-        let base = path.rsplit('/').next().unwrap_or(path);
-        let package = Package {
-            folder: below.map(|below| below.trim_start_matches('/').to_owned()).unwrap_or_default(),
-            import_path: path.to_owned(),
-            name: if name.is_empty() { names::sanitized(base) } else { name.to_owned() },
-        };
-        packages.extend(found.map(|file| (file.proto.name(), package.clone())));
     }
     packages
 }
 
+/// Returns the entry of `files` for a file. Among names and patterns, the last key in sort order
+/// wins.
+fn entry<'m>(files: &'m BTreeMap<String, String>, file: &str) -> Option<(&'m str, &'m str)> {
+    file_map::lookup(files, file).filter(|(key, _)| is_prefix(key)).or_else(|| {
+        let (key, value) = files.iter().rfind(|(key, _)| !is_prefix(key) && covers(key, file))?;
+        Some((key.as_str(), value.as_str()))
+    })
+}
+
+/// Returns the package that an entry of `files` assigns to a file, or `None` if it is invalid.
+fn mapped(file: &WholeFile, key: &str, value: &str, module: &str) -> Option<Package> {
+    let (root, name) = value.split_once(';').unwrap_or((value, ""));
+    let root = if is_prefix(key) { root.trim_end_matches('/') } else { root };
+
+    // A `go_package` inside a tree of existing code tells where in that tree the file is.
+    let declared = go_package(file).0;
+    let is_tree = key != file.proto.name() && name.is_empty() && relative(root, module).is_none();
+    let path = match file.proto.name().rsplit_once('/') {
+        _ if is_tree && relative(declared, root).is_some() => declared.to_owned(),
+        Some((folder, _)) if is_prefix(key) => format!("{root}/{folder}"),
+        _ => root.to_owned(),
+    };
+
+    let folder = relative(&path, module);
+    let is_reserved =
+        folder.is_some_and(|folder| folder.is_empty() || relative(folder, RUNTIME).is_some());
+    if is_reserved || !super::is_import_path(&path) {
+        return None;
+    }
+    let name = match name {
+        "" if is_prefix(key) => name_of(file.proto.package()),
+        "" => names::sanitized(path.rsplit('/').next().unwrap_or(&path)),
+        name => name.to_owned(),
+    };
+    Some(Package { folder: folder.unwrap_or_default().to_owned(), import_path: path, name })
+}
+
+/// Returns the part of an import path below `root`, which is empty if the two are equal.
+fn relative<'p>(path: &'p str, root: &str) -> Option<&'p str> {
+    let rest = path.strip_prefix(root)?;
+    if rest.is_empty() { Some(rest) } else { rest.strip_prefix('/') }
+}
+
 /// The import path and the package name that the file states; both may be empty.
-fn go_package(file: &WholeFile) -> (&str, &str) {
+pub(super) fn go_package(file: &WholeFile) -> (&str, &str) {
     let option =
         file.proto.options.as_ref().map(|options| options.go_package()).unwrap_or_default();
     option.split_once(';').unwrap_or((option, ""))
 }
 
-fn wish(file: &WholeFile, module: &str, is_split: bool) -> Package {
+fn wish(file: &WholeFile, module: &str, existing: &BTreeSet<String>, is_split: bool) -> Package {
     let name = file.proto.name();
     if let Some((_, path)) =
         WELL_KNOWN.iter().find(|(well_known, _)| file.built_in && *well_known == name)
@@ -223,6 +251,10 @@ fn wish(file: &WholeFile, module: &str, is_split: bool) -> Package {
         (stated, _) if stated.chars().all(|c| c.is_alphanumeric() || c == '_') => stated.to_owned(),
         (stated, _) => names::sanitized(stated),
     };
+    if below.is_none() && existing.contains(path) && super::is_import_path(path) {
+        let name = names::sanitized(&name);
+        return Package { folder: String::new(), import_path: path.to_owned(), name };
+    }
     Package { import_path: format!("{module}/{folder}"), folder, name }
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prost_types::FileDescriptorSet;
 
-use super::package::Package;
+use super::package::{Package, go_package};
 use crate::{
     contract::Request,
     diagnostic::{Diagnostic, Diagnostics},
@@ -41,6 +41,35 @@ pub(super) fn check(
                      separate outputs for separate programs",
                 ));
             }
+        }
+    }
+}
+
+/// Warns of each emitted file that existing code imports, since that code links its own copy.
+pub(super) fn check_imports(
+    files: &[WholeFile],
+    packages: &[Package],
+    diagnostics: &mut Diagnostics,
+) {
+    let mut importers: BTreeMap<&str, &str> = BTreeMap::new();
+    for (file, package) in files.iter().zip(packages).filter(|(_, package)| !package.is_emitted()) {
+        for dependency in &file.proto.dependency {
+            importers.entry(dependency).or_insert(&package.import_path);
+        }
+    }
+
+    for (file, package) in files.iter().zip(packages) {
+        let name = file.proto.name();
+        let is_copy = package.is_emitted() && go_package(file).0 != package.import_path;
+        if is_copy && let Some(importer) = importers.get(name) {
+            let warning = Diagnostic::warning(format!(
+                "{name} is generated, but the existing package {importer} also imports it, and a \
+                 Go program with two copies panics at startup"
+            ));
+            diagnostics
+                .push(warning.help(format!(
+                    "add {name} to `files`, with the import path of its Go package"
+                )));
         }
     }
 }

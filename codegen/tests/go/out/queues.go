@@ -10,7 +10,7 @@ import (
 
 	everythingv1 "example.com/shop/queues/go/everything/v1"
 	"example.com/shop/queues/qwerq"
-	"google.golang.org/protobuf/types/known/wrapperspb"
+	wrapperspb "google.golang.org/protobuf/types/known/wrapperspb"
 )
 
 // A compile error here means that package qwerq is incompatible: change its version, or run `qwer-q gen` again.

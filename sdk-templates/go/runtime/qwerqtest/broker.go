@@ -76,6 +76,9 @@ type Message struct {
 	Group string
 	// Attempt is the delivery attempt number. The default is 1.
 	Attempt uint32
+	// LastAttempt makes IsLastAttempt report true. It also does from attempt 5 on, as on a queue
+	// with default options.
+	LastAttempt bool
 	// PublishedAt is the publish time. The default is the current time.
 	PublishedAt time.Time
 	// Lane is the message's lane.
@@ -359,7 +362,8 @@ func (m *Message) encode(lease, seq uint64, payload []byte) []byte {
 		encoded = present(encoded, 12, uint64(*m.Priority))
 	}
 	encoded = bytes(encoded, 13, []byte(m.DelayKey))
-	return bytes(encoded, 15, payload)
+	encoded = bytes(encoded, 15, payload)
+	return flag(encoded, 16, m.LastAttempt || m.Attempt >= maxDeliveries)
 }
 
 func leaseID(lease uint64) []byte { return binary.BigEndian.AppendUint64(make([]byte, 16, 24), lease) }

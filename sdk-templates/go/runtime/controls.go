@@ -1,0 +1,130 @@
+// Pausing, resuming and counting a typed queue's messages.
+
+package qwerq
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+)
+
+const deadLetterSuffix = ".dlq"
+
+// PauseOption narrows the scope or duration of [Queue.Pause].
+type PauseOption func(*pauseOptions)
+
+type pauseOptions struct {
+	group  string
+	lane   *string
+	length *time.Duration
+}
+
+// OnlyGroup pauses or resumes one consumer group instead of the whole queue.
+func OnlyGroup(name string) PauseOption { return func(o *pauseOptions) { o.group = name } }
+
+// OnlyLane pauses or resumes one [Lane] instead of all lanes. The empty name is the default lane.
+func OnlyLane(name string) PauseOption {
+	name = keyText(name)
+	return func(o *pauseOptions) { o.lane = &name }
+}
+
+// PauseFor ends the pause after the given duration, which must be positive. By default, a pause
+// lasts until [Queue.Resume], which ignores this option.
+func PauseFor(length time.Duration) PauseOption {
+	return func(o *pauseOptions) { o.length = &length }
+}
+
+func newPauseOptions(options []PauseOption) (o pauseOptions) {
+	for _, option := range options {
+		option(&o)
+	}
+	return o
+}
+
+// Pause stops deliveries to all consumers of the queue. Running handlers finish, and publishes are
+// still accepted. It needs the "manage" permission.
+func (q *Queue[M]) Pause(ctx context.Context, options ...PauseOption) error {
+	o := newPauseOptions(options)
+	if err := checkDuration("length of the pause", o.length); err != nil {
+		return err
+	}
+	pause := &wirePauseFor{ForMS: optionalMilliseconds(o.length)}
+	return q.control(ctx, &wireControl{Group: o.group, Lane: o.lane, Pause: pause})
+}
+
+// Resume ends the pause that was set with the same group and lane. Other pauses stay in effect.
+func (q *Queue[M]) Resume(ctx context.Context, options ...PauseOption) error {
+	o := newPauseOptions(options)
+	return q.control(ctx, &wireControl{Group: o.group, Lane: o.lane, Resume: optional(true)})
+}
+
+func (q *Queue[M]) control(ctx context.Context, control *wireControl) error {
+	control.Queue = q.Name()
+	r := &request{op: opControl, repeats: true, flowControl: "pauses"}
+	return q.client.exchange(ctx, r, control, opControlled, &wireControlled{})
+}
+
+// QueueCounts holds a queue's message counts by state.
+type QueueCounts struct {
+	// Ready counts the messages that wait for a consumer.
+	Ready uint64
+	// Delayed counts the messages that are not due yet.
+	Delayed uint64
+	// InFlight counts the messages that are leased to consumers.
+	InFlight uint64
+	// BackingOff counts the messages that wait for their next attempt.
+	BackingOff uint64
+	// Dead counts the messages in the queue's dead letter queue.
+	Dead uint64
+	// Paused is true if the whole queue is paused, not just a group or a lane.
+	Paused bool
+}
+
+// Counts returns the queue's message counts by state. It needs the "look" permission.
+func (q *Queue[M]) Counts(ctx context.Context) (QueueCounts, error) {
+	name := &wireQueueName{Name: q.Name()}
+	var info wireQueueInfo
+	if err := q.client.request(ctx, opQueueInfo, name, opQueueInfoResponse, &info, true); err != nil {
+		return QueueCounts{}, err
+	}
+
+	var controls wireControls
+	r := &request{op: opControlsGet, repeats: true, flowControl: "pauses"}
+	err := q.client.exchange(ctx, r, name, opControls, &controls)
+	if err != nil && !errors.Is(err, ErrUnsupported) {
+		return QueueCounts{}, err
+	}
+
+	dead, err := q.countDead(ctx, info.Options)
+	if err != nil {
+		return QueueCounts{}, err
+	}
+	return QueueCounts{
+		Ready: info.Ready, Delayed: info.Delayed, InFlight: info.InFlight,
+		BackingOff: info.BackingOff, Dead: dead, Paused: controls.Pause != nil,
+	}, nil
+}
+
+func (q *Queue[M]) countDead(ctx context.Context, options *wireQueueOptions) (uint64, error) {
+	if strings.HasSuffix(q.Name(), deadLetterSuffix) {
+		return 0, nil
+	}
+	name := q.Name() + deadLetterSuffix
+	if options != nil && options.DeadLetterQueue != nil && *options.DeadLetterQueue != "" {
+		name = *options.DeadLetterQueue
+	}
+	info, err := q.client.QueueInfo(ctx, name)
+	if errors.Is(err, ErrQueueNotFound) {
+		return 0, nil
+	}
+	return info.Depth, err
+}
+
+func optionalMilliseconds(d *time.Duration) *uint64 {
+	if d == nil {
+		return nil
+	}
+	ms := milliseconds(*d)
+	return &ms
+}

@@ -1,0 +1,199 @@
+// Creating, listing and deleting a typed queue's schedules.
+
+package qwerq
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+)
+
+// ScheduleOptions defines when a schedule runs and how its messages are published. Set exactly one
+// of Cron and Every.
+type ScheduleOptions struct {
+	// Cron is a cron expression with five fields, or a name such as "@daily".
+	Cron string
+	// Every is an interval of at least a second.
+	Every time.Duration
+	// TZ is the time zone of Cron, such as "Europe/Berlin". The default is UTC.
+	TZ string
+	// Missed selects the missed runs to catch up on: "last" (the default) or "all".
+	Missed string
+	// Jitter is the upper bound of a fixed delay that spreads out schedules with the same times.
+	Jitter time.Duration
+	// Headers are added to each message.
+	Headers Headers
+	// OrderingKey defaults to the schedule's name. An empty string means no key.
+	OrderingKey *string
+	// Lane is the [Lane] of each message.
+	Lane string
+	// Priority is the [Priority] of each message. The default is 4.
+	Priority *int
+	// TTL is how long after its scheduled time a message expires. Zero means never. The default is
+	// the queue's message_ttl.
+	TTL *time.Duration
+}
+
+// Schedule describes a schedule that publishes messages of type M.
+type Schedule[M proto.Message] struct {
+	// Name identifies the schedule within its queue.
+	Name string
+	// Body is the message that each run publishes.
+	Body M
+	// Cron is the cron expression, or empty for an interval schedule.
+	Cron string
+	// Every is the interval, or zero for a cron schedule.
+	Every time.Duration
+	// TZ is the schedule's time zone.
+	TZ string
+	// Paused is true if an operator has paused the schedule.
+	Paused bool
+	// NextRun is zero while the schedule is paused. LastRun is zero until its first run.
+	NextRun, LastRun time.Time
+	// FromCode is true if a client upserted the schedule, so `qwer-q apply --prune` keeps it.
+	FromCode bool
+}
+
+// UpsertSchedule creates a schedule that publishes body, or replaces the one with the same name.
+// Omitted options return to their defaults. A paused schedule stays paused, and its next run moves
+// only if its times change, so a program can call this at every startup.
+//
+// Brokers older than 0.1.2 keep the previous values of omitted options, and do not protect the
+// schedule from `qwer-q apply --prune`.
+func (q *Queue[M]) UpsertSchedule(ctx context.Context, name string, body M, options ScheduleOptions) (Schedule[M], error) {
+	set, err := options.toWire()
+	if err != nil {
+		return Schedule[M]{}, err
+	}
+	payload, err := encode(body)
+	if err != nil {
+		return Schedule[M]{}, err
+	}
+	set.Queue, set.Name, set.Payload = q.Name(), name, &payload
+
+	var info wireScheduleInfo
+	send := func(op opcode) error {
+		r := scheduleRequest(op)
+		if options.Jitter != 0 {
+			r.v011 = "the jitter of a schedule"
+		}
+		return q.client.exchange(ctx, r, set, opScheduleInfoResponse, &info)
+	}
+	// Only brokers older than 0.1.2 refuse to replace a schedule.
+	if err = send(opScheduleCreate); errors.Is(err, ErrScheduleExists) {
+		err = send(opScheduleUpdate)
+	}
+	if err != nil {
+		return Schedule[M]{}, err
+	}
+	return newSchedule(&info, body), nil
+}
+
+// Schedules returns all schedules of the queue. Those whose body cannot be decoded are returned
+// too, with a nil Body, and the error then wraps a [*DecodeError] for each.
+func (q *Queue[M]) Schedules(ctx context.Context) ([]Schedule[M], error) {
+	names, err := q.scheduleNames(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	var schedules []Schedule[M]
+	var undecodable []error
+	for _, name := range names {
+		var info wireScheduleInfo
+		err := q.client.exchange(ctx, scheduleRequest(opScheduleInfo), name, opScheduleInfoResponse, &info)
+		if errors.Is(err, ErrScheduleNotFound) {
+			continue // It was deleted after it was listed.
+		}
+		if err != nil {
+			return nil, err
+		}
+
+		body, err := decode[M](cmp.Or(info.Message, &wirePublishItem{}).Payload)
+		if err != nil {
+			err = &DecodeError{Queue: q.Name(), MessageType: q.contract.MessageType, cause: err}
+			undecodable = append(undecodable, fmt.Errorf("schedule %s: %w", info.Name, err))
+		}
+		schedules = append(schedules, newSchedule(&info, body))
+	}
+	return schedules, errors.Join(undecodable...)
+}
+
+// DeleteSchedule deletes a schedule and reports whether it existed. Messages that it has already
+// published stay in the queue.
+func (q *Queue[M]) DeleteSchedule(ctx context.Context, name string) (removed bool, err error) {
+	schedule := &wireScheduleName{Queue: q.Name(), Name: name}
+	err = q.client.exchange(ctx, scheduleRequest(opScheduleDelete), schedule, opDone, &wireDone{})
+	if errors.Is(err, ErrScheduleNotFound) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func (q *Queue[M]) scheduleNames(ctx context.Context) (names []*wireScheduleName, err error) {
+	list := &wireScheduleList{Queue: q.Name()}
+	for {
+		var page wireScheduleListResponse
+		err := q.client.exchange(ctx, scheduleRequest(opScheduleList), list, opScheduleListResponse, &page)
+		if err != nil {
+			return nil, err
+		}
+		for _, schedule := range page.Schedules {
+			names = append(names, &wireScheduleName{Queue: q.Name(), Name: schedule.Name})
+		}
+		if list.After = page.Next; page.Next == "" {
+			return names, nil
+		}
+	}
+}
+
+func scheduleRequest(op opcode) *request {
+	// A repeated delete would report a schedule as missing that the first request has removed.
+	return &request{op: op, repeats: op != opScheduleDelete, flowControl: "schedules"}
+}
+
+func (o *ScheduleOptions) toWire() (*wireScheduleSet, error) {
+	if (o.Cron == "") == (o.Every == 0) {
+		return nil, Fail(ErrInvalidArgument, "a schedule needs exactly one of Cron and Every")
+	}
+	message := publishOptions{headers: o.Headers, lane: keyText(o.Lane), priority: o.Priority}
+	err := cmp.Or(
+		message.check(), checkDuration("interval", &o.Every), checkDuration("jitter", &o.Jitter),
+		checkDuration("TTL", o.TTL),
+	)
+	if err != nil {
+		return nil, err
+	}
+
+	set := &wireScheduleSet{
+		Cron: optional(o.Cron), EveryMS: optional(milliseconds(o.Every)), Tz: optional(o.TZ),
+		Missed: optional(o.Missed), JitterMS: optional(milliseconds(o.Jitter)),
+		Headers: toWireHeaders(o.Headers), ReplacesHeaders: true, Lane: optional(message.lane),
+		TtlMS: optionalMilliseconds(o.TTL), FromCode: true,
+	}
+	if o.OrderingKey != nil {
+		set.OrderingKey = proto.String(keyText(*o.OrderingKey))
+	}
+	if o.Priority != nil {
+		set.Priority = proto.Uint32(uint32(*o.Priority))
+	}
+	return set, nil
+}
+
+func newSchedule[M proto.Message](info *wireScheduleInfo, body M) Schedule[M] {
+	schedule := Schedule[M]{
+		Name: info.Name, Body: body, Cron: info.Cron, Every: duration(info.EveryMS), TZ: info.Tz,
+		Paused: info.Paused, FromCode: info.FromCode,
+	}
+	if len(info.Next) > 0 {
+		schedule.NextRun = timeOrZero(&info.Next[0].AtMS)
+	}
+	if run := info.LastRun; run != nil && run.ScheduledFor != nil {
+		schedule.LastRun = timeOrZero(&run.ScheduledFor.AtMS)
+	}
+	return schedule
+}
