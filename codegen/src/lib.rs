@@ -12,6 +12,7 @@ pub mod config;
 pub mod contract;
 pub mod diagnostic;
 pub mod file_map;
+pub mod file_paths;
 pub mod folder;
 pub mod groups;
 pub mod infer;
@@ -129,10 +130,10 @@ pub fn generate_with_rules(
 pub fn generate_with(request: &Request, settings: &Settings) -> Result<Output, Diagnostics> {
     let Settings { known, subset, groups, .. } = settings;
     let mut diagnostics = Diagnostics::default();
-    let Some(mut schema) = ir::Model::resolve(request, &mut diagnostics) else {
+    let Some((mut schema, reconciled)) = ir::Model::resolve(request, settings, &mut diagnostics)
+    else {
         return Err(diagnostics);
     };
-    schema.settings = settings.clone();
     for contract in &mut schema.contracts {
         contract.reads = subset.get(&contract.queue).cloned();
         contract.checks_rules = schema.settings.validates
@@ -154,6 +155,7 @@ pub fn generate_with(request: &Request, settings: &Settings) -> Result<Output, D
         return Err(diagnostics);
     }
     schema.has_client |= !clients.groups.is_empty();
+    let request = &*reconciled;
     let mut registered = Registered::default();
     let files = match &request.language {
         Language::Go(options) => {

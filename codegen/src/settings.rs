@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::file_paths::FilePaths;
 use crate::groups::Groups;
 use crate::members::KnownMembers;
 
@@ -11,6 +12,8 @@ use crate::members::KnownMembers;
 pub struct Settings {
     /// The member names of an earlier run, which are preserved.
     pub known: KnownMembers,
+    /// The output paths of an earlier run, which are preserved.
+    pub file_paths: FilePaths,
     /// Go, Python and TypeScript: the field paths that consumers read, by queue.
     pub subset: BTreeMap<String, Vec<String>>,
     /// The declared consumer groups. Each gets a constant.

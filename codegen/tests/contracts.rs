@@ -5,7 +5,7 @@ use std::fs;
 
 use qwerq_codegen::{
     compile::compile,
-    contract::{ContractSource, Language, Request},
+    contract::{ContractSource, GoOptions, Language, Request, Runtime, TypeScriptOptions},
     diagnostic::Diagnostics,
     generate,
     output::Output,
@@ -209,5 +209,54 @@ fn well_known_types_can_be_a_contract() {
         text(&output, "clients.rs").contains(
             "::qwerq::Service<::qwerq::prost_types::Struct, ::qwerq::prost_types::Value>"
         )
+    );
+}
+
+/// Returns the message types of shop.proto in each language.
+fn in_all_languages(contracts: &[ContractSource]) -> [String; 4] {
+    [
+        (Language::Go(GoOptions::of("example.com/queues")), "shop/shop.pb.go"),
+        (Language::Python(Runtime::Package), "shop_pb2.pyi"),
+        (Language::Rust, "shop/mod.rs"),
+        (Language::TypeScript(TypeScriptOptions::default()), "shop_pb.ts"),
+    ]
+    .map(|(language, path)| {
+        let request = Request { language, contracts: contracts.to_vec(), types: None };
+        text(&generate(&request).expect("generates"), path).to_owned()
+    })
+}
+
+#[test]
+fn each_type_comes_from_a_contract_that_reaches_it() {
+    let order = "\n// Current order.\nmessage Order { string id = 1; }";
+    let refund = "\n// Current refund.\nmessage Refund { string voucher = 1; }";
+    let stale_order = "\n// Stale.\nmessage Order { string id = 1; string removed = 2; }";
+    let stale_refund = "\n// Stale.\nmessage Refund { int64 voucher = 1; }";
+    let generated = |of_orders: [&str; 2], of_refunds: [&str; 2]| {
+        in_all_languages(&[
+            contract("orders", 1, "shop.Order", &proto3(&of_orders.concat())),
+            contract("refunds", 1, "shop.Refund", &proto3(&of_refunds.concat())),
+        ])
+    };
+    let expected = generated([order, refund], [order, refund]);
+    assert_eq!(generated([order, refund], [stale_order, refund]), expected);
+    assert_eq!(generated([order, stale_refund], [order, refund]), expected);
+    assert_eq!(generated([order, stale_refund], [stale_order, refund]), expected);
+}
+
+#[test]
+fn compatible_versions_of_a_type_are_combined() {
+    let money = |queue, members: &str| {
+        let text = proto3(&format!("message Money {{ int64 units = 1; {members} }}"));
+        contract(queue, 1, "shop.Money", &text)
+    };
+    let old = "oneof by { string card = 2; } optional int32 nanos = 3; enum Kind { A = 0; B = 1; }";
+    let new = "reserved 3; oneof to { string iban = 5; } \
+        oneof by { string card = 2; string cash = 4; } enum Kind { A = 0; reserved 1; C = 2; }";
+    let both = "oneof by { string card = 2; string cash = 4; } optional int32 nanos = 3; \
+        oneof to { string iban = 5; } enum Kind { A = 0; B = 1; C = 2; }";
+    assert_eq!(
+        in_all_languages(&[money("a", old), money("b", new)]),
+        in_all_languages(&[money("a", both), money("b", both)])
     );
 }

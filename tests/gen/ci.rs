@@ -136,3 +136,11 @@ fn contracts_of_the_repository_are_registered_after_the_merge() {
     assert_eq!(refused.status.code(), Some(1), "it breaks whoever reads orders");
     contains_all(&stdout(&refused), &["break: shop.v1.Order.note:"]);
 }
+
+#[test]
+fn both_jobs_pin_and_cache_this_version() {
+    let pinned = concat!("GENERATOR_VERSION: ", env!("CARGO_PKG_VERSION"), "\n");
+    for job in Page::read("docs/ci.md").code("yaml") {
+        contains_all(&job.text, &[pinned, "actions/cache", "--tag \"v$GENERATOR_VERSION\""]);
+    }
+}

@@ -254,14 +254,16 @@ fn a_schema_first_repository_needs_no_broker_and_pushes_what_it_has() {
 
     let broker = Broker::start(&["--schema-mode", "strict"]);
     contains_all(
-        &project.ends(4, &broker.broker(), &["verify"]),
-        &["orders: not registered yet", "next: register"],
+        &project.ends(5, &broker.broker(), &["verify"]),
+        &["orders: not registered yet; the queue is strict", "next: register"],
     );
     assert_eq!(
         project.ok(&broker.broker(), &["push", "--check"]),
         "orders: shop.v1.Order would be version 1 (new)\n"
     );
-    contains_all(&project.ends(4, &broker.broker(), &["verify"]), &["not registered yet"]);
+    contains_all(&project.ends(5, &broker.broker(), &["verify"]), &["not registered yet"]);
+    let permissive = Broker::start(&[]);
+    contains_all(&project.ends(4, &permissive.broker(), &["verify"]), &["not registered yet"]);
     assert_eq!(
         project.ok(&broker.broker(), &["push"]),
         "orders: shop.v1.Order is version 1 (new)\n"
@@ -286,6 +288,8 @@ fn a_schema_first_repository_needs_no_broker_and_pushes_what_it_has() {
     // A field that is added here is not one that the broker has removed.
     project.write("proto/shop/v1/order.proto", &order("  string note = 2;\n"));
     project.ok(NOBODY, &[]);
+    contains_all(&project.ends(5, &broker.broker(), &["verify"]), &["the queue is strict"]);
+    done(&broker, &["queue", "update", "orders", "--schema-mode", "permissive"]);
     let ahead = project.ends(4, &broker.broker(), &["verify"]);
     contains_all(
         &ahead,

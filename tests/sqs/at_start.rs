@@ -63,13 +63,18 @@ fn each_start_applies_the_file_unless_it_is_wrong_or_would_remove_messages() {
     // The start needs no token, also if the broker has only stored ones.
     let secret = stdout(&broker.run(&["token", "create", "ops", "--admin"]));
     broker.kill();
+    for (keys, says) in [
+        ("max_messages = 1\non_full = \"drop-oldest\"\n", "remove 1 stored message"),
+        ("mode = \"stream\"\n", "cannot become a stream"),
+    ] {
+        write(&folder, &format!("{ORDERS}{keys}"));
+        broker.restart();
+        let status = broker.run(&["status", "--json", "--auth-token", secret.trim()]);
+        contains_all(&stdout(&status), &[says, "apply-skipped"]);
+        broker.kill();
+    }
     for (text, exit, says) in [
-        (
-            format!("{ORDERS}max_messages = 1\non_full = \"drop-oldest\"\n"),
-            1,
-            "remove 1 stored message",
-        ),
-        (format!("{ORDERS}mode = \"stream\"\n"), 1, "cannot become a stream"),
+        (format!("{ORDERS}schedule = [{{ name = 's', cron = '0 25 * * *' }}]\n"), 1, "25"),
         (format!("{ORDERS}visibilty = 1\n"), 2, "visibilty"),
     ] {
         write(&folder, &text);

@@ -26,7 +26,7 @@ use crate::net::{ConnectionInfo, Phase, Shared, cluster, connection, stopped};
 use crate::session::{Caller, Way, action_of_change};
 use crate::shard::ConsumerInfo;
 use crate::token::{Right, Tokens};
-use crate::troubles::Checked;
+use crate::troubles::{Checked, Skipped};
 
 use super::LocalSession;
 
@@ -43,6 +43,11 @@ pub struct Broker {
 impl Broker {
     pub(crate) fn new(shared: Arc<Shared>) -> Broker {
         Broker { shared }
+    }
+
+    /// Records what the [`Setup`](crate::Setup) skipped, for STATUS. Only the first call counts.
+    pub fn report_skipped(&self, skipped: Vec<Skipped>) {
+        self.shared.skipped.get_or_init(|| skipped);
     }
 
     /// Opens a session for `caller`. `schema clients` shows it under the name `client`.

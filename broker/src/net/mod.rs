@@ -19,9 +19,9 @@ mod transport;
 mod websocket;
 
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::Sender;
+use std::sync::{Arc, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use qwerq_core::SessionId;
@@ -44,6 +44,7 @@ use crate::shard::{Command, denied_to};
 use crate::tls::Tls;
 use crate::token::{Tokens, Who};
 use crate::traces::Tracer;
+use crate::troubles::Skipped;
 use qwerq_contracts::registry::Registry;
 
 pub use connections::ConnectionInfo;
@@ -81,6 +82,8 @@ pub(crate) struct Shared {
     pub(crate) cluster: Option<Cluster>,
     /// Whether the broker takes requests.
     pub(crate) lifecycle: Lifecycle,
+    /// What `--apply` skipped at startup.
+    pub(crate) skipped: OnceLock<Vec<Skipped>>,
     next_session: AtomicU64,
     /// Connections over WebSocket, which a front end has accepted.
     pub(crate) websockets: TaskTracker,
@@ -128,6 +131,7 @@ impl Shared {
             tracer,
             cluster,
             lifecycle: Lifecycle::default(),
+            skipped: OnceLock::new(),
             next_session: AtomicU64::new(1),
             websockets: TaskTracker::new(),
             draining: watch::Sender::new(None),

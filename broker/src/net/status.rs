@@ -14,7 +14,7 @@ use crate::metrics::{GroupsOf, QueueStats, Stats};
 use crate::session::{Caller, action_of};
 use crate::shard::queue_not_found;
 use crate::token::Right;
-use crate::troubles::{self, Checked, Surroundings, Trouble};
+use crate::troubles::{self, Checked, Skipped, Surroundings, Trouble};
 
 /// How many troubles a reply describes unless the request says otherwise.
 const LIMIT_DEFAULT: usize = 20;
@@ -95,7 +95,8 @@ impl Shared {
         }
         // No name comes after this one, so the shard gives only its own figures.
         let stats = Stats { queues, ..self.stats_after(GroupsOf::None, Arc::from("~")).await };
-        self.describe(&stats, &self.check(&stats.queues), Vec::new(), limit).await
+        let skipped = self.skipped_at_start(|name| name == queue);
+        self.describe(&stats, &self.check(&stats.queues), skipped, limit).await
     }
 
     /// The same as STATUS for all queues, for a caller that has all their figures and checks
@@ -118,7 +119,13 @@ impl Shared {
                     .of_missing(&stats.queues, |queue| caller.who.may(Right::Look, queue)),
             );
         }
+        of_broker.extend(self.skipped_at_start(|queue| caller.who.may(Right::Look, queue)));
         self.describe(stats, checked, of_broker, limit).await
+    }
+
+    fn skipped_at_start(&self, is_shown: impl Fn(&str) -> bool) -> Vec<wire::Trouble> {
+        let skipped = self.skipped.get().into_iter().flatten();
+        skipped.filter(|it| is_shown(&it.queue)).map(Skipped::trouble).collect()
     }
 
     async fn describe(

@@ -10,6 +10,7 @@ mod check;
 mod publishers;
 pub(crate) mod remedy;
 mod report;
+mod skipped;
 mod surroundings;
 mod trouble;
 
@@ -20,5 +21,6 @@ pub(crate) use publishers::describe_publishers;
 pub use remedy::shell_word;
 pub(crate) use report::Report;
 pub use report::sentence;
+pub use skipped::Skipped;
 pub use surroundings::Surroundings;
 pub use trouble::{Trouble, worse_first};

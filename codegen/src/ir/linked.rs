@@ -2,7 +2,7 @@
 //! imports at run time. Only the bundled `validate.proto` is omitted, when nothing but options
 //! needs it.
 //!
-//! If contracts have different versions of a file, the superset is used, and it is an error if
+//! If `reconcile` has left several versions of a file, the superset is used, and it is an error if
 //! there is none. Files with the same name in different packages get different paths. Conflicts
 //! between individual types are reported by `merge`.
 
@@ -14,6 +14,7 @@ use qwerq_contracts::bundled;
 use qwerq_proto::printable;
 
 use super::{
+    Model,
     merge::{self, Source},
     whole,
 };
@@ -21,6 +22,7 @@ use crate::{
     compile::is_built_in,
     contract::Request,
     diagnostic::{Diagnostic, Diagnostics},
+    file_paths::FileKey,
     raw_files::is_same,
 };
 
@@ -55,9 +57,6 @@ pub(crate) struct LinkedFile {
     pub(crate) imports: Vec<usize>,
 }
 
-/// A file is identified by its name and package.
-type Key = (String, String);
-
 /// The source whose version of a file is used.
 #[derive(Clone, Copy)]
 struct Chosen {
@@ -70,9 +69,13 @@ impl Linked {
     ///
     /// # Errors
     /// Returns `None` after reporting an error to `diagnostics`.
-    pub(crate) fn resolve(request: &Request, diagnostics: &mut Diagnostics) -> Option<Linked> {
+    pub(crate) fn resolve(
+        request: &Request,
+        schema: &Model,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Linked> {
         let (sources, roots) = merge::sources(request, diagnostics);
-        let mut chosen: BTreeMap<Key, Chosen> = BTreeMap::new();
+        let mut chosen: BTreeMap<FileKey, Chosen> = BTreeMap::new();
         for (source_at, (source, roots)) in sources.iter().zip(&roots).enumerate() {
             for file in closure(source, roots) {
                 check_path(source, file, diagnostics);
@@ -82,17 +85,17 @@ impl Linked {
         if diagnostics.has_errors() {
             return None;
         }
-        let positions: HashMap<&Key, usize> =
+        let positions: HashMap<&FileKey, usize> =
             chosen.keys().enumerate().map(|(at, key)| (key, at)).collect();
-        let at = |source: &Source, file: usize| positions[&key(&source.files[file].0)];
-        let paths = paths(chosen.keys());
-        let files = chosen.iter().zip(paths).map(|((_, chosen), path)| {
+        let at = |source: &Source, file: usize| positions[&FileKey::of(&source.files[file].0)];
+        let paths = schema.settings.file_paths.for_files(chosen.keys().cloned().collect());
+        let files = chosen.iter().map(|(key, chosen)| {
             let source = &sources[chosen.source];
             let (proto, raw) = &source.files[chosen.file];
             let imports = imports(source, chosen.file).map(|file| at(source, file));
             LinkedFile {
                 name: proto.name().to_owned(),
-                path,
+                path: paths.path(key),
                 raw: raw.clone(),
                 imports: imports.collect(),
             }
@@ -118,10 +121,6 @@ impl Linked {
         });
         Some(Linked { files, contracts: contracts.collect() })
     }
-}
-
-fn key(file: &FileDescriptorProto) -> Key {
-    (file.name().to_owned(), file.package().to_owned())
 }
 
 /// Returns a file's imports. The bundled `validate.proto` is omitted unless the file uses its
@@ -174,14 +173,14 @@ fn check_path(source: &Source, file: usize, diagnostics: &mut Diagnostics) {
 
 fn choose(
     sources: &[Source],
-    chosen: &mut BTreeMap<Key, Chosen>,
+    chosen: &mut BTreeMap<FileKey, Chosen>,
     candidate: Chosen,
     diagnostics: &mut Diagnostics,
 ) {
     let get = |of: Chosen| &sources[of.source].files[of.file];
     let (proto, raw) = get(candidate);
-    let Some(current) = chosen.get_mut(&key(proto)) else {
-        chosen.insert(key(proto), candidate);
+    let Some(current) = chosen.get_mut(&FileKey::of(proto)) else {
+        chosen.insert(FileKey::of(proto), candidate);
         return;
     };
     let (old, old_raw) = get(*current);
@@ -230,16 +229,4 @@ pub(crate) fn holds(file: &FileDescriptorProto, other: &FileDescriptorProto) -> 
             .service
             .iter()
             .all(|service| file.service.iter().any(|mine| mine.name() == service.name()))
-}
-
-/// One path for each key, all different also where the file system ignores case.
-fn paths<'a>(keys: impl Iterator<Item = &'a Key>) -> Vec<String> {
-    let mut taken: BTreeSet<String> = BTreeSet::new();
-    let free = |(name, _): &Key| {
-        let stem = name.strip_suffix(".proto").unwrap_or(name);
-        let mut wishes =
-            std::iter::once(stem.to_owned()).chain((2..).map(|n| format!("{stem}_{n}")));
-        wishes.find(|wish| taken.insert(wish.to_lowercase())).expect("the counter is endless")
-    };
-    keys.map(free).collect()
 }

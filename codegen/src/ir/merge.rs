@@ -1,9 +1,9 @@
 //! Merges the descriptor sets of several contracts so that each type is defined once.
 //!
-//! Contracts registered at different times may contain different versions of a shared file, so
-//! top-level types are compared individually. Identical types are merged, a superset wins with a
-//! warning, and any other difference is an error that names both queues. Unreachable types are
-//! dropped.
+//! [`super::reconcile`] has already combined compatible versions of a file. A type can still have
+//! several definitions, for example in files of different names. Identical ones are merged, a
+//! superset wins with a warning, and any other difference is an error that names both queues.
+//! Unreachable types are dropped.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
@@ -74,6 +74,8 @@ pub(super) struct Source {
     pub(super) queue: Option<String>,
     /// The name shown in errors, such as `queue orders (version 3)`.
     pub(super) label: String,
+    /// The message, reply and result types of a contract.
+    carried: Vec<String>,
     set: Rc<Set>,
 }
 
@@ -165,6 +167,7 @@ pub(super) fn sources(
             match source.file_of_message(full_name) {
                 Some(file) => {
                     roots.insert(file);
+                    source.carried.push(full_name.clone());
                 }
                 None => diagnostics.push(
                     Diagnostic::error(format!(
@@ -206,12 +209,22 @@ impl Source {
         diagnostics: &mut Diagnostics,
     ) -> Option<Source> {
         match decoded.set(descriptor_set, definitions) {
-            Ok(set) => Some(Source { queue: None, label, set }),
+            Ok(set) => Some(Source { queue: None, label, carried: Vec::new(), set }),
             Err(what) => {
                 diagnostics.push(Diagnostic::error(format!("{label}: {what}")));
                 None
             }
         }
+    }
+
+    /// Returns the top-level types that a contract's fingerprint covers. For a folder, these are
+    /// the types that its `roots` define or use.
+    pub(super) fn reached(&self, roots: &BTreeSet<usize>) -> BTreeSet<String> {
+        let carried = self.carried.iter().filter_map(|name| self.top_level_of(name));
+        self.reachable(match self.queue {
+            Some(_) => carried.map(str::to_owned).collect(),
+            None => roots.iter().flat_map(|file| self.by_file[*file].clone()).collect(),
+        })
     }
 
     /// Describes where a top-level type is defined, for error messages.
@@ -271,7 +284,11 @@ impl Set {
         &self.files[self.types[name].file].0
     }
 
-    fn file_and_definition(&self, name: &str) -> (&FileDescriptorProto, Definition<'_>) {
+    pub(super) fn defines(&self, name: &str) -> bool {
+        self.types.contains_key(name)
+    }
+
+    pub(super) fn file_and_definition(&self, name: &str) -> (&FileDescriptorProto, Definition<'_>) {
         let at = self.types[name];
         (&self.files[at.file].0, self.definition(at))
     }
@@ -360,7 +377,7 @@ fn choose(
     chosen
 }
 
-fn older_text(name: &str, older: &Source, newer: &Source) -> Diagnostic {
+pub(super) fn older_text(name: &str, older: &Source, newer: &Source) -> Diagnostic {
     Diagnostic::warning(format!(
         "{} holds an older {name} than {}; the newer one is emitted for both",
         older.label, newer.label

@@ -1,27 +1,32 @@
 //! The language-neutral form of everything that is emitted: files of types, and contracts that
 //! point into them.
 //!
-//! Schemas from different contracts are combined here (see [`merge`]), and all conflicts are
-//! collected before lowering. Language-specific naming is done in `lower/`.
+//! Schemas from different contracts are combined here (see [`reconcile`] and [`merge`]), and all
+//! conflicts are collected before lowering. Language-specific naming is done in `lower/`.
 
 pub(crate) mod clients;
 pub(crate) mod comments;
 mod editions;
+mod element;
 pub(crate) mod linked;
 pub(crate) mod locations;
 pub(crate) mod merge;
 mod part;
+mod reconcile;
 mod retention;
 mod rpc;
+mod union;
+mod unique_names;
 pub(crate) mod whole;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use prost::bytes::Bytes;
 use prost_types::FileDescriptorProto;
 
 use crate::{
-    contract::{ContractSource, Request},
+    contract::{ContractSource, Language, Request},
     diagnostic::{Diagnostic, Diagnostics},
     settings::Settings,
 };
@@ -76,15 +81,24 @@ pub(crate) struct QueueContract {
 }
 
 impl Model {
-    /// Resolves a request. Warnings go to `diagnostics`.
+    /// Resolves a request. Also returns the request that lowering must use, whose contracts agree
+    /// on their files. Warnings go to `diagnostics`.
     ///
     /// # Errors
     /// Returns `None` after reporting an error to `diagnostics`.
-    pub(crate) fn resolve(request: &Request, diagnostics: &mut Diagnostics) -> Option<Model> {
+    pub(crate) fn resolve<'r>(
+        request: &'r Request,
+        settings: &Settings,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<(Model, Cow<'r, Request>)> {
         let mut contracts: Vec<&ContractSource> = request.contracts.iter().collect();
         contracts.sort_by(|a, b| a.queue.cmp(&b.queue));
         check_queue_names(&contracts, diagnostics);
-        let files = merge::merge(request, diagnostics);
+        let mut reconciled = reconcile::reconcile(request, diagnostics);
+        if matches!(request.language, Language::Go(_)) {
+            unique_names::make_names_unique(&mut reconciled, &settings.file_paths);
+        }
+        let files = merge::merge(&reconciled, diagnostics);
         if diagnostics.has_errors() {
             return None;
         }
@@ -103,7 +117,7 @@ impl Model {
             })
             .collect();
         let has_client = !request.contracts.is_empty() || request.types.is_none();
-        Some(Model { files, contracts, has_client, settings: Settings::default() })
+        Some((Model { files, contracts, has_client, settings: settings.clone() }, reconciled))
     }
 }
 

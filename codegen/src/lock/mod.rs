@@ -18,6 +18,7 @@ use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
 use crate::contract::ContractSource;
+use crate::file_paths::FilePaths;
 use crate::groups::Groups;
 use crate::members::{self, Member};
 use crate::output::{Stale, difference};
@@ -42,6 +43,8 @@ pub struct Lock {
     contracts: Vec<ContractSource>,
     /// Member names that cannot be derived from the contracts alone, by output and queue.
     members: BTreeMap<(String, String), String>,
+    /// The comment lines with the file paths that cannot be derived from the contracts alone.
+    file_paths: BTreeSet<String>,
     /// The declared groups.
     pub groups: DeclaredGroups,
     /// The Go packages that are imported instead of generated, as (output, import path).
@@ -177,6 +180,18 @@ impl Lock {
             .map(|((_, queue), name)| (queue.clone(), name.clone()))
     }
 
+    /// Records the paths of an output's files that share a name.
+    pub fn remember_paths(&mut self, out: &str, paths: &FilePaths) {
+        self.file_paths.extend(paths.lines().iter().map(|line| format!("{line} in {out}")));
+    }
+
+    /// Returns the recorded file paths of an output.
+    #[must_use]
+    pub fn paths(&self, out: &str) -> FilePaths {
+        let suffix = format!(" in {out}");
+        FilePaths::parse(self.file_paths.iter().filter_map(|line| line.strip_suffix(&suffix)))
+    }
+
     /// The contracts, sorted by queue.
     #[must_use]
     pub fn contracts(&self) -> &[ContractSource] {
@@ -196,6 +211,7 @@ impl Lock {
         let (members, groups) =
             (text.lines().filter_map(member).collect(), DeclaredGroups::read(&text));
         let go_imports = text.lines().filter_map(go_import).collect();
+        let file_paths = path_lines(&text);
         let text: Text = toml::from_str(&text).map_err(|error: toml::de::Error| {
             // The error's first line has the location. The rest quotes the file.
             broken(format!(
@@ -232,6 +248,7 @@ impl Lock {
             text.contract.into_iter().map(|contract| files.contract(contract).map_err(&broken));
         Ok(Some(Lock {
             members,
+            file_paths,
             groups,
             go_imports,
             ..Lock::new(contracts.collect::<Result<_, _>>()?)
@@ -248,6 +265,7 @@ impl Lock {
         let text = fs::read(folder.join(LOCK)).unwrap_or_default();
         Lock {
             members: String::from_utf8_lossy(&text).lines().filter_map(member).collect(),
+            file_paths: path_lines(&String::from_utf8_lossy(&text)),
             go_imports: String::from_utf8_lossy(&text).lines().filter_map(go_import).collect(),
             ..Lock::default()
         }
@@ -348,6 +366,10 @@ impl Lock {
         for (out, package) in &self.go_imports {
             writeln!(text, "# import {package} in {out}").expect("writing to a String cannot fail");
         }
+        if !self.file_paths.is_empty() {
+            text.push_str("\n# Files that share a name keep their numbers:\n");
+        }
+        text.extend(self.file_paths.iter().flat_map(|line| [line, "\n"]));
         if !self.members.is_empty() {
             text.push_str("\n# Members keep the names that they had before other queues came:\n");
         }
@@ -428,6 +450,11 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, LockError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(LockError::Io { path: path.to_owned(), error }),
     }
+}
+
+/// Returns the comments that record file paths.
+fn path_lines(text: &str) -> BTreeSet<String> {
+    text.lines().filter(|line| line.starts_with("# file ")).map(str::to_owned).collect()
 }
 
 /// Parses a member name comment into its output, queue and name.

@@ -1,8 +1,9 @@
 //! `serve --apply`: applies qwerq.toml to the broker of this process, before that is ready.
 //!
 //! Runs the same steps as `qwer-q apply`, without `--prune` and `--force`. Because no operator
-//! reviews the plan, changes that would remove stored messages are refused. Each cluster node
-//! applies its file through the leader.
+//! reviews the plan, it skips rollbacks, changes that would remove stored messages, and whatever
+//! conflicts with the broker's state (see `drift`). Only an invalid file stops the broker. Each
+//! cluster node applies its file through the leader.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,12 +11,15 @@ use std::time::Duration;
 
 use qwerq::{Client, Dial, Reconnect};
 use qwerq_broker::front_end::Broker;
+use qwerq_broker::quantity::counted;
+use qwerq_broker::troubles::Skipped;
 use qwerq_proto::{COMMAND_LINE, ErrorCode};
 use tokio::time::sleep;
 
 use super::plan::{Compiled, Plan, Run};
+use super::registry::Registry;
 use super::report::Report;
-use super::wanted;
+use super::{PLANS_MAX, drift, offline, steps, wanted};
 use crate::failure::Failure;
 
 /// How often a node of a cluster runs `apply`. A change of the leader ends a run.
@@ -56,15 +60,76 @@ impl StartFile {
     async fn run(&self, broker: &Broker) -> Result<(), Failure> {
         let client = connect(broker).await?;
         let run = Run {
-            client: &client,
+            broker: Registry::Live(&client),
             compiled: Compiled::default(),
             forced: &[],
             is_dry: false,
             prunes: false,
-            keeps_messages: true,
         };
-        super::apply(&run, &self.queues, &mut Report::to_log(&self.path)).await
+        let mut report = Report::to_log(&self.path);
+        let (mut queues, mut skipped, mut races) = (self.queues.clone(), Vec::new(), 0);
+        loop {
+            let found = super::read_broker(&client, &queues).await?;
+            let plans = super::plan_all(&run, &queues, &found).await?;
+            if skipped.is_empty() {
+                self.refuse_invalid(&plans, &mut report).await?;
+            }
+            let known = skipped.len();
+            drift::skip_conflicts(&mut queues, &plans, &mut skipped);
+            if skipped.len() > known {
+                continue;
+            }
+
+            report.plans(&plans, &found.others)?;
+            let Some((queue, error)) = super::first_error(&client, &plans).await else {
+                let changes = plans.iter().map(|plan| plan.changes.len() as u64).sum();
+                report.summary(&format!("made {}", counted(changes, "change", "changes")))?;
+                break;
+            };
+            if steps::is_conflict(&error) && races < PLANS_MAX {
+                races += 1;
+            } else if let Some(refusal) = error.refusal().filter(|_| is_about_state(&error)) {
+                queues.retain(|other| other.name != queue);
+                let subject = "its remaining changes".to_owned();
+                skipped.push(Skipped { queue, subject, reason: refusal.message.clone() });
+            } else {
+                return Err(crate::broker::failure(error, Some(&queue)));
+            }
+        }
+        for Skipped { queue, subject, reason } in &skipped {
+            tracing::warn!("--apply: queue {queue}: skipped {subject}: {reason}");
+        }
+        broker.report_skipped(skipped);
+        Ok(client.close().await?)
     }
+
+    /// Fails if the plans have a mistake that does not depend on the broker's state.
+    async fn refuse_invalid(&self, plans: &[Plan], report: &mut Report) -> Result<(), Failure> {
+        let found: Vec<_> = plans.iter().flat_map(|plan| plan.mistakes.iter()).collect();
+        if found.is_empty() {
+            return Ok(());
+        }
+        let mut invalid = offline::mistakes_of_file(self.queues.clone()).await?;
+        invalid.0.retain(|mistake| found.contains(&mistake));
+        if invalid.0.is_empty() {
+            return Ok(());
+        }
+        let failure = Failure::failed("the broker would refuse this; nothing is changed");
+        Err(report.mistakes(&invalid, failure))
+    }
+}
+
+/// Whether the broker refused a step because of what it stores, so that a retry would not help.
+fn is_about_state(error: &qwerq::Error) -> bool {
+    use ErrorCode::{
+        ContractRequired, InvalidArgument, SchemaIncompatible, SchemaViolation, StorageFull,
+    };
+    matches!(
+        error.code(),
+        Some(
+            ContractRequired | InvalidArgument | SchemaIncompatible | SchemaViolation | StorageFull
+        )
+    )
 }
 
 fn stopped(failure: Failure, path: &Path) -> Failure {
@@ -121,21 +186,4 @@ async fn connect(broker: &Broker) -> Result<Client, Failure> {
         failures += 1;
         sleep(RETRY_DELAY).await;
     }
-}
-
-/// Refuses plans that take stored messages from a queue or a group.
-pub(super) fn refuse_losses(plans: &[Plan]) -> Result<(), Failure> {
-    let mut losses = plans
-        .iter()
-        .flat_map(|plan| plan.losses.iter().map(|loss| format!("queue {}: {loss}", plan.queue)))
-        .peekable();
-    if losses.peek().is_none() {
-        return Ok(());
-    }
-    let failure = losses.fold(
-        Failure::failed("the file would remove stored messages; nothing is changed"),
-        Failure::context,
-    );
-    Err(failure
-        .next_step("correct the file; or start the broker without --apply, and run `qwer-q apply`"))
 }

@@ -10,8 +10,8 @@ use qwerq_core::QueueOptions;
 use qwerq_core::options::Mode;
 use qwerq_proto::{ErrorCode, queue_option, wire};
 
-use super::mistakes::Mistakes;
 use super::plan::{Plan, Run};
+use super::registry::Registry;
 use super::steps::{Phase, Step};
 use super::wanted;
 use crate::failure::Failure;
@@ -53,13 +53,33 @@ impl Link {
     }
 }
 
-/// Finds the dead letter queues that the broker would refuse. `plans` has one for each of `queues`.
+/// Looks up a queue that the file does not declare. Returns `None` if it does not exist.
+async fn look_up(broker: Registry<'_>, name: &str) -> Result<Option<Link>, Failure> {
+    match broker {
+        Registry::Live(client) => match client.queue_info(name).await {
+            Ok(info) => Ok(Some(Link::found(&info))),
+            Err(error) if error.code() == Some(ErrorCode::QueueNotFound) => Ok(None),
+            Err(error) if error.code() == Some(ErrorCode::Forbidden) => Ok(Some(Link::default())),
+            Err(error) => Err(error.into()),
+        },
+        // Without an earlier revision, nothing is known about the broker.
+        Registry::Offline([]) => Ok(Some(Link::default())),
+        Registry::Offline(base) => {
+            let mentions = |queue: &wanted::Queue| {
+                let mut values = queue.options.iter().filter_map(|(_, given)| given.value.as_ref());
+                queue.name == name || values.any(|value| value.dead_letter_queue() == name)
+            };
+            Ok(base.iter().any(mentions).then(Link::default))
+        }
+    }
+}
+
+/// Notes the dead letter queues that the broker would refuse. `plans` has one for each of `queues`.
 pub(super) async fn check(
     run: &Run<'_>,
     queues: &[wanted::Queue],
-    plans: &[Plan],
-) -> Result<Mistakes, Failure> {
-    let mut mistakes = Mistakes::default();
+    plans: &mut [Plan],
+) -> Result<(), Failure> {
     // `None`: the queue does not exist. One that the token may not look at is left to the broker.
     let mut links: BTreeMap<String, Option<Link>> =
         plans.iter().map(|plan| (plan.queue.clone(), Some(plan.link.clone()))).collect();
@@ -68,12 +88,7 @@ pub(super) async fn check(
         if name.is_empty() || links.contains_key(&name) {
             continue;
         }
-        let link = match run.client.queue_info(&name).await {
-            Ok(info) => Some(Link::found(&info)),
-            Err(error) if error.code() == Some(ErrorCode::QueueNotFound) => None,
-            Err(error) if error.code() == Some(ErrorCode::Forbidden) => Some(Link::default()),
-            Err(error) => return Err(error.into()),
-        };
+        let link = look_up(run.broker, &name).await?;
         unknown.extend(link.iter().map(|link| link.target.clone()));
         links.insert(name, link);
     }
@@ -101,26 +116,24 @@ pub(super) async fn check(
                     "give both queues the same `message`, or name a queue without a contract",
                 )
             }
-            _ if is_new
-                && !run.is_dry
-                && is_forbidden(run.client.check_may_publish(target).await)? =>
-            {
+            _ if is_new && is_forbidden(run, target).await? => {
                 ("the token may not publish to it", "use a token with that permission")
             }
             _ => continue,
         };
         let place = wanted.place_of("dead_letter_queue").unwrap_or(&wanted.place);
-        mistakes.note(
+        plan.mistakes.note(
             place,
             format!("`{target}` cannot be the dead letter queue of `{}`: {why}", plan.queue),
             help,
         );
     }
-    Ok(mistakes)
+    Ok(())
 }
 
-fn is_forbidden(checked: Result<(), qwerq::Error>) -> Result<bool, qwerq::Error> {
-    match checked {
+async fn is_forbidden(run: &Run<'_>, target: &str) -> Result<bool, qwerq::Error> {
+    let Some(client) = run.broker.client().filter(|_| !run.is_dry) else { return Ok(false) };
+    match client.check_may_publish(target).await {
         Err(error) if error.code() == Some(ErrorCode::Forbidden) => Ok(true),
         other => other.map(|()| false),
     }

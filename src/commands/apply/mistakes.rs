@@ -22,6 +22,10 @@ impl Mistakes {
         self.0.extend(other.0);
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Diagnostic> {
+        self.0.iter()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -2,12 +2,15 @@
 //!
 //! `wanted` parses the file's values. `plan` compares each queue with the broker and validates the
 //! final state, `report` prints the result, and `steps` changes the broker. Nothing changes until
-//! all validation has passed.
+//! all validation has passed. `offline` runs the same validation without a broker.
 
 mod at_start;
 mod dead_letter_queues;
+mod drift;
 mod mistakes;
+pub(super) mod offline;
 mod plan;
+mod registry;
 mod report;
 mod steps;
 mod wanted;
@@ -16,6 +19,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use qwerq::Client;
 use qwerq_broker::shard::preview::{SCHEDULES_BYTES_MAX, SCHEDULES_MAX};
 use qwerq_codegen::config::CONFIG;
 use qwerq_proto::{name, size};
@@ -23,8 +27,10 @@ use qwerq_proto::{name, size};
 pub(super) use self::at_start::StartFile;
 use self::mistakes::Mistakes;
 use self::plan::{Action, Kind, Plan, Run, Undeclared};
+use self::registry::Registry;
 use self::report::Report;
-use crate::broker::setup::{self, pipelined};
+pub(super) use self::report::annotation;
+use crate::broker::setup::{self, Found, pipelined};
 use crate::broker::{self, BrokerArgs};
 use crate::commands::r#gen::{ForceArgs, repository};
 use crate::failure::Failure;
@@ -79,14 +85,13 @@ pub(crate) fn run(args: &ApplyArgs) -> Result<(), Failure> {
     broker::block_on(async {
         let client = args.broker.connect().await?;
         let run = Run {
-            client: &client,
+            broker: Registry::Live(&client),
             compiled: plan::Compiled::default(),
             forced: &args.force.queues,
             is_dry: args.dry_run,
             prunes: args.prune,
-            keeps_messages: false,
         };
-        apply(&run, &queues, &mut report).await
+        apply(&client, &run, &queues, &mut report).await
     })
 }
 
@@ -119,11 +124,12 @@ fn read(config: &Path, report: &mut Report) -> Result<Vec<wanted::Queue>, Failur
 }
 
 async fn apply(
+    client: &Client,
     run: &Run<'_>,
     queues: &[wanted::Queue],
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let (mut plans, others) = judged(run, queues, report, "nothing is changed").await?;
+    let (mut plans, others) = judged(client, run, queues, report, "nothing is changed").await?;
     report.plans(&plans, &others)?;
     let changes = match plans.iter().map(|plan| plan.changes.len()).sum() {
         0 => return report.summary(&unchanged(&report.config, &plans, &others)),
@@ -140,7 +146,7 @@ async fn apply(
         }));
     }
     let mut made = 1;
-    while let Some((queue, error)) = first_error(run, &plans).await {
+    while let Some((queue, error)) = first_error(client, &plans).await {
         if !steps::is_conflict(&error) || made == PLANS_MAX {
             let failure = broker::failure(error, Some(&queue))
                 .context(format!("queue {queue} does not match the file yet"));
@@ -148,13 +154,19 @@ async fn apply(
                 "completed changes are kept, and the next `qwer-q apply` applies the rest",
             ));
         }
-        plans = judged(run, queues, report, "another client changed the broker during this run")
-            .await?
-            .0;
+        plans = judged(
+            client,
+            run,
+            queues,
+            report,
+            "another client changed the broker during this run",
+        )
+        .await?
+        .0;
         made += 1;
     }
     report.summary(&format!("made {changes}"))?;
-    Ok(run.client.close().await?)
+    Ok(client.close().await?)
 }
 
 /// The last line of a run that has nothing to change.
@@ -174,26 +186,16 @@ fn unchanged(file: &str, plans: &[Plan], others: &[String]) -> String {
 /// The plans of all queues and the names of the other queues, unless the broker would refuse a
 /// step. `consequence` ends the sentence of that failure.
 async fn judged(
+    client: &Client,
     run: &Run<'_>,
     queues: &[wanted::Queue],
     report: &mut Report,
     consequence: &str,
 ) -> Result<(Vec<Plan>, Vec<String>), Failure> {
-    let names: BTreeSet<&str> = queues.iter().map(|queue| queue.name.as_str()).collect();
-    let mut found = setup::read(run.client, |queue| {
-        names.contains(queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue))
-    })
-    .await?;
-    let plans = pipelined(queues.iter().map(|queue| run.plan(queue, &found))).await;
-    let mut plans = plans.into_iter().collect::<Result<Vec<_>, _>>()?;
-    let mut mistakes = check_room(&plans, found.schedules);
-    mistakes.append(dead_letter_queues::check(run, queues, &plans).await?);
-    plans.iter_mut().for_each(|plan| mistakes.append(std::mem::take(&mut plan.mistakes)));
+    let found = read_broker(client, queues).await?;
+    let mut plans = plan_all(run, queues, &found).await?;
+    let mistakes = take_mistakes(&mut plans);
     if mistakes.is_empty() {
-        if run.keeps_messages {
-            at_start::refuse_losses(&plans)?;
-        }
-        found.others.retain(|queue| !name::is_dlq(queue));
         return Ok((plans, found.others));
     }
     report.breaks(&plans)?;
@@ -203,37 +205,67 @@ async fn judged(
     ))
 }
 
-/// Checks the limits that hold for all schedules of a broker together. It has `stored` ones now.
-fn check_room(plans: &[Plan], stored: usize) -> Mistakes {
+/// Reads the broker's state of the queues and of their `.dlq` queues.
+async fn read_broker(client: &Client, queues: &[wanted::Queue]) -> Result<Found, Failure> {
+    let names: BTreeSet<&str> = queues.iter().map(|queue| queue.name.as_str()).collect();
+    let wants = |queue: &str| names.contains(queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue));
+    let mut found = setup::read(client, wants).await?;
+    found.others.retain(|queue| !name::is_dlq(queue));
+    Ok(found)
+}
+
+/// Plans and validates all queues. Each plan carries its own mistakes.
+async fn plan_all(
+    run: &Run<'_>,
+    queues: &[wanted::Queue],
+    found: &Found,
+) -> Result<Vec<Plan>, Failure> {
+    let plans = pipelined(queues.iter().map(|queue| run.plan(queue, found))).await;
+    let mut plans = plans.into_iter().collect::<Result<Vec<_>, _>>()?;
+    check_room(&mut plans, found.schedules);
+    dead_letter_queues::check(run, queues, &mut plans).await?;
+    Ok(plans)
+}
+
+fn take_mistakes(plans: &mut [Plan]) -> Mistakes {
     let mut mistakes = Mistakes::default();
+    plans.iter_mut().for_each(|plan| mistakes.append(std::mem::take(&mut plan.mistakes)));
+    mistakes
+}
+
+/// Checks the limits that hold for all schedules of a broker together. It has `stored` ones now.
+fn check_room(plans: &mut [Plan], stored: usize) {
     let changes =
         plans.iter().flat_map(|plan| &plan.changes).filter(|change| change.kind == Kind::Schedule);
-    let Some(last) = changes.clone().next_back() else { return mistakes };
     let count = |action| changes.clone().filter(|change| change.action == action).count();
-    if stored + count(Action::Create) > SCHEDULES_MAX + count(Action::Delete) {
+    let has_too_many = stored + count(Action::Create) > SCHEDULES_MAX + count(Action::Delete);
+    let bytes: usize = plans.iter().map(|plan| plan.schedule_bytes).sum();
+    let last = plans.iter_mut().rev().find_map(|Plan { changes, mistakes, .. }| {
+        Some((changes.iter().rfind(|change| change.kind == Kind::Schedule)?, mistakes))
+    });
+    let Some((last, mistakes)) = last else { return };
+    if has_too_many {
         mistakes.note(
             &last.place,
             format!("a broker has at most {SCHEDULES_MAX} schedules"),
             "let one message start several jobs",
         );
     }
-    if plans.iter().map(|plan| plan.schedule_bytes).sum::<usize>() > SCHEDULES_BYTES_MAX {
+    if bytes > SCHEDULES_BYTES_MAX {
         let what = format!(
             "the messages of all schedules are limited to {} in total",
             size::format(SCHEDULES_BYTES_MAX as u64)
         );
         mistakes.note(&last.place, what, "make them smaller");
     }
-    mistakes
 }
 
 /// Takes the steps of all queues. Returns the first error with its queue; a conflict only if there
 /// is no other error.
-async fn first_error(run: &Run<'_>, plans: &[Plan]) -> Option<(String, qwerq::Error)> {
+async fn first_error(client: &Client, plans: &[Plan]) -> Option<(String, qwerq::Error)> {
     for wave in dead_letter_queues::waves(plans) {
         let outcomes =
-            pipelined(wave.iter().map(|(queue, steps)| steps::take(run.client, queue, steps)))
-                .await;
+            pipelined(wave.iter().map(|(queue, steps)| steps::take(client, queue, steps))).await;
         let errors = wave
             .iter()
             .zip(outcomes)

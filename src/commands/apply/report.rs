@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use qwerq_codegen::diagnostic::{Diagnostics, Place};
+use qwerq_codegen::diagnostic::{Diagnostic, Diagnostics, Place, Severity};
 use qwerq_contracts::compatibility::{describe, is_break};
 use qwerq_json::Finding;
 use qwerq_proto::controls::named;
@@ -206,11 +206,7 @@ impl Report {
                     .output
                     .json(&json!({"action": "error", "file": file, "line": line, "column": column, "message": message, "help": help}));
             } else if let Some(annotator) = &self.annotator {
-                let text = mistake
-                    .help
-                    .iter()
-                    .fold(mistake.message.clone(), |text, help| format!("{text}\nhelp: {help}"));
-                let _ = self.output.line(annotator.line("error", spot, "qwer-q apply", &text));
+                let _ = self.output.line(annotation(annotator, mistake));
             }
         }
         let _ = self.output.flush();
@@ -255,6 +251,16 @@ impl Report {
         }
         Ok(())
     }
+}
+
+/// Formats a mistake as a CI annotation.
+pub(crate) fn annotation(annotator: &Annotator, mistake: &Diagnostic) -> String {
+    let kind = if mistake.severity == Severity::Error { "error" } else { "warning" };
+    let text = mistake
+        .help
+        .iter()
+        .fold(mistake.message.clone(), |text, help| format!("{text}\nhelp: {help}"));
+    annotator.line(kind, mistake.place.as_ref().map(spot), "qwer-q apply", &text)
 }
 
 fn spot(place: &Place) -> Spot {

@@ -92,11 +92,12 @@ enum ContractCommand {
     Check(check::CheckArgs),
     /// Check this repository's contracts for breaking changes against a git ref, a directory or a
     /// lock file. Needs no broker
-    #[command(after_help = "Exit code: 0 no breaking changes, 1 breaking changes, 2 the \
-        comparison failed.\n\nExamples:\n  qwer-q contract breaking --against main\n  qwer-q \
-        contract breaking --against HEAD^ --annotations github\n  qwer-q contract breaking \
-        --against v1.4 --compatibility source\n  qwer-q contract breaking --against \
-        old/qwerq.lock\n  qwer-q contract breaking --from proto --against main")]
+    #[command(after_help = "Exit code: 0 no breaking changes, 1 breaking changes or a qwerq.toml \
+        that `apply` would refuse, 2 the comparison failed.\n\nExamples:\n  qwer-q contract \
+        breaking --against main\n  qwer-q contract breaking --against HEAD^ --annotations \
+        github\n  qwer-q contract breaking --against v1.4 --compatibility source\n  qwer-q \
+        contract breaking --against old/qwerq.lock\n  qwer-q contract breaking --from proto \
+        --against main")]
     Breaking(breaking::BreakingArgs),
     /// Check whether a queue would accept a message, without publishing it
     #[command(after_help = "Examples:\n  qwer-q contract validate orders '{\"id\":\"o-1\"}'\n  \
@@ -136,7 +137,7 @@ pub(crate) fn run(args: ContractArgs) -> Result<(), Failure> {
             ContractCommand::Get(args) => get::run(args).await,
             ContractCommand::History(args) => history::run(args).await,
             ContractCommand::Check(args) => check::run(args).await,
-            ContractCommand::Breaking(args) => breaking::run(&args),
+            ContractCommand::Breaking(args) => breaking::run(&args).await,
             ContractCommand::Validate(args) => validate::run(args).await,
             ContractCommand::Diff(args) => diff::run(args).await,
             ContractCommand::Rollback(args) => rollback::run(args).await,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use qwerq::Schema;
+use qwerq_broker::quantity::counted;
 use qwerq_broker::queue_options::{merged, options_on_wire};
 use qwerq_core::QueueOptions;
 use qwerq_core::options::SchemaMode;
@@ -123,7 +124,13 @@ impl File {
         let json = contract.and_then(|schema| {
             JsonContract::new(&schema.descriptor_set, &schema.version.message_type).ok()
         });
-        for (schedule, found) in &queue.schedules {
+        let (from_code, declared): (Vec<_>, Vec<_>) =
+            queue.schedules.iter().partition(|(_, found)| found.is_from_code);
+        if !from_code.is_empty() {
+            let count = counted(from_code.len() as u64, "schedule", "schedules");
+            self.notes.push(format!("left out {count} of {name} that an application manages"));
+        }
+        for (schedule, found) in declared {
             self.add("queue.schedule", schedule, keys::of_new_schedule(&found.set, json.as_ref()));
             if found.is_paused {
                 self.notes.push(format!(

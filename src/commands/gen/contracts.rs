@@ -18,6 +18,7 @@ use qwerq_codegen::lock::{DeclaredGroups, Lock};
 use qwerq_contracts::{SchemaError, StoredFiles};
 use qwerq_proto::wire::SchemaRegister;
 
+use super::repository::registration;
 use super::{failure, warn};
 use crate::broker::BrokerArgs;
 use crate::failure::Failure;
@@ -29,7 +30,8 @@ pub(super) struct Input {
     pub(super) contracts: Vec<ContractSource>,
     /// All types of a folder.
     pub(super) types: Option<TypeSource>,
-    /// By queue: the .proto files as people wrote them, where they are known.
+    /// The .proto source files of each of the project's own queues. The list is empty for a
+    /// contract from a descriptor set.
     pub(super) sources: BTreeMap<String, Vec<(String, String)>>,
     pub(super) groups: DeclaredGroups,
     /// The lock as it was before the run; empty where there is none.
@@ -47,23 +49,18 @@ impl Input {
         }
     }
 
-    /// The contracts as a broker takes them.
+    /// Returns the requests that register the project's own contracts.
     pub(super) fn candidates(&self) -> Vec<SchemaRegister> {
         let of = |contract: &ContractSource| {
             let sources = self.sources.get(&contract.queue).into_iter().flatten();
             SchemaRegister {
-                queue: contract.queue.clone(),
-                descriptor_set: contract.descriptor_set.clone(),
-                message_type: contract.message_type.clone(),
-                reply_type: contract.reply_type.clone().unwrap_or_default(),
-                result_type: contract.result_type.clone().unwrap_or_default(),
                 sources: sources
                     .map(|(path, text)| SourceFile { path: path.clone(), text: text.clone() })
                     .collect(),
-                ..SchemaRegister::default()
+                ..registration(contract)
             }
         };
-        self.contracts.iter().map(of).collect()
+        self.contracts.iter().filter(|it| self.sources.contains_key(&it.queue)).map(of).collect()
     }
 }
 

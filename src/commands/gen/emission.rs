@@ -14,6 +14,7 @@ use qwerq_contracts::compatibility::Version;
 use super::contracts::Input;
 use super::one_program;
 use super::plan::{Plan, lock_failure};
+use super::stable_paths::StablePaths;
 use super::target::Target;
 use super::{failure, unchecked_outbox, warn};
 use crate::failure::Failure;
@@ -43,11 +44,15 @@ impl Emission {
             let request = request(target, contracts, &groups)?;
             let mut settings = target.settings.clone();
             settings.known = known_members(plan, target, &contracts.before)?;
+            let stable =
+                StablePaths::assign(plan, target, &request, &contracts.before, &settings.known);
+            settings.file_paths = stable.paths.clone();
             settings.groups = groups;
             settings.without_records = plan.without_records();
             let generated = qwerq_codegen::generate_with(&request, &settings);
             let mut generated = generated.map_err(|found| failure(&found))?;
             lock.remember(&plan.name_of(target), &generated.members);
+            stable.record(&mut lock, &mut generated);
             if request.contracts.is_empty() && request.types.is_none() {
                 // A folder without contracts is one whose contracts were removed; a pattern that
                 // fits nothing is mistyped.

@@ -8,11 +8,13 @@
 
 mod contracts;
 mod emission;
+mod foreign;
 mod one_program;
 mod plan;
 mod proto_tree;
 mod push;
 pub(crate) mod repository;
+mod stable_paths;
 mod suffix;
 mod target;
 mod unchecked_outbox;

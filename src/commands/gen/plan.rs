@@ -8,6 +8,7 @@ use qwerq_codegen::groups::Groups;
 use qwerq_codegen::lock::{LOCK, Lock, LockError};
 
 use super::contracts::{self, Input};
+use super::foreign::Foreign;
 use super::target::Target;
 use super::{RunArgs, failure};
 use crate::broker::{self, BrokerArgs};
@@ -21,6 +22,10 @@ pub(super) struct Plan {
     source: Source,
     /// The groups that qwerq.toml declares; `None` if the run is configured by flags.
     groups: Option<Groups>,
+    /// The queue names and patterns whose contracts may belong to another project.
+    used: Vec<String>,
+    /// Whether those contracts come from the lock instead of the broker.
+    is_offline: bool,
     /// The folder of qwerq.lock.
     pub(super) folder: PathBuf,
     /// Whether the lock belongs to what is written and compared.
@@ -51,6 +56,8 @@ impl Plan {
                 targets: vec![Target::of_flags(args, lang, out)?],
                 source,
                 groups: None,
+                used: Vec::new(),
+                is_offline: args.locked,
                 folder,
                 keeps_lock: false,
             });
@@ -62,7 +69,15 @@ impl Plan {
             return Err(no_config(&args.config.config));
         }
         let source = if args.locked { Source::Lock } else { Source::Broker };
-        Ok(Plan { targets: Vec::new(), source, groups: None, folder, keeps_lock: false })
+        Ok(Plan {
+            targets: Vec::new(),
+            source,
+            groups: None,
+            used: Vec::new(),
+            is_offline: args.locked,
+            folder,
+            keeps_lock: false,
+        })
     }
 
     /// Builds the plan from qwerq.toml. With `offline`, no broker is contacted.
@@ -91,6 +106,8 @@ impl Plan {
             None => Source::Broker,
         };
         Ok(Plan {
+            used: used_queues(config, &targets),
+            is_offline: offline,
             targets,
             source,
             groups: Some(config.groups()),
@@ -149,7 +166,11 @@ impl Plan {
         let contracts = match &self.source {
             Source::Folder { dir, includes, queues } => {
                 let all_types = self.targets.iter().any(|target| target.queues.is_empty());
-                contracts::of_folder(dir, includes, queues, all_types, &before)?
+                let mut input = contracts::of_folder(dir, includes, queues, all_types, &before)?;
+                let own: Vec<&str> = input.sources.keys().map(String::as_str).collect();
+                let broker = (!self.is_offline).then_some(broker);
+                Foreign::new(&self.used, &own).add_to(&mut input, &before, broker);
+                input
             }
             Source::Broker | Source::Lock => broker::block_on(contracts::of_broker(
                 broker,
@@ -184,6 +205,17 @@ impl Plan {
         self.targets.is_empty() || self.targets.iter().any(|target| target.wants(queue))
     }
 
+    /// Whether `gen` takes the queue's contract from the broker. This compiles no file: the queues
+    /// of the project's own services are found in `lock`.
+    pub(super) fn fetches(&self, queue: &str, lock: &Lock) -> bool {
+        let Source::Folder { queues, .. } = &self.source else { return self.wants(queue) };
+        let typed = queues.queues().iter().filter(|table| table.carried.is_some());
+        let named = typed.filter_map(|table| Some(table.name.as_ref()?.get_ref().as_str()));
+        let unnumbered = lock.contracts().iter().filter(|contract| contract.version == 0);
+        let own: Vec<&str> = named.chain(unnumbered.map(|it| it.queue.as_str())).collect();
+        Foreign::new(&self.used, &own).contains(queue)
+    }
+
     /// The lock, which must be there.
     pub(super) fn lock(&self) -> Result<Lock, Failure> {
         let lock = Lock::read(&self.folder).map_err(|error| lock_failure(&error))?;
@@ -192,6 +224,18 @@ impl Plan {
                 .next_step("run `qwer-q gen` with a qwerq.toml once, and commit the result")
         })
     }
+}
+
+/// Returns what the outputs list in `queues`, and the wanted queues that are declared without a
+/// contract or options. A table that sets options declares the project's own untyped queue.
+fn used_queues(config: &Config, targets: &[Target]) -> Vec<String> {
+    let declared = config
+        .queues()
+        .iter()
+        .filter(|table| table.carried.is_none() && table.options.is_empty())
+        .filter_map(|table| Some(table.name.as_ref()?.get_ref()))
+        .filter(|queue| targets.is_empty() || targets.iter().any(|target| target.wants(queue)));
+    targets.iter().flat_map(|target| &target.queues).chain(declared).cloned().collect()
 }
 
 /// The folder itself, whatever a path calls it: outputs remove files that are not theirs.

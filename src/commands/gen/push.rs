@@ -44,7 +44,7 @@ pub(super) fn run(args: &PushArgs) -> Result<(), Failure> {
         ));
     }
     let mut contracts = plan.contracts(&args.broker)?;
-    args.force.check(contracts.contracts.iter().map(|contract| &contract.queue))?;
+    args.force.check(contracts.sources.keys())?;
     let forced = |candidate: wire::SchemaRegister| wire::SchemaRegister {
         force: args.force.queues.contains(&candidate.queue),
         ..candidate

@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use qwerq_codegen::config::{CONFIG, Config};
+use qwerq_codegen::contract::ContractSource;
 use qwerq_codegen::diagnostic::Diagnostics;
 use qwerq_codegen::folder;
 use qwerq_codegen::lock::Lock;
@@ -43,7 +44,33 @@ pub(crate) fn read(path: &Path) -> Result<Repository, Diagnostics> {
     Ok(repository)
 }
 
+/// Returns the request that registers a contract, without its source files.
+pub(crate) fn registration(contract: &ContractSource) -> SchemaRegister {
+    SchemaRegister {
+        queue: contract.queue.clone(),
+        descriptor_set: contract.descriptor_set.clone(),
+        message_type: contract.message_type.clone(),
+        reply_type: contract.reply_type.clone().unwrap_or_default(),
+        result_type: contract.result_type.clone().unwrap_or_default(),
+        ..SchemaRegister::default()
+    }
+}
+
 impl Repository {
+    /// Uses contracts that are already compiled. `tables` has the index of each one's `[[queue]]`.
+    pub(crate) fn adopt(
+        &mut self,
+        compiled: &[ContractSource],
+        tables: &[usize],
+    ) -> Result<(), Failure> {
+        self.contracts = vec![Vec::new(); tables.iter().max().map_or(0, |last| last + 1)];
+        let fingerprints = contracts::fingerprints(compiled)?;
+        for ((contract, fingerprint), table) in compiled.iter().zip(fingerprints).zip(tables) {
+            self.contracts[*table].push((registration(contract), fingerprint));
+        }
+        Ok(())
+    }
+
     /// Finds the contracts. `wrong` converts compiler diagnostics into a failure.
     pub(crate) fn compile(
         &mut self,

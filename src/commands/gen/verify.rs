@@ -2,17 +2,19 @@
 //! generated from the lock still works.
 //!
 //! The check runs locally. Generated code both publishes and consumes, so both directions are
-//! checked regardless of the queue's rule.
+//! checked regardless of the queue's rule. It needs only the permissions of `gen`.
 
 use std::collections::BTreeMap;
 
 use clap::Args;
-use qwerq::{Client, ErrorCode, SchemaFinding, SchemaVersion};
+use qwerq::{Client, ErrorCode, Schema, SchemaFinding, SchemaVersion};
 use qwerq_codegen::contract::ContractSource;
-use qwerq_contracts::compatibility::{Candidate, Verdict, is_break};
-use qwerq_contracts::{Answer, Contract};
-use qwerq_core::options::{Against, Compatibility, Direction, Level};
+use qwerq_codegen::lock::Lock;
+use qwerq_contracts::compatibility::{Candidate, Reader, Verdict, allow_rollback, is_break};
+use qwerq_contracts::{Answer, Contract, SchemaError};
+use qwerq_core::options::{Against, Compatibility, Direction, Level, SchemaMode};
 use qwerq_json::Finding;
+use qwerq_proto::wire::QueueOptions;
 
 use super::ConfigArgs;
 use super::plan::{self, Plan};
@@ -20,6 +22,10 @@ use crate::broker::{self, BrokerArgs};
 use crate::commands::contract::print_findings;
 use crate::failure::Failure;
 use crate::output::Output;
+
+/// Why the broker refuses the code's messages even if the contracts are compatible.
+const STRICT_REFUSAL: &str = "; the queue is strict, so it refuses this code's messages";
+const RETIRED_REFUSAL: &str = "; the lock's version is retired, so its messages are refused";
 
 #[derive(Debug, Args)]
 pub(super) struct VerifyArgs {
@@ -91,7 +97,7 @@ impl Checked {
 pub(super) fn run(args: &VerifyArgs) -> Result<(), Failure> {
     let plan = Plan::of_config(&plan::config(&args.config.config)?, true)?;
     let lock = plan.lock()?;
-    let checked = broker::block_on(check_all(args, &plan, lock.contracts()))?;
+    let checked = broker::block_on(check_all(args, &plan, &lock))?;
     let mut output = Output::stdout();
     for one in &checked {
         if args.json {
@@ -102,8 +108,9 @@ pub(super) fn run(args: &VerifyArgs) -> Result<(), Failure> {
         print_findings(&one.findings, &mut output)?;
     }
     output.flush()?;
-    let pushes = plan.is_schema_first();
-    match checked.iter().map(|one| one.standing).max().unwrap_or(Standing::Same) {
+    let Some(worst) = checked.iter().max_by_key(|one| one.standing) else { return Ok(()) };
+    let pushes = plan.is_schema_first() && !plan.fetches(&worst.queue, &lock);
+    match worst.standing {
         Standing::Same => Ok(()),
         Standing::Compatible => Err(Failure::differs(
             "the broker's contracts differ from qwerq.lock; they are compatible",
@@ -127,11 +134,8 @@ pub(super) fn run(args: &VerifyArgs) -> Result<(), Failure> {
     }
 }
 
-async fn check_all(
-    args: &VerifyArgs,
-    plan: &Plan,
-    locked: &[ContractSource],
-) -> Result<Vec<Checked>, Failure> {
+async fn check_all(args: &VerifyArgs, plan: &Plan, lock: &Lock) -> Result<Vec<Checked>, Failure> {
+    let locked = lock.contracts();
     let client = args.broker.connect().await?;
     let active: BTreeMap<String, SchemaVersion> = client
         .list_schemas()
@@ -142,7 +146,7 @@ async fn check_all(
     let mut checked = Vec::new();
     for contract in locked {
         checked.push(match active.get(&contract.queue) {
-            None => missing(contract),
+            None => missing(&client, contract).await?,
             Some(version) if version.fingerprint == contract.fingerprint[..] => {
                 let number = Some(version.version);
                 let what = format!("the same, version {}", version.version);
@@ -152,25 +156,66 @@ async fn check_all(
                     ..Checked::new(&contract.queue, Standing::Same, what)
                 }
             }
-            Some(version) => check(&client, contract, version).await?,
+            Some(version) => {
+                check(&client, contract, version, subset(plan, &contract.queue)).await?
+            }
         });
     }
-    if !plan.is_schema_first() {
-        let unlocked = active.keys().filter(|queue| {
-            plan.wants(queue) && !locked.iter().any(|contract| contract.queue == **queue)
-        });
-        checked.extend(unlocked.map(|queue| Checked {
-            active: Some(active[queue].version),
-            ..Checked::new(queue, Standing::Compatible, "not in the lock yet")
-        }));
-    }
+    let unlocked = active.keys().filter(|queue| {
+        plan.fetches(queue, lock) && !locked.iter().any(|contract| contract.queue == **queue)
+    });
+    checked.extend(unlocked.map(|queue| Checked {
+        active: Some(active[queue].version),
+        ..Checked::new(queue, Standing::Compatible, "not in the lock yet")
+    }));
     client.close().await?;
     Ok(checked)
 }
 
+/// Returns the fields that the outputs read from a queue, or `None` if one of them reads all.
+fn subset(plan: &Plan, queue: &str) -> Option<Vec<String>> {
+    let targets = plan.targets.iter().filter(|target| target.wants(queue));
+    let subsets: Option<Vec<_>> = targets.map(|target| target.subset.get(queue).cloned()).collect();
+    Some(subsets?.concat()).filter(|fields| !fields.is_empty())
+}
+
+/// Returns the queue's schema mode and compatibility rule. Current brokers send both with the
+/// `active` contract. Otherwise they need the `look` permission, or the defaults are assumed.
+async fn options(
+    client: &Client,
+    queue: &str,
+    active: Option<&Schema>,
+) -> Result<QueueOptions, qwerq::Error> {
+    if let Some(schema) = active.filter(|schema| !schema.schema_mode.is_empty()) {
+        return Ok(QueueOptions {
+            schema_mode: Some(schema.schema_mode.clone()),
+            compatibility: Some(schema.compatibility.clone()),
+            ..QueueOptions::default()
+        });
+    }
+    let options = match client.queue_info(queue).await {
+        Ok(info) => info.options,
+        Err(error)
+            if matches!(error.code(), Some(ErrorCode::Forbidden | ErrorCode::QueueNotFound)) =>
+        {
+            client.list_queues_with_setup().await?.defaults
+        }
+        Err(error) => return Err(error),
+    };
+    Ok(options.unwrap_or_default())
+}
+
+fn is_strict(options: &QueueOptions) -> bool {
+    matches!(options.schema_mode().parse(), Ok(SchemaMode::Strict))
+}
+
 /// The broker has no contract of the queue. A lock that never saw a version number is only early.
-fn missing(contract: &ContractSource) -> Checked {
-    match contract.version {
+async fn missing(client: &Client, contract: &ContractSource) -> Result<Checked, Failure> {
+    Ok(match contract.version {
+        0 if is_strict(&options(client, &contract.queue, None).await?) => {
+            let what = format!("not registered yet{STRICT_REFUSAL}");
+            Checked::new(&contract.queue, Standing::Breaking, what)
+        }
         0 => Checked::new(&contract.queue, Standing::Compatible, "not registered yet"),
         version => {
             let what = format!("the broker has no contract, the lock has version {version}");
@@ -179,7 +224,7 @@ fn missing(contract: &ContractSource) -> Checked {
                 ..Checked::new(&contract.queue, Standing::Breaking, what)
             }
         }
-    }
+    })
 }
 
 /// Compares two contracts that are not the same.
@@ -187,16 +232,23 @@ async fn check(
     client: &Client,
     locked: &ContractSource,
     active: &SchemaVersion,
+    subset: Option<Vec<String>>,
 ) -> Result<Checked, Failure> {
     let queue = &locked.queue;
     let refused = |error| broker::failure(error, Some(queue));
-    let number = match client.schema_by_fingerprint(queue, &locked.fingerprint).await {
-        Ok(schema) => Some(schema.version.version),
+    let registered = match client.schema_by_fingerprint(queue, &locked.fingerprint).await {
+        Ok(schema) => Some(schema.version),
         Err(error) if error.code() == Some(ErrorCode::SchemaNotFound) => None,
         Err(error) => return Err(refused(error)),
     };
     let schema = client.schema(queue, Some(active.version)).await.map_err(refused)?;
-    let options = client.queue_info(queue).await.map_err(refused)?.options.unwrap_or_default();
+    let options = options(client, queue, Some(&schema)).await.map_err(refused)?;
+    let refusal = match &registered {
+        Some(version) if version.retired => RETIRED_REFUSAL,
+        None if is_strict(&options) => STRICT_REFUSAL,
+        _ => "",
+    };
+    let number = registered.map(|version| version.version);
     let rule = rule(options.compatibility.as_deref());
     let answer = Answer::of(&active.reply_type, &active.result_type);
     let theirs =
@@ -204,26 +256,69 @@ async fn check(
     let known = number.unwrap_or(locked.version);
     let answer = Answer::either(locked.reply_type.as_deref(), locked.result_type.as_deref());
     let ours = candidate(queue, known, &locked.descriptor_set, &locked.message_type, answer)?;
-    // A content that the broker has never seen is the newer one: what it adds was not removed.
-    let (new, old) = if number.is_some() { (theirs, ours) } else { (ours, theirs) };
-    let before = old.version;
-    let verdict = Verdict::check(&new, &[old], &[])
-        .map_err(|error| Failure::failed(format!("{queue}: cannot compare: {error}")))?;
-    let findings = verdict.findings(&[before], rule);
-    let breaks = findings.iter().any(is_break);
+    let findings = match subset.filter(|_| known > 0) {
+        Some(fields) => breaks_of_subset(ours, &theirs, fields, rule),
+        // A content that the broker has never seen is the newer one: what it adds was not removed.
+        None if number.is_none() => findings(theirs, &ours, rule),
+        None => findings(ours, &theirs, rule).map(|mut findings| {
+            if known > active.version {
+                allow_rollback(&mut findings);
+            }
+            findings
+        }),
+    };
+    let findings =
+        findings.map_err(|error| Failure::failed(format!("{queue}: cannot compare: {error}")))?;
+    let breaks = !refusal.is_empty() || findings.iter().any(is_break);
     let here = number.map_or_else(
         || "a content that is not registered".to_owned(),
         |number| format!("version {number}"),
     );
     let standing = if breaks { Standing::Breaking } else { Standing::Compatible };
-    let what =
-        format!("the lock has {here}, the broker version {}: {}", active.version, standing.name());
+    let what = format!(
+        "the lock has {here}, the broker version {}: {}{refusal}",
+        active.version,
+        standing.name()
+    );
     Ok(Checked {
         findings,
         locked: number,
         active: Some(active.version),
         ..Checked::new(queue, standing, what)
     })
+}
+
+fn findings(
+    old: Candidate,
+    new: &Candidate,
+    rule: Compatibility,
+) -> Result<Vec<SchemaFinding>, SchemaError> {
+    let versions = [old.version];
+    Ok(Verdict::check(new, &[old], &[])?.findings(&versions, rule))
+}
+
+/// Returns the changes that break code which reads only `fields`, as the broker determines them for
+/// its clients. Replies and results are always read in full.
+fn breaks_of_subset(
+    locked: Candidate,
+    active: &Candidate,
+    fields: Vec<String>,
+    rule: Compatibility,
+) -> Result<Vec<SchemaFinding>, SchemaError> {
+    let readers = [
+        Reader { version: locked.version, replies: false, fields: Some(fields) },
+        Reader { version: locked.version, replies: true, fields: None },
+    ];
+    let verdict = Verdict::check(active, &[locked], &readers)?;
+    let mut breaks = verdict.breaks(&readers[0], rule);
+    // The rule allows removing a field with a reservation, but this code needs its value.
+    breaks.iter_mut().for_each(|finding| finding.breaks_old_readers |= !is_break(finding));
+    for finding in verdict.breaks(&readers[1], rule) {
+        if is_break(&finding) && !breaks.contains(&finding) {
+            breaks.push(finding);
+        }
+    }
+    Ok(breaks)
 }
 
 /// The queue's level in both directions; a queue that allows everything is checked as by default,

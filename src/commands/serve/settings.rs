@@ -222,7 +222,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         placeholder: "FILE",
         default: "",
         doc: "Apply this qwerq.toml at startup, like `qwer-q apply`, before the broker becomes \
-            ready. Startup fails if the file is invalid or would remove stored messages.",
+            ready. Startup fails if the file is invalid. Changes that conflict with the broker's \
+            state are skipped, and shown by `qwer-q status`.",
         set: |s, text| store(&mut s.apply, path(text).map(Some)),
     },
     BrokerSetting {

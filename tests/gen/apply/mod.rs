@@ -5,16 +5,24 @@
 mod changes;
 // Queues that name each other for their dead letters.
 mod dead_letter_queues;
+// Rollbacks, and `serve --apply` on a broker that has changed.
+mod drift;
+// Three owners change their files at random.
+mod evolution;
 // Odd contracts and schedules, and a folder with files in it.
 mod export;
 // A file with one mistake.
 mod mistakes;
+// `contract breaking` predicts what `apply` refuses.
+mod offline;
 // The order of the steps, an interrupted run, and two runs at once.
 mod order;
 // Random files.
 mod random;
 // Records of finished messages, and result types.
 mod records;
+// Generating and verifying code for the contracts of other repositories.
+mod repositories;
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -36,6 +44,17 @@ fn shop(config: &str) -> Project {
     let project = Project::new(config);
     project.write("order.proto", ORDER);
     project
+}
+
+/// A `[[queue]]` table with a contract.
+fn queue(name: &str, message: &str) -> String {
+    format!("[[queue]]\nname = '{name}'\nmessage = '{message}'\n")
+}
+
+/// An `[[output]]` table for each language, whose folder has the language's name.
+fn all_outputs() -> String {
+    let table = |lang| format!("[[output]]\nlang = '{lang}'\nout = '{lang}'\n");
+    ["python", "rust", "typescript", "go"].map(table).concat() + "module = 'example.com/queues'\n"
 }
 
 fn command(broker: &Broker, project: &Project, args: &[&str]) -> Command {

@@ -33,7 +33,7 @@ pub use self::{
     reads::Reader,
     rule::Rule,
     source_locations::{SourceLocation, SourceLocations},
-    verdict::{Candidate, Verdict, describe, is_break, is_stricter_rule},
+    verdict::{Candidate, Verdict, allow_rollback, describe, is_break, is_stricter_rule},
 };
 use crate::descriptors::{find::find_message, link, schema::LinkedFiles, split};
 use crate::value_rules::stricter::RulesOfVersion;

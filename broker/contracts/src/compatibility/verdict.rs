@@ -4,15 +4,14 @@
 //! A verdict is computed off the shard's thread, because large contracts are slow. The shard then
 //! queries it for the current versions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use bytes::Bytes;
 use qwerq_core::options::{Compatibility, Direction, Level};
 use qwerq_proto::{printable, wire};
 
-use super::clients;
 use super::reads::{Read, Reader};
-use super::{Change, Rule, SourceLocation, Version, compare};
+use super::{Change, Rule, SourceLocation, Version, clients, compare, field};
 use crate::{Answer, Contract, SchemaError};
 
 /// A version as it is stored: raw files and the names of its types.
@@ -66,6 +65,8 @@ pub struct Verdict {
     compared: Vec<(u32, Vec<Finding>)>,
     /// For each reader, the indices of the findings that affect it.
     noticed: BTreeMap<Reader, Vec<usize>>,
+    /// The paths of the candidate's fields that the first base lacks. Empty with a single base.
+    added_fields: HashSet<String>,
 }
 
 impl Verdict {
@@ -82,8 +83,12 @@ impl Verdict {
         let new = candidate.link()?;
         let mut new_places = None;
         let (mut compared, mut noticed) = (Vec::with_capacity(bases.len()), BTreeMap::new());
+        let mut added_fields = HashSet::new();
         for base in bases {
             let old = base.link()?;
+            if compared.is_empty() && bases.len() > 1 {
+                added_fields = &field_paths(&new) - &field_paths(&old);
+            }
             let changes = compare(&old, &new)?;
             let mut findings = Vec::with_capacity(changes.len());
             if !changes.is_empty() {
@@ -102,7 +107,7 @@ impl Verdict {
             }
             compared.push((base.version, findings));
         }
-        Ok(Verdict { compared, noticed })
+        Ok(Verdict { compared, noticed, added_fields })
     }
 
     /// Whether it was compared with all of these versions, and for all of these readers.
@@ -136,11 +141,27 @@ impl Verdict {
         breaks.map(|finding| finding.told(rule, reader.version)).collect()
     }
 
+    /// Returns the breaks of new fields that reuse a number of the rolled back `versions`, and so
+    /// would misread their messages. The first base must be the active version.
+    #[must_use]
+    pub fn reused_fields(&self, versions: &[u32], rule: Compatibility) -> Vec<wire::SchemaFinding> {
+        let mut breaks = Vec::new();
+        for (version, found) in self.compared.iter().filter(|(it, _)| versions.contains(it)) {
+            let added = found.iter().filter(|it| {
+                it.change.rule != Rule::FieldRenumbered
+                    && self.added_fields.contains(&it.change.new_symbol)
+            });
+            breaks
+                .extend(added.map(|it| it.told(rule, *version)).filter(|it| it.breaks_new_readers));
+        }
+        breaks
+    }
+
     /// The findings under `rule` against `versions`: breaks first, then warnings. Each change is
     /// reported once, for the first version that shows it.
     #[must_use]
     pub fn findings(&self, versions: &[u32], rule: Compatibility) -> Vec<wire::SchemaFinding> {
-        let mut told = std::collections::HashSet::new();
+        let mut told = HashSet::new();
         let mut findings = Vec::new();
         for version in versions {
             let Some((_, found)) = self.compared.iter().find(|(compared, _)| compared == version)
@@ -159,6 +180,11 @@ impl Verdict {
         findings.sort_by_key(|finding| !is_break(finding));
         findings
     }
+}
+
+fn field_paths(Version { schema, .. }: &Version) -> HashSet<String> {
+    let messages = schema.messages.iter();
+    messages.flat_map(|it| it.all_fields().map(|field| field::path(schema, it, field))).collect()
 }
 
 impl Finding {
@@ -198,6 +224,30 @@ impl Finding {
 #[must_use]
 pub fn is_break(finding: &wire::SchemaFinding) -> bool {
     finding.breaks_new_readers || finding.breaks_old_readers
+}
+
+/// Turns the breaks that only undo an addition into warnings, for a version that was active before.
+/// That version could not reserve what was added later, and it can read the newer messages.
+pub fn allow_rollback(findings: &mut [wire::SchemaFinding]) {
+    const UNDONE_ADDITIONS: [Rule; 11] = [
+        Rule::FieldNumberNotReserved,
+        Rule::FieldNameNotReserved,
+        Rule::FieldRemoved,
+        Rule::EnumValueNumberNotReserved,
+        Rule::EnumValueNameNotReserved,
+        Rule::EnumValueRemoved,
+        Rule::ReservedNumberReleased,
+        Rule::ReservedNameReleased,
+        Rule::ExtensionRangeRemoved,
+        Rule::ReplyTypeRemoved,
+        Rule::ResultTypeRemoved,
+    ];
+    for finding in &mut *findings {
+        if UNDONE_ADDITIONS.iter().any(|rule| rule.id() == finding.rule) {
+            (finding.breaks_new_readers, finding.breaks_old_readers) = (false, false);
+        }
+    }
+    findings.sort_by_key(|finding| !is_break(finding));
 }
 
 /// Whether a finding is about a value rule. Only a queue that enforces its rules makes it a break.

@@ -28,6 +28,8 @@ impl View<'_> {
             descriptor_set: descriptor_set(&self.schema_files(record)).into(),
             sources: record.sources.iter().map(|(path, text)| self.source(path, text)).collect(),
             existed: true,
+            compatibility: queue.options.compatibility.to_string(),
+            schema_mode: self.parts.policies.mode(&queue.name).to_string(),
             ..wire::SchemaResponse::default()
         })
     }

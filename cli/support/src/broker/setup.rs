@@ -59,6 +59,8 @@ pub struct Schedule {
     /// The request that would create this schedule.
     pub set: wire::ScheduleSet,
     pub is_paused: bool,
+    /// Whether an application manages it through a typed queue.
+    pub is_from_code: bool,
 }
 
 /// Runs requests without waiting for each reply. The results are in the order of the requests.
@@ -150,5 +152,5 @@ fn schedule(info: wire::ScheduleInfo) -> Schedule {
         ttl_ms: message.ttl_ms,
         from_code: false,
     };
-    Schedule { set, is_paused: info.paused }
+    Schedule { set, is_paused: info.paused, is_from_code: info.from_code }
 }

@@ -42,7 +42,7 @@ pub(crate) fn lower(
     clients: &ClientModel<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Vec<OutputFile> {
-    let Some(linked) = Linked::resolve(request, diagnostics) else { return Vec::new() };
+    let Some(linked) = Linked::resolve(request, schema, diagnostics) else { return Vec::new() };
     let Some(files) = Files::new(&linked, diagnostics) else { return Vec::new() };
     let types = Types::new(&files);
     let mut output = Output::default();

@@ -49,7 +49,7 @@ pub(crate) fn lower(
     clients: &ClientModel<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Vec<OutputFile> {
-    let Some(linked) = Linked::resolve(request, diagnostics) else { return Vec::new() };
+    let Some(linked) = Linked::resolve(request, schema, diagnostics) else { return Vec::new() };
     let Some(model) = model::Model::new(&linked, &options.files, diagnostics) else {
         return Vec::new();
     };

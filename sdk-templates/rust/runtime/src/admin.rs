@@ -71,6 +71,9 @@ pub struct Schema {
     /// Human-readable notes from a registration, for example that results are discarded because the
     /// queue keeps no records.
     pub notes: Vec<String>,
+    /// The queue's effective `schema_mode`. Set only by a lookup, and empty if the broker is older
+    /// than 0.1.2.
+    pub schema_mode: String,
 }
 
 impl Schema {
@@ -91,6 +94,7 @@ impl Schema {
             rules: response.rules,
             rule_warnings: response.rule_warnings,
             notes: response.notes,
+            schema_mode: response.schema_mode,
         })
     }
 }

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use qwerq::{Client, Schema, SchemaFinding, SchemaVersion};
-use qwerq_contracts::compatibility::{Candidate, Verdict, is_break, is_stricter_rule};
+use qwerq::{SchemaFinding, SchemaVersion};
+use qwerq_contracts::compatibility::{
+    Candidate, Verdict, allow_rollback, is_break, is_stricter_rule,
+};
 use qwerq_contracts::{Answer, Contract};
 use qwerq_core::options::{Against, Level, Rules};
 use qwerq_proto::wire::SchemaRegister;
@@ -16,6 +18,7 @@ use toml::Value;
 use super::{Change, Kind, Planner, Run, differences};
 use crate::broker::contract::JsonContract;
 use crate::broker::predefined::{self, Predefined};
+use crate::commands::apply::registry::Stored;
 use crate::commands::apply::steps::{Phase, Step};
 use crate::commands::contract::file_diffs;
 
@@ -68,16 +71,9 @@ impl Compiled {
         Ok(typed)
     }
 
-    fn of_broker(
-        &self,
-        Schema { version, descriptor_set, .. }: &Schema,
-    ) -> Result<Rc<Typed>, String> {
-        self.get(
-            &version.fingerprint,
-            descriptor_set,
-            &version.message_type,
-            Answer::of(&version.reply_type, &version.result_type),
-        )
+    fn of_broker(&self, stored: &Stored) -> Result<Rc<Typed>, String> {
+        let Stored { version, descriptor_set, .. } = stored;
+        self.get(&version.fingerprint, descriptor_set, &version.message_type, stored.answer())
     }
 }
 
@@ -107,7 +103,7 @@ impl Planner<'_> {
             || !wanted.schedules.is_empty()
             || wanted.groups.iter().any(|group| group.filter.is_some());
         let stored = match active.filter(|_| is_used && (self.has_new_contract || new.is_none())) {
-            Some(active) => Some(run.client.schema(&wanted.name, Some(active.version)).await?),
+            Some(active) => Some(run.broker.get(&wanted.name, active.version).await?),
             None => None,
         };
         let of_file = new.filter(|_| is_used).map(|(schema, fingerprint)| {
@@ -128,7 +124,11 @@ impl Planner<'_> {
                 self.plan_version(run, schema, fingerprint, stored.as_ref()).await
             }
             (Some((schema, _)), Some(active)) => {
-                self.changes_predefined_rule(run, schema, active.version).await.map(drop)
+                let stored = run.broker.get(&wanted.name, active.version).await?;
+                if self.changes_predefined_rule(run, schema, &stored) {
+                    return Ok(());
+                }
+                self.plan_refresh(run, schema, &stored).await
             }
             _ => Ok(()),
         }
@@ -136,12 +136,12 @@ impl Planner<'_> {
 
     /// Notes a mistake if the file gives a predefined rule another expression than the version with
     /// the same fingerprint has.
-    async fn changes_predefined_rule(
+    fn changes_predefined_rule(
         &mut self,
         run: &Run<'_>,
         new: &SchemaRegister,
-        version: u32,
-    ) -> Result<bool, qwerq::Error> {
+        old: &Stored,
+    ) -> bool {
         let (queue, predefined) = (&self.wanted.name, &run.compiled.predefined);
         let rules = predefined.of(
             &new.descriptor_set,
@@ -149,13 +149,14 @@ impl Planner<'_> {
             Answer::of(&new.reply_type, &new.result_type),
         );
         if rules.is_empty() {
-            return Ok(false);
+            return false;
         }
-        let stored = predefined.of_stored(&run.client.schema(queue, Some(version)).await?);
+        let version = old.version.version;
+        let stored = predefined.of(&old.descriptor_set, &old.version.message_type, old.answer());
         let Some(((rule, _), _)) =
             rules.iter().zip(&stored).find(|((_, now), (_, before))| now != before)
         else {
-            return Ok(false);
+            return false;
         };
         let what = format!(
             "the predefined rule {rule} has a different expression than in version {version} of \
@@ -167,7 +168,7 @@ impl Planner<'_> {
             what,
             "to make a new version, give that rule another field number",
         );
-        Ok(true)
+        true
     }
 
     fn readable<T>(&mut self, outcome: Option<Result<T, String>>) -> Option<T> {
@@ -185,46 +186,23 @@ impl Planner<'_> {
         run: &Run<'_>,
         new: &SchemaRegister,
         fingerprint: &[u8],
-        old: Option<&Schema>,
+        old: Option<&Stored>,
     ) -> Result<(), qwerq::Error> {
         let (queue, place) = (&self.wanted.name, self.place_of_contract());
-        let mut versions =
-            if old.is_some() { run.client.schema_versions(queue).await? } else { Vec::new() };
-        // An old broker may list the versions of all queues.
-        versions.retain(|version| version.queue == *queue);
+        let versions = if old.is_some() { run.broker.versions(queue).await? } else { Vec::new() };
         let known = versions
             .iter()
             .find(|version| version.fingerprint == fingerprint)
             .map(|version| version.version);
         if let Some(known) = known
-            && self.changes_predefined_rule(run, new, known).await?
+            && self.changes_predefined_rule(run, new, &run.broker.get(queue, known).await?)
         {
             return Ok(());
         }
         let number = known.unwrap_or_else(|| {
             versions.iter().map(|version| version.version).max().unwrap_or(0) + 1
         });
-        let rules = (self.options.rules != self.options_before.rules)
-            .then(|| self.options.rules.to_string());
-        let asked = run
-            .client
-            .register_contract(&SchemaRegister {
-                dry_run: true,
-                rules: rules.unwrap_or_default(),
-                ..new.clone()
-            })
-            .await;
-        let checked = match asked {
-            Ok(checked) => Some(checked),
-            Err(error) if run.is_dry && error.code() == Some(ErrorCode::Forbidden) => None,
-            // `plan_options` names each senseless rule.
-            Err(error)
-                if error.code() == Some(ErrorCode::SchemaInvalid) && self.has_senseless_rules() =>
-            {
-                None
-            }
-            Err(error) => return Err(error),
-        };
+        let checked = self.ask_broker(run, new).await?;
         let before = old.map(|old| &old.version).map(|old| {
             keys([&old.message_type, &old.reply_type, &old.result_type], Some(old.version))
         });
@@ -245,6 +223,8 @@ impl Planner<'_> {
             );
         }
         if let Some(old) = old {
+            self.plan.rolls_back =
+                (number < old.version.version).then_some((old.version.version, number));
             change.notes.extend(known.map(|version| {
                 format!("version {version} becomes active again; is this checkout up to date?")
             }));
@@ -259,13 +239,18 @@ impl Planner<'_> {
                 .filter(|_| self.options.compatibility == self.options_before.compatibility)
             {
                 Some(checked) => checked.findings,
-                None => self.compare(run.client, &run.compiled, &versions, known).await?,
+                None => self.compare(run, &versions, known).await?,
             };
             // The other parts of the plan clear these out of the way.
             change.findings.retain(|finding| {
                 ![DEAD_LETTER_RULE, LANE_RULE, FIND_RULE, FILTER_RULE, SCHEDULE_RULE]
                     .contains(&finding.rule.as_str())
             });
+        }
+        // Brokers before 0.1.2 accept a rollback only by force.
+        let needs_force = known.is_some() && change.findings.iter().any(is_break);
+        if known.is_some() {
+            allow_rollback(&mut change.findings);
         }
         let (breaks, is_forced) =
             (change.findings.iter().find(|finding| is_break(finding)), run.forced.contains(queue));
@@ -286,10 +271,34 @@ impl Planner<'_> {
         }
         self.step(
             Phase::Contract,
-            Step::Register(SchemaRegister { force: is_forced, ..new.clone() }),
+            Step::Register(SchemaRegister { force: is_forced || needs_force, ..new.clone() }),
         );
         self.plan.changes.push(change);
         Ok(())
+    }
+
+    /// Registers the contract as a dry run. Returns `None` if no broker gives a verdict.
+    async fn ask_broker(
+        &self,
+        run: &Run<'_>,
+        new: &SchemaRegister,
+    ) -> Result<Option<qwerq::Schema>, qwerq::Error> {
+        let Some(client) = run.broker.client() else { return Ok(None) };
+        let rules = (self.options.rules != self.options_before.rules)
+            .then(|| self.options.rules.to_string());
+        let request =
+            SchemaRegister { dry_run: true, rules: rules.unwrap_or_default(), ..new.clone() };
+        match client.register_contract(&request).await {
+            Ok(checked) => Ok(Some(checked)),
+            Err(error) if run.is_dry && error.code() == Some(ErrorCode::Forbidden) => Ok(None),
+            // `plan_options` names each senseless rule.
+            Err(error)
+                if error.code() == Some(ErrorCode::SchemaInvalid) && self.has_senseless_rules() =>
+            {
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
     }
 
     fn has_senseless_rules(&self) -> bool {
@@ -303,8 +312,7 @@ impl Planner<'_> {
     /// Computes the compatibility findings that the broker would report under the final options.
     async fn compare(
         &mut self,
-        client: &Client,
-        compiled: &Compiled,
+        run: &Run<'_>,
         versions: &[SchemaVersion],
         known: Option<u32>,
     ) -> Result<Vec<SchemaFinding>, qwerq::Error> {
@@ -322,9 +330,9 @@ impl Planner<'_> {
         counted.sort_by_key(|version| !version.active);
         let mut bases = Vec::new();
         for version in counted {
-            let schema = client.schema(&version.queue, Some(version.version)).await?;
+            let schema = run.broker.get(&version.queue, version.version).await?;
             bases.extend(
-                self.readable(Some(compiled.of_broker(&schema)))
+                self.readable(Some(run.compiled.of_broker(&schema)))
                     .map(|typed| typed.candidate(version.version)),
             );
         }

@@ -7,7 +7,7 @@ use qwerq_core::options::OnUnmatched;
 use qwerq_proto::{change_effect, wire};
 
 use super::options::on_wire;
-use super::{Kind, Planner};
+use super::{Kind, Loss, Planner};
 use crate::commands::apply::steps::{Phase, Step};
 
 /// The most groups of one request.
@@ -87,7 +87,8 @@ impl Planner<'_> {
             ));
         }
         for (kind, notes) in notes {
-            self.plan.losses.extend(notes.iter().cloned());
+            let loss = if kind == Kind::Queue { Loss::Limits } else { Loss::Filters };
+            self.plan.losses.extend(notes.iter().map(|note| (loss, note.clone())));
             let is_meant = |change: &&mut super::Change| {
                 change.kind == kind
                     && (kind == Kind::Queue

@@ -9,12 +9,13 @@ mod filters;
 mod groups;
 mod options;
 mod schedules;
+mod sources;
 mod sqs;
 mod undeclared;
 
 use std::rc::Rc;
 
-use qwerq::{Client, SchemaFinding};
+use qwerq::SchemaFinding;
 use qwerq_codegen::diagnostic::Place;
 use qwerq_contracts::Unknown;
 use qwerq_core::QueueOptions;
@@ -25,9 +26,11 @@ use toml::Value;
 
 pub(super) use self::contract::Compiled;
 use self::contract::Typed;
+pub(super) use self::options::on_wire;
 pub(super) use self::undeclared::Undeclared;
 use super::dead_letter_queues::Link;
 use super::mistakes::Mistakes;
+use super::registry::Registry;
 use super::steps::{self, Phase, Step};
 use super::wanted;
 use crate::broker::setup::{Found, Setup};
@@ -111,6 +114,14 @@ fn differences(before: &[(String, Value)], after: &[(String, Value)]) -> Vec<Dif
     all.filter(|difference| difference.before != difference.after).collect()
 }
 
+/// The kind of setting that removes stored data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Loss {
+    Limits,
+    Records,
+    Filters,
+}
+
 /// The plan for one queue.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
@@ -125,21 +136,23 @@ pub(super) struct Plan {
     /// How many bytes the messages of its schedules have afterwards.
     pub(super) schedule_bytes: usize,
     /// A sentence for each change that takes stored messages from the queue or a group.
-    pub(super) losses: Vec<String>,
+    pub(super) losses: Vec<(Loss, String)>,
+    /// The active version and the older one that replaces it.
+    pub(super) rolls_back: Option<(u32, u32)>,
+    /// The queue's final options.
+    pub(super) options: QueueOptions,
     pub(super) mistakes: Mistakes,
 }
 
 /// State shared by all queues in a run.
 pub(super) struct Run<'a> {
-    pub(super) client: &'a Client,
+    pub(super) broker: Registry<'a>,
     pub(super) compiled: Compiled,
     pub(super) forced: &'a [String],
     /// A dry run needs only the `look` permission.
     pub(super) is_dry: bool,
     /// It resets or removes what the file does not name.
     pub(super) prunes: bool,
-    /// It refuses a plan that takes stored messages from a queue or a group.
-    pub(super) keeps_messages: bool,
 }
 
 /// One queue while it is planned.
@@ -205,14 +218,15 @@ impl Run<'_> {
                 .map_or_else(|| error.to_string(), |refusal| refusal.message.clone());
             planner.plan.mistakes.note(&wanted.place, sentence, help);
         }
-        Ok(planner.plan)
+        Ok(Plan { options: planner.options, ..planner.plan })
     }
 
     async fn fill(&self, planner: &mut Planner<'_>, broker: &Found) -> Result<(), qwerq::Error> {
         let queue = &planner.wanted.name;
         // The list of queues leaves out those that the token may not look at.
         if planner.found.is_none()
-            && let Err(error) = self.client.queue_info(queue).await
+            && let Some(client) = self.broker.client()
+            && let Err(error) = client.queue_info(queue).await
             && error.code() != Some(ErrorCode::QueueNotFound)
         {
             return Err(error);
@@ -224,7 +238,9 @@ impl Run<'_> {
         planner.plan_options(given);
         planner.plan_sqs(broker.defaults.is_some());
         planner.plan_groups();
-        planner.count_losses(self.client).await;
+        if let Some(client) = self.broker.client() {
+            planner.count_losses(client).await;
+        }
         // Only a broker from version 0.1.1 on gives its defaults.
         if broker.defaults.is_some() {
             planner.change_groups_together();
@@ -232,11 +248,12 @@ impl Run<'_> {
         planner.plan_schedules();
         planner.plan.steps.sort_by_key(|(phase, _)| *phase);
         planner.plan.changes.sort_by_key(|change| change.kind);
-        steps::check_features(self.client, queue, &planner.plan.steps).await?;
+        let Some(client) = self.broker.client() else { return Ok(()) };
+        steps::check_features(client, queue, &planner.plan.steps).await?;
         if self.is_dry {
             Ok(())
         } else {
-            steps::check_rights(self.client, queue, &planner.plan.steps).await
+            steps::check_rights(client, queue, &planner.plan.steps).await
         }
     }
 }

@@ -9,7 +9,7 @@ use qwerq_core::options::{Groups, Mode, Rules, SchemaMode};
 use qwerq_proto::queue_option::{QUEUE_OPTIONS, given};
 use qwerq_proto::{change_effect, queue_update, wire};
 
-use super::{Change, Kind, Planner, differences};
+use super::{Change, Kind, Loss, Planner, differences};
 use crate::commands::apply::steps::{Phase, Step};
 use crate::input::setting::Setting;
 use crate::output::keys;
@@ -55,7 +55,7 @@ pub(super) fn overlay(to: &mut wire::QueueOptions, from: &wire::QueueOptions) {
     }
 }
 
-pub(super) fn on_wire(options: &QueueOptions) -> wire::QueueOptions {
+pub(in crate::commands::apply) fn on_wire(options: &QueueOptions) -> wire::QueueOptions {
     options_on_wire(options, SchemaMode::Permissive)
 }
 
@@ -172,7 +172,7 @@ impl Planner<'_> {
         ));
         let erased = change_effect::of_records(&changes, &found.info, SystemTime::now());
         change.notes.extend(erased.iter().cloned());
-        self.plan.losses.extend(erased);
+        self.plan.losses.extend(erased.into_iter().map(|note| (Loss::Records, note)));
         self.plan.changes.push(change);
         // Schedules must keep the rules before the queue enforces them.
         let rules = changes.rules.take_if(|_| self.options.rules == Rules::Enforce);

@@ -27,7 +27,7 @@ impl Planner<'_> {
         let begins_to_enforce =
             self.options.rules == Rules::Enforce && self.options_before.rules != Rules::Enforce;
         for (name, schedule) in found {
-            if self.prunes {
+            if self.prunes && !schedule.is_from_code {
                 let change = Change::new(false, Kind::Schedule, name, &wanted.place, Vec::new());
                 self.plan.changes.push(Change { action: Action::Delete, ..change });
                 self.step(Phase::Clear, Step::DeleteSchedule(name.clone()));

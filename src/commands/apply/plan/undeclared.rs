@@ -73,6 +73,7 @@ pub(super) fn find(
         for (name, schedule) in &found.schedules {
             match wanted.schedules.iter().find(|declared| declared.name == *name) {
                 Some(declared) => stay.extend(of_schedule(declared, &schedule.set)),
+                None if schedule.is_from_code => {}
                 None => stay.push(Undeclared::new(Kind::Schedule, name)),
             }
         }

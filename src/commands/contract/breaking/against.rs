@@ -7,6 +7,7 @@ use qwerq_codegen::lock::LOCK;
 
 use super::contracts::{Snapshot, Source};
 use super::revision::{Checkout, Missing, Revision};
+use crate::commands::apply::offline::Declared;
 use crate::failure::Failure;
 use crate::output;
 
@@ -16,6 +17,8 @@ pub(super) struct Base {
     /// As the user knows it.
     pub(super) name: String,
     pub(super) contracts: Snapshot,
+    /// The queues of its qwerq.toml. Empty if there is none that can be read.
+    pub(super) declared: Declared,
     /// Why a break may be no fault of the present state.
     pub(super) doubt: Option<String>,
 }
@@ -33,6 +36,15 @@ impl Project<'_> {
     fn path(&self) -> &Path {
         let (Project::Config(path) | Project::Folder(path)) = self;
         path
+    }
+
+    /// Returns the path of the qwerq.toml of a revision.
+    fn config_of(&self, revision: &Snapshot) -> PathBuf {
+        let named = match self {
+            Project::Config(path) => path.file_name().map(|name| revision.folder().join(name)),
+            Project::Folder(_) => None,
+        };
+        named.filter(|path| path.is_file()).unwrap_or_else(|| revision.folder().join(CONFIG))
     }
 
     fn folder(&self) -> &Path {
@@ -114,7 +126,9 @@ fn of_path(path: &Path, project: Project<'_>, now: &Source) -> Result<Base, Fail
     let contracts = source
         .read()?
         .ok_or_else(|| Failure::failed(format!("there is no {LOCK} in {}", path.display())))?;
-    Ok(Base { name: path.display().to_string(), contracts, doubt: None })
+    let config = if path.is_dir() { project.config_of(&contracts) } else { path.to_owned() };
+    let declared = contracts.declared(&config).unwrap_or_default();
+    Ok(Base { name: path.display().to_string(), contracts, declared, doubt: None })
 }
 
 /// Resolves a file system path to a contract source.
@@ -177,7 +191,9 @@ fn of_revision(
         None => None,
     };
     let none = if contracts.is_none() { ", which has no contracts" } else { "" };
+    let declared = contracts.as_ref().and_then(|it| it.declared(&project.config_of(it)).ok());
     Ok(Base {
+        declared: declared.unwrap_or_default(),
         name: format!("{}{none}", revision.shown()),
         contracts: contracts.unwrap_or_default(),
         doubt: revision.doubt.clone(),

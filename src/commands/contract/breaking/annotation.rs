@@ -1,9 +1,11 @@
 //! Findings as annotations that mark the lines of a pull request.
 
+use qwerq_codegen::diagnostic::Diagnostics;
 use qwerq_contracts::compatibility::{describe, is_break};
 
 use super::contracts::Snapshot;
 use super::{Checked, by_finding};
+use crate::commands::apply::annotation;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::output::annotation::{Annotator, Spot};
@@ -11,6 +13,7 @@ use crate::output::annotation::{Annotator, Spot};
 pub(super) fn print(
     contracts: &Snapshot,
     checked: &[Checked],
+    mistakes: &Diagnostics,
     output: &mut Output,
 ) -> Result<(), Failure> {
     let annotator = Annotator::new(|| super::revision::top(contracts.folder()));
@@ -33,5 +36,5 @@ pub(super) fn print(
             &describe(finding),
         ))?;
     }
-    Ok(())
+    mistakes.0.iter().try_for_each(|mistake| output.line(annotation(&annotator, mistake)))
 }

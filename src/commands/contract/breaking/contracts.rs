@@ -15,6 +15,8 @@ use qwerq_contracts::compatibility::Candidate;
 use qwerq_contracts::{Contract, Fingerprint, SchemaError};
 use qwerq_core::options::Compatibility;
 
+use crate::commands::apply::offline::Declared;
+use crate::commands::r#gen::repository;
 use crate::failure::Failure;
 use crate::input::text;
 
@@ -32,6 +34,8 @@ pub(super) enum Source {
 #[derive(Debug, Default)]
 pub(super) struct Snapshot {
     queues: Vec<ContractSource>,
+    /// The index of each contract's `[[queue]]` table. Empty for a lock.
+    tables: Vec<usize>,
     /// All that a folder defines in which no queue is named.
     types: Option<TypeSource>,
     /// The folders that the names of .proto files are relative to.
@@ -110,6 +114,7 @@ impl Source {
                 let includes = std::iter::once(dir).chain(includes).cloned().collect();
                 Ok(Some(Snapshot {
                     queues: read.contracts,
+                    tables: read.tables,
                     types,
                     includes,
                     folder: folder.clone(),
@@ -151,6 +156,13 @@ impl Snapshot {
     /// The folder of qwerq.toml or qwerq.lock.
     pub(super) fn folder(&self) -> &Path {
         if self.folder == Path::new("") { Path::new(".") } else { &self.folder }
+    }
+
+    /// Reads what `apply` would take from the qwerq.toml at `path`, which declares these contracts.
+    pub(super) fn declared(&self, path: &Path) -> Result<Declared, Failure> {
+        let mut repository = repository::read(path).map_err(|found| wrong(path, &found))?;
+        repository.adopt(&self.queues, &self.tables)?;
+        Ok(Declared::of(&repository))
     }
 
     /// The file that imports call `name`, if it is in one of the folders.

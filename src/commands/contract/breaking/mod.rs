@@ -1,5 +1,5 @@
 //! `contract breaking`: checks a repository's contracts for breaking changes against an earlier
-//! revision, without a broker.
+//! revision, without a broker. It also validates qwerq.toml as `apply` would.
 //!
 //! `against` finds the earlier state, `revision` takes it out of git, `contracts` reads either
 //! state, `annotation` is for pull requests.
@@ -18,6 +18,7 @@ use qwerq::SchemaFinding;
 use qwerq_broker::quantity::counted;
 use qwerq_codegen::config::{CONFIG, matches};
 use qwerq_codegen::contract::ContractSource;
+use qwerq_codegen::diagnostic::Diagnostics;
 use qwerq_codegen::lock::LOCK;
 use qwerq_contracts::compatibility::{Verdict, is_break};
 use qwerq_core::QueueOptions;
@@ -29,9 +30,10 @@ use self::against::Project;
 use self::contracts::{Snapshot, Source, candidate};
 pub(crate) use self::revision::top as repository_top;
 use super::finding;
+use crate::commands::apply::offline::Declared;
 use crate::failure::Failure;
-use crate::output::Output;
 use crate::output::annotation::Where;
+use crate::output::{Output, note_lines};
 
 #[derive(Debug, Args)]
 pub(super) struct BreakingArgs {
@@ -54,6 +56,9 @@ pub(super) struct BreakingArgs {
     /// applies to one queue. Can be repeated [default: as in qwerq.toml, else wire-json,full]
     #[arg(long, value_name = "[QUEUE=]RULE")]
     compatibility: Vec<QueueRule>,
+    /// Validate qwerq.toml for `apply --prune`, which removes the settings that the file omits
+    #[arg(long)]
+    prune: bool,
     /// Also print CI annotations that mark the affected lines in a pull request
     #[arg(long, value_enum, value_name = "WHERE", conflicts_with = "json")]
     annotations: Option<Where>,
@@ -118,20 +123,29 @@ struct Checked {
     findings: Vec<SchemaFinding>,
 }
 
-pub(super) fn run(args: &BreakingArgs) -> Result<(), Failure> {
+pub(super) async fn run(args: &BreakingArgs) -> Result<(), Failure> {
     // The exit code must distinguish a breaking change from a failed comparison.
-    let (now, base, checked) = compare(args).map_err(Failure::into_usage)?;
+    let (now, mut base, checked) = compare(args).map_err(Failure::into_usage)?;
+    let declared = std::mem::take(&mut base.declared);
+    let mistakes = validate(args, &now, declared, &checked).await.map_err(Failure::into_usage)?;
     let mut output = Output::stdout();
     if args.json {
         checked.iter().try_for_each(|one| output.json(&one.json()))?;
     } else {
         print(&checked, &mut output)?;
         if args.annotations == Some(Where::Github) {
-            annotation::print(&now, &checked, &mut output)?;
+            annotation::print(&now, &checked, &mistakes, &mut output)?;
         }
     }
     let broken = checked.iter().filter(|one| one.standing == Standing::Breaking).count();
     let compared = format!("compared with {}", base.name);
+    output.flush()?;
+    if !mistakes.0.is_empty() {
+        note_lines(mistakes.to_string());
+    }
+    if broken == 0 && mistakes.has_errors() {
+        return Err(Failure::failed(format!("`qwer-q apply` would refuse this, {compared}")));
+    }
     if broken == 0 {
         if !args.json {
             output.line(format!(
@@ -141,7 +155,6 @@ pub(super) fn run(args: &BreakingArgs) -> Result<(), Failure> {
         }
         return output.flush();
     }
-    output.flush()?;
     let verb = if broken == 1 { "breaks its" } else { "break their" };
     let failure = Failure::failed(format!(
         "{} {verb} rule, {compared}",
@@ -182,6 +195,24 @@ fn compare(args: &BreakingArgs) -> Result<(Snapshot, against::Base, Vec<Checked>
         checked.push(check(queue, before.as_ref(), after.as_ref(), rule)?);
     }
     Ok((now, base, checked))
+}
+
+/// Runs the validation of `apply` against the earlier revision.
+async fn validate(
+    args: &BreakingArgs,
+    now: &Snapshot,
+    base: Declared,
+    checked: &[Checked],
+) -> Result<Diagnostics, Failure> {
+    // These queues already have their compatibility verdict.
+    let is_decided = |one: &&Checked| {
+        one.standing == Standing::Breaking
+            || args.compatibility.iter().any(|rule| matches(&rule.pattern, &one.queue))
+    };
+    let forced: Vec<String> =
+        checked.iter().filter(is_decided).map(|one| one.queue.clone()).collect();
+    let config = args.from.as_ref().map_or_else(|| args.config.clone(), |dir| dir.join(CONFIG));
+    now.declared(&config)?.check(base, now.folder(), &forced, args.prune).await
 }
 
 fn nothing(args: &BreakingArgs) -> Failure {

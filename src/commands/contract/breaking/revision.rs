@@ -219,9 +219,12 @@ impl Checkout {
 
 /// Returns whether the file is a contract source or configures one.
 fn matters(path: &Path) -> bool {
+    // The Go files mark a `vendor` directory as one to skip.
+    const NAMES: [&str; 6] =
+        [LOCK, "buf.yaml", "buf.work.yaml", "buf.lock", "go.mod", "vendor/modules.txt"];
     let extension = path.extension().and_then(|extension| extension.to_str());
-    matches!(extension, Some("proto" | "binpb" | "toml"))
-        || path.file_name().is_some_and(|name| name == LOCK)
+    matches!(extension, Some("proto" | "binpb" | "bin" | "pb" | "desc" | "protoset" | "toml"))
+        || NAMES.iter().any(|name| path.ends_with(name))
 }
 
 #[cfg(unix)]

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use qwerq_contracts::compatibility::{
-    Candidate, Reader, Verdict, describe, is_break, is_stricter_rule,
+    Candidate, Reader, Verdict, allow_rollback, describe, is_break, is_stricter_rule,
 };
 use qwerq_core::Queue;
 use qwerq_core::options::{Against, Level, Rules};
@@ -75,10 +75,12 @@ impl Planner<'_> {
         }
         let readers = self.reading_clients(queue, known, now);
         let wanted = readers.wanted();
+        let mut rolled_back = self.rolled_back_versions(queue);
+        rolled_back.retain(|version| known.is_none() && !versions.contains(version));
+        let mut bases = [&versions[..], &rolled_back].concat();
         let Some(verdict) =
-            check.verdict.as_ref().filter(|verdict| verdict.covers(&versions, &wanted))
+            check.verdict.as_ref().filter(|verdict| verdict.covers(&bases, &wanted))
         else {
-            let mut bases = versions;
             bases.extend(wanted.iter().map(|reader| reader.version));
             let mut seen = BTreeSet::new();
             bases.retain(|version| seen.insert(*version));
@@ -90,6 +92,10 @@ impl Planner<'_> {
         let mut findings = verdict.findings(&versions, queue.options.compatibility);
         // Only the value rules of the active version hold for publishers today.
         findings.retain(|finding| !is_stricter_rule(finding) || finding.version == versions[0]);
+        if known.is_some() {
+            allow_rollback(&mut findings);
+        }
+        findings.splice(0..0, verdict.reused_fields(&rolled_back, queue.options.compatibility));
         let by_rule = findings.iter().any(is_break);
         let broken = readers.check(verdict, queue, &mut findings, now);
         let checked = Checked { findings, refused: by_rule, broken, ..Checked::default() };
@@ -114,6 +120,16 @@ impl Planner<'_> {
             checked.findings.sort_by_key(|finding| (!is_break(finding), is_stricter_rule(finding)));
         }
         Progress::Done(checked)
+    }
+
+    /// Returns the versions that are newer than the active one and not retired, if the queue or its
+    /// dead letter queue may still hold their messages.
+    fn rolled_back_versions(&self, queue: &Queue) -> Vec<u32> {
+        let mut holders = self.view.state.queue_named(&queue.dlq_name()).into_iter().chain([queue]);
+        let has_messages = holders.any(|it| it.messages().count() + it.delayed().count() > 0);
+        let schemas = queue.schemas();
+        let Some(active) = schemas.active().filter(|_| has_messages) else { return Vec::new() };
+        (active.version + 1..schemas.next_version()).filter(|it| !schemas.is_retired(*it)).collect()
     }
 
     /// A stored version, for comparison.

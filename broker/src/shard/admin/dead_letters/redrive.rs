@@ -693,15 +693,17 @@ impl Planner<'_> {
         let Some(contract) = self.view.parts.registry.get(&queue.name) else { return Ok(0) };
         let Some(active) = contract.active() else { return Ok(0) };
         let unknown = self.view.parts.policies.unknown(&queue.name);
-        let Err(violation) = active.contract.validate(&dead_letter.payload, unknown) else {
-            return Ok(active.version);
+        let accepted = || {
+            let version = contract.version(dead_letter.schema_version)?;
+            version.contract.validate(&dead_letter.payload, unknown).ok().map(|()| version.version)
         };
-        let accepted = contract.version(dead_letter.schema_version);
-        match accepted
-            .filter(|version| version.contract.validate(&dead_letter.payload, unknown).is_ok())
-        {
-            Some(version) => Ok(version.version),
-            None => Err(violation.to_error(active.version)),
+        match active.contract.validate(&dead_letter.payload, unknown) {
+            // After a rollback, only the newer version describes all of its fields.
+            Ok(()) if dead_letter.schema_version > active.version => {
+                Ok(accepted().unwrap_or(active.version))
+            }
+            Ok(()) => Ok(active.version),
+            Err(violation) => accepted().ok_or_else(|| violation.to_error(active.version)),
         }
     }
 

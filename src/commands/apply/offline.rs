@@ -1,0 +1,160 @@
+//! Runs the validation of `apply` without a broker, for `contract breaking`.
+//!
+//! An earlier revision of the repository stands in for the broker: its plan for an empty broker
+//! gives the state against which the current files are planned. This module has no rules of its
+//! own.
+
+use std::path::Path;
+
+use qwerq_codegen::diagnostic::{Diagnostic, Diagnostics};
+use qwerq_codegen::lock::Lock;
+use qwerq_core::QueueOptions;
+use qwerq_proto::wire;
+
+use super::mistakes::Mistakes;
+use super::plan::{Compiled, Plan, Run, on_wire};
+use super::registry::{Registry, Stored};
+use super::steps::Step;
+use super::wanted::{self, Given, Queue};
+use crate::broker::setup::{Found, Group, Schedule, Setup};
+use crate::commands::r#gen::repository::{self, Repository};
+use crate::failure::Failure;
+
+/// The queues that one revision declares.
+#[derive(Debug, Default)]
+pub(crate) struct Declared {
+    queues: Vec<Queue>,
+    mistakes: Mistakes,
+}
+
+impl Declared {
+    pub(crate) fn of(repository: &Repository) -> Declared {
+        let mut mistakes = Mistakes::default();
+        Declared { queues: wanted::queues(repository, &mut mistakes), mistakes }
+    }
+
+    /// Returns the errors that `apply` would report on a broker that matches `base`, and a warning
+    /// for each setting that cannot be checked. The lock in `folder` supplies foreign contracts.
+    pub(crate) async fn check(
+        mut self,
+        mut base: Declared,
+        folder: &Path,
+        forced: &[String],
+        prunes: bool,
+    ) -> Result<Diagnostics, Failure> {
+        if !self.mistakes.is_empty() {
+            return Ok(self.mistakes.sorted());
+        }
+        let lock = Lock::of_earlier_run(folder);
+        let mut warnings = Vec::new();
+        for queue in &mut base.queues {
+            add_locked_contract(queue, &lock);
+            remove_unchecked(queue);
+        }
+        for queue in &mut self.queues {
+            add_locked_contract(queue, &lock);
+            if !base.queues.iter().any(|old| old.name == queue.name && old.contract.is_some()) {
+                warnings.extend(remove_unchecked(queue));
+            }
+        }
+
+        let run = Run { forced, prunes, ..dry_run(&base.queues) };
+        let mut found = mistakes(&run, &base.queues, &self.queues).await?;
+        found.0.extend(warnings);
+        Ok(found)
+    }
+}
+
+/// Returns the mistakes that are evident from the file alone.
+pub(super) async fn mistakes_of_file(mut queues: Vec<Queue>) -> Result<Diagnostics, Failure> {
+    for queue in &mut queues {
+        remove_unchecked(queue);
+    }
+    mistakes(&dry_run(&[]), &[], &queues).await
+}
+
+fn dry_run(base: &[Queue]) -> Run<'_> {
+    Run {
+        broker: Registry::Offline(base),
+        compiled: Compiled::default(),
+        forced: &[],
+        is_dry: true,
+        prunes: false,
+    }
+}
+
+async fn mistakes(run: &Run<'_>, base: &[Queue], queues: &[Queue]) -> Result<Diagnostics, Failure> {
+    let mut found = Found { defaults: Some(on_wire(&QueueOptions::default())), ..Found::default() };
+    for queue in base {
+        let plan = run.plan(queue, &found).await?;
+        // A queue with a mistake was never applied in this form.
+        if plan.mistakes.is_empty() {
+            let setup = state_after(queue, plan);
+            found.schedules += setup.schedules.len();
+            found.queues.insert(queue.name.clone(), setup);
+        }
+    }
+    let mut plans = super::plan_all(run, queues, &found).await?;
+    Ok(super::take_mistakes(&mut plans).sorted())
+}
+
+/// Returns the state that the plan of a new queue leads to.
+fn state_after(queue: &Queue, plan: Plan) -> Setup {
+    let options = on_wire(&plan.options);
+    let info = wire::QueueInfo {
+        name: plan.queue,
+        options: Some(options.clone()),
+        contract: Stored::first_of(queue).map(|stored| stored.version),
+        ..wire::QueueInfo::default()
+    };
+    let mut setup = Setup { info, options, ..Setup::default() };
+    let mut groups = Vec::new();
+    for (_, step) in plan.steps {
+        match step {
+            Step::UpdateLabels(labels, _) => {
+                setup.labels.extend(labels.into_iter().map(|label| (label.name, label.value)));
+            }
+            Step::CreateSchedule(set) => {
+                let schedule = Schedule { set: *set, is_paused: false, is_from_code: false };
+                setup.schedules.insert(schedule.set.name.clone(), schedule);
+            }
+            Step::UpdateGroups(several) => groups.extend(several),
+            step => groups.extend(step.as_group_update()),
+        }
+    }
+    for wire::GroupUpdate { group, update, .. } in groups {
+        let wire::OptionChanges { set, filter, .. } = update.unwrap_or_default();
+        let (options, filter) = (set.unwrap_or_default(), filter.unwrap_or_default());
+        setup.groups.insert(group, Group { options, filter, is_paused: false });
+    }
+    setup
+}
+
+/// Gives a queue without a declared contract the one that `gen` fetched from the broker.
+fn add_locked_contract(queue: &mut Queue, lock: &Lock) {
+    let locked = lock.contracts().iter().find(|it| it.queue == queue.name && it.version > 0);
+    if let (None, Some(locked)) = (&queue.contract, locked) {
+        let value = (repository::registration(locked), locked.fingerprint);
+        queue.contract = Some(Given { value, place: queue.place.clone() });
+    }
+}
+
+/// If the queue's contract is unknown, removes the settings that depend on it and returns their
+/// warnings. Another repository may have registered one.
+fn remove_unchecked(queue: &mut Queue) -> Vec<Diagnostic> {
+    if queue.contract.is_some() {
+        return Vec::new();
+    }
+    queue.options.retain(|(option, _)| option.name != "schema_mode");
+    let fields =
+        queue.options.extract_if(.., |(option, _)| matches!(option.name, "lane_by" | "find_by"));
+    let filters = queue
+        .groups
+        .iter_mut()
+        .filter_map(|group| group.filter.take_if(|filter| !filter.value.is_empty()));
+    let what = format!("not checked, because the contract of `{}` is unknown", queue.name);
+    let warning = Diagnostic::warning(what)
+        .help("declare it with `message`, or fetch it into qwerq.lock with `qwer-q gen`");
+    let places = fields.map(|(_, given)| given.place).chain(filters.map(|filter| filter.place));
+    places.map(|place| Diagnostic { place: Some(place), ..warning.clone() }).collect()
+}

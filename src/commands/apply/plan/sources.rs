@@ -1,0 +1,76 @@
+//! Refreshes the files of a contract whose fingerprint is unchanged. Their comments and their other
+//! types also reach the code that is generated from the broker.
+
+use qwerq::SourceFile;
+use qwerq_contracts::{Contract, proto_text};
+use qwerq_proto::{ErrorCode, wire::SchemaRegister};
+
+use super::{Change, Kind, Planner, Run};
+use crate::commands::apply::registry::Stored;
+use crate::commands::apply::steps::{Phase, Step};
+use crate::commands::contract::file_diffs;
+use crate::output;
+
+impl Planner<'_> {
+    pub(super) async fn plan_refresh(
+        &mut self,
+        run: &Run<'_>,
+        new: &SchemaRegister,
+        stored: &Stored,
+    ) -> Result<(), qwerq::Error> {
+        let Some(client) = run.broker.client().filter(|_| !is_current(stored, new)) else {
+            return Ok(());
+        };
+        // The contract itself is in place, so a refused refresh does not fail the run.
+        let request = SchemaRegister { dry_run: true, force: true, ..new.clone() };
+        match client.register_contract(&request).await {
+            Ok(_) => {}
+            Err(error) if run.is_dry && error.code() == Some(ErrorCode::Forbidden) => {}
+            Err(error) => {
+                let Some(refusal) = error.refusal() else { return Err(error) };
+                let (queue, why) = (&new.queue, &refusal.message);
+                output::note(format!("warning: cannot update the .proto files of {queue}: {why}"));
+                return Ok(());
+            }
+        }
+
+        let version = stored.version.version;
+        let mut change =
+            Change::new(false, Kind::Contract, "", &self.place_of_contract(), Vec::new());
+        change.notes.push(format!("only its files change, so it stays version {version}"));
+        if !stored.sources.is_empty() && !new.sources.is_empty() {
+            change.diff = file_diffs((&stored.sources, version), (&new.sources, version)).concat();
+        }
+        self.plan.changes.push(change);
+        self.step(Phase::Finish, Step::Register(new.clone()));
+        Ok(())
+    }
+}
+
+/// Whether the broker has these files already. Texts are compared where possible, because the
+/// descriptors of one text differ between compilers.
+fn is_current(stored: &Stored, new: &SchemaRegister) -> bool {
+    if stored.descriptor_set == new.descriptor_set && stored.sources == new.sources {
+        return true;
+    }
+    if new.sources.is_empty() {
+        let compile = |set: &[u8]| Contract::restore(set, &new.message_type, None).ok();
+        return compile(&stored.descriptor_set)
+            .zip(compile(&new.descriptor_set))
+            .is_none_or(|(old, new)| new.files().iter().all(|file| old.files().contains(file)));
+    }
+    let has_all = |old: &[SourceFile]| {
+        new.sources.iter().all(|new| old.iter().any(|old| is_same_text(old, new)))
+    };
+    // `export` prints the descriptors if it cannot use the registered text.
+    has_all(&stored.sources)
+        || proto_text::print(&stored.descriptor_set).is_ok_and(|printed| has_all(&printed))
+}
+
+/// Ignores line endings, and a directory that `export` has added to the paths.
+fn is_same_text(old: &SourceFile, new: &SourceFile) -> bool {
+    let added = new.path.strip_suffix(&old.path).filter(|it| it.is_empty() || it.ends_with('/'));
+    added.is_some_and(|added| {
+        old.text.replace(added, "").lines().eq(new.text.replace(added, "").lines())
+    })
+}

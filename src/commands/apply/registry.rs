@@ -1,0 +1,79 @@
+//! Where a plan looks up registered contracts: on a broker, or in an earlier revision of the
+//! repository.
+
+use bytes::Bytes;
+use qwerq::{Client, Schema, SchemaVersion, SourceFile};
+use qwerq_contracts::Answer;
+
+use super::wanted;
+
+#[derive(Clone, Copy)]
+pub(super) enum Registry<'a> {
+    Live(&'a Client),
+    /// No broker is asked. The contracts of these queues count as registered.
+    Offline(&'a [wanted::Queue]),
+}
+
+/// A registered version with its files.
+pub(super) struct Stored {
+    pub(super) version: SchemaVersion,
+    pub(super) descriptor_set: Bytes,
+    pub(super) sources: Vec<SourceFile>,
+}
+
+impl Stored {
+    /// Returns the version that applying the queue to an empty broker would register.
+    pub(super) fn first_of(queue: &wanted::Queue) -> Option<Stored> {
+        let (schema, fingerprint) = queue.contract.clone()?.value;
+        let version = SchemaVersion {
+            queue: schema.queue,
+            version: 1,
+            message_type: schema.message_type,
+            reply_type: schema.reply_type,
+            result_type: schema.result_type,
+            fingerprint: Bytes::copy_from_slice(&fingerprint),
+            active: true,
+            ..SchemaVersion::default()
+        };
+        Some(Stored { version, descriptor_set: schema.descriptor_set, sources: schema.sources })
+    }
+
+    pub(super) fn answer(&self) -> Answer<'_> {
+        Answer::of(&self.version.reply_type, &self.version.result_type)
+    }
+}
+
+impl<'a> Registry<'a> {
+    pub(super) fn client(self) -> Option<&'a Client> {
+        match self {
+            Registry::Live(client) => Some(client),
+            Registry::Offline(_) => None,
+        }
+    }
+
+    /// Fetches a version that the queue is known to have.
+    pub(super) async fn get(self, queue: &str, version: u32) -> Result<Stored, qwerq::Error> {
+        match self {
+            Registry::Live(client) => {
+                let Schema { version, descriptor_set, sources, .. } =
+                    client.schema(queue, Some(version)).await?;
+                Ok(Stored { version, descriptor_set, sources })
+            }
+            Registry::Offline(queues) => {
+                let found = queues.iter().find(|known| known.name == queue);
+                Ok(found.and_then(Stored::first_of).expect("the state was built from these queues"))
+            }
+        }
+    }
+
+    /// Lists the versions of a queue that has a contract.
+    pub(super) async fn versions(self, queue: &str) -> Result<Vec<SchemaVersion>, qwerq::Error> {
+        let Some(client) = self.client() else {
+            return Ok(vec![self.get(queue, 1).await?.version]);
+        };
+        let mut versions = client.schema_versions(queue).await?;
+        // An old broker may list the versions of all queues.
+        versions.retain(|version| version.queue == queue);
+        Ok(versions)
+    }
+}

@@ -1,0 +1,77 @@
+//! Adds the contracts of other teams' queues to a project that has its own .proto files.
+//!
+//! They come from the broker and are kept in the lock. Without a broker the locked versions are
+//! used, so that the project's own files can always be edited offline.
+
+use std::collections::BTreeSet;
+
+use qwerq_codegen::config::matches;
+use qwerq_codegen::lock::Lock;
+
+use super::contracts::{self, Input};
+use crate::broker::{self, BrokerArgs};
+use crate::output;
+
+/// Selects the queues that a project uses but does not own.
+#[derive(Debug)]
+pub(super) struct Foreign {
+    patterns: BTreeSet<String>,
+}
+
+impl Foreign {
+    /// Selects those of the `used` names and patterns that match none of the `own` queues.
+    pub(super) fn new(used: &[String], own: &[&str]) -> Foreign {
+        let is_foreign = |pattern: &&String| !own.iter().any(|queue| matches(pattern, queue));
+        Foreign { patterns: used.iter().filter(is_foreign).cloned().collect() }
+    }
+
+    pub(super) fn contains(&self, queue: &str) -> bool {
+        self.patterns.iter().any(|pattern| matches(pattern, queue))
+    }
+
+    /// Adds the foreign contracts and their groups to `input`. Uses only the lock if `broker` is
+    /// `None`.
+    pub(super) fn add_to(&self, input: &mut Input, lock: &Lock, broker: Option<&BrokerArgs>) {
+        if self.patterns.is_empty() {
+            return;
+        }
+        let fetch = |broker| {
+            let wants = |queue: &str| self.contains(queue);
+            broker::block_on(contracts::of_broker(broker, wants, &lock.groups.of_broker))
+        };
+        let why_missing = broker.map(|broker| match fetch(broker) {
+            Ok(fetched) => {
+                input.contracts.extend(fetched.contracts);
+                input.groups.of_broker = fetched.groups.of_broker;
+                // Only the groups of locked contracts can be restored offline.
+                let is_typed = |queue: &String| input.contracts.iter().any(|it| it.queue == *queue);
+                input.groups.of_broker.retain(|queue, _| is_typed(queue));
+                "the broker has none that the token may read".to_owned()
+            }
+            Err(failure) => failure.sentence(),
+        });
+
+        let mut kept = Vec::new();
+        // Version 0 is a former contract of the project itself.
+        for locked in lock.contracts().iter().filter(|locked| locked.version > 0) {
+            let queue = &locked.queue;
+            if self.contains(queue) && input.contracts.iter().all(|known| known.queue != *queue) {
+                input.contracts.push(locked.clone());
+                let groups = lock.groups.of_broker.get(queue).cloned();
+                input.groups.of_broker.extend(groups.map(|groups| (queue.clone(), groups)));
+                kept.push(queue.as_str());
+            }
+        }
+
+        let Some(why) = why_missing else { return };
+        if !kept.is_empty() {
+            output::note(format!("note: using the locked contract of {}: {why}", kept.join(", ")));
+        }
+        let is_missing =
+            |pattern: &&str| !input.contracts.iter().any(|known| matches(pattern, &known.queue));
+        let missing: Vec<_> = self.patterns.iter().map(String::as_str).filter(is_missing).collect();
+        if !missing.is_empty() {
+            output::note(format!("note: found no contract for {}: {why}", missing.join(", ")));
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! `contract breaking` reports what `apply` would refuse after the merge.
+
+use super::{apply, ends, queue, shop};
+use crate::support::broker::Broker;
+use crate::support::cli::contains_all;
+use crate::support::project::Project;
+
+const KEYS: &str = "lane_by = 'customer.id'\nrules = 'enforce'\nretry_backoff = '1s..1h'\n\
+    dead_letter_queue = 'failed'\ngroup = [{ name = 'big', where = 'total_cents > 5' }]\n\
+    schedule = [{ name = 'daily', cron = '0 3 * * *', body = { id = 'close' } }]\n\
+    [[queue]]\nname = 'failed'\n[[queue]]\nname = 'log'\nmode = 'stream'\n";
+
+const WITHOUT_CUSTOMER: &str = "reserved 2; reserved 'customer';";
+
+fn project() -> Project {
+    shop(&(queue("orders", "shop.v1.Order") + KEYS))
+}
+
+#[test]
+fn the_offline_check_reports_the_same_errors_as_apply() {
+    let (broker, base) = (Broker::start(&[]), project());
+    apply(&broker, &base, &[]);
+    let against = base.path("").display().to_string();
+    let check = ["contract", "breaking", "--against", &against, "--annotations", "github"];
+    ends(0, &broker, &project(), &check);
+    for (file, from, to, exit, says) in [
+        ("qwerq.toml", "total_cents", "totl_cents", 1, "totl_cents"),
+        ("qwerq.toml", "1s..1h", "soon", 2, "retry_backoff"),
+        ("qwerq.toml", "0 3 *", "0 25 *", 1, "25"),
+        ("qwerq.toml", "'close'", "''", 1, "would refuse the message"),
+        ("qwerq.toml", "'stream'", "'queue'", 1, "cannot become a queue"),
+        ("qwerq.toml", "'failed'", "'faild'", 1, "there is no such queue"),
+        ("order.proto", "Customer customer = 2;", WITHOUT_CUSTOMER, 1, "lane_by cannot be"),
+        ("order.proto", "min_len = 1", "min_len = 2", 1, "breaks publishers"),
+    ] {
+        let branch = project();
+        branch.edit(file, from, to);
+        contains_all(&ends(1, &broker, &branch, &check), &[says, "::error file=qwerq.toml,line="]);
+        contains_all(&ends(exit, &broker, &branch, &["apply"]), &[says]);
+    }
+}
+
+#[test]
+fn a_setting_that_leaves_the_file_still_counts_unless_it_is_pruned() {
+    let (broker, base, branch) = (Broker::start(&[]), project(), project());
+    apply(&broker, &base, &[]);
+    branch.edit("qwerq.toml", "lane_by = 'customer.id'\n", "");
+    branch.edit("order.proto", "Customer customer = 2;", WITHOUT_CUSTOMER);
+    let against = base.path("").display().to_string();
+    for command in [&["contract", "breaking", "--against", &against][..], &["apply"]] {
+        contains_all(&ends(1, &broker, &branch, command), &["takes its lanes from"]);
+        ends(0, &broker, &branch, &[command, &["--prune"]].concat());
+    }
+}
+
+#[test]
+fn a_filter_on_a_foreign_queue_is_checked_against_the_lock() {
+    let broker = Broker::start(&[]);
+    apply(&broker, &project(), &[]);
+    let own = queue("customers", "shop.v1.Customer");
+    let foreign = "[[queue]]\nname = 'orders'\ngroup = [{ name = 'crm', where = 'totl > 5' }]\n";
+    let (base, branch) = (shop(&own), shop(&(own + foreign)));
+    let against = base.path("").display().to_string();
+    let check = ["contract", "breaking", "--against", &against];
+    contains_all(&ends(0, &broker, &branch, &check), &["the contract of `orders` is unknown"]);
+    ends(0, &broker, &branch, &["gen"]);
+    contains_all(&ends(1, &broker, &branch, &check), &["totl"]);
+    branch.edit("qwerq.toml", "totl", "total_cents");
+    ends(0, &broker, &branch, &check);
+}
