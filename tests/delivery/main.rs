@@ -46,6 +46,8 @@ mod recalls;
 mod records;
 // Schedules: their times, their messages, and what they wait for.
 mod schedules;
+// Retries, recalls, unique keys and shared limits of workers with slow jobs.
+mod slow_jobs;
 // Leases of messages that take long to arrive.
 mod slow_links;
 // Messages that come again later and lose no attempt.

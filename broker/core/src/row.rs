@@ -396,7 +396,7 @@ fn format_of_part(part: QueueRow, from: &mut Decoder<'_>) -> Result<Format, Deco
         QueueRow::SchemaVersion => SchemaRecord::decode(from)?.format(),
         QueueRow::Group => format::format(from, "group version")?,
         QueueRow::Controls => format::format(from, "controls version")?,
-        QueueRow::Schedule => schedule::Schedule::decode(from)?.definition.jitter.format(),
+        QueueRow::Schedule => schedule::Schedule::decode(from)?.definition.format(),
         QueueRow::Tie => Tie::from_row(from)?.format(),
         _ => part.format(),
     })

@@ -374,3 +374,32 @@ fn a_jitter_delays_each_time_by_what_the_name_gives_and_the_header_keeps_the_tim
     done(&broker, &tick("update", &["--jitter", "0s"]));
     assert_eq!(info(&broker)["jitter_ms"], 0);
 }
+
+#[test]
+fn a_schedule_from_code_is_replaced_and_keeps_its_mark() {
+    let mut broker = Broker::start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    let mut upsert = |ttl_ms| -> wire::ScheduleInfo {
+        let set = wire::ScheduleSet {
+            queue: "jobs".to_owned(),
+            name: "tick".to_owned(),
+            every_ms: Some(3_600_000),
+            ttl_ms,
+            from_code: true,
+            ..wire::ScheduleSet::default()
+        };
+        raw.ask(Opcode::ScheduleCreate, &set, Opcode::ScheduleInfoResponse)
+    };
+    let first = upsert(Some(5_000));
+    assert_eq!(upsert(Some(9_000)).next, first.next);
+    done(&broker, &tick("pause", &[]));
+    assert!(upsert(None).paused);
+
+    done(&broker, &tick("update", &["--every", "2h"]));
+    broker.kill();
+    broker.restart();
+    let name = wire::ScheduleName { queue: "jobs".to_owned(), name: "tick".to_owned() };
+    let stored: wire::ScheduleInfo =
+        Raw::hello(broker.address).ask(Opcode::ScheduleInfo, &name, Opcode::ScheduleInfoResponse);
+    assert_eq!((stored.from_code, stored.message.unwrap().ttl_ms), (true, None));
+}

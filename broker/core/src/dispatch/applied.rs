@@ -223,14 +223,14 @@ impl Dispatch {
         };
         for ended in &attempt.ended {
             let Some(live) = self.groups.get(&key) else { return };
-            if let Some(&counter) = live.leased.get(&ended.seq) {
-                self.free(counter);
-            }
+            let lease = live.leased.get(&ended.seq).copied().map(|counter| self.free(counter));
             // A purge of the same batch may have taken the message.
             if group.is_settled(ended.seq) {
                 continue;
             }
             let live = self.groups.get_mut(&key).expect("looked up above");
+            live.avoided.extend(lease.map(|lease| (ended.seq, lease.subscription.session)));
+            live.bounces.remove(&ended.seq);
             // An operator's retry may hit a message that is backing off, or is a suspect.
             if let Some(at) = live.backing_off.remove(&ended.seq) {
                 self.retries.remove(&(at, key, ended.seq));
@@ -333,7 +333,8 @@ impl Dispatch {
                 self.subscriptions.iter().filter(|(_, subscription)| subscription.group == key);
             for subscription in of_group.map(|(key, _)| *key).collect::<Vec<_>>() {
                 self.forget_skip(subscription);
-                self.subscriptions.remove(&subscription);
+                let removed = self.subscriptions.remove(&subscription).expect("just listed");
+                self.leases.pools.leave(removed.serial);
                 self.silent.remove(&subscription);
                 self.ended.push(subscription);
             }

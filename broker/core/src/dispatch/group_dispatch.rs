@@ -1,8 +1,8 @@
 //! [`GroupDispatch`]: the volatile state of one group. It tracks where each message is, and which consumers have credit.
 //!
 //! An unsettled message is in one state: beyond the cursor, behind its ordering key, in its lane,
-//! leased, backing off, or a suspect. `select/` moves it towards a consumer. This file handles its
-//! return and its settlement.
+//! behind a leased copy, leased, backing off, or a suspect. `select/` moves it towards a consumer.
+//! This file handles its return and its settlement.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +14,7 @@ use crate::dispatch::consumers::subscription::Subscription;
 use crate::dispatch::consumers::throughput::GroupThroughput;
 use crate::dispatch::lease::seq_map::SeqMap;
 use crate::dispatch::select::budget::StepBudget;
+use crate::dispatch::select::copies::Copies;
 use crate::dispatch::select::filtering::Filtering;
 use crate::dispatch::select::keys::{KeyBatches, Keys};
 use crate::dispatch::select::lanes::{Lanes, Slot};
@@ -36,6 +37,7 @@ pub(crate) struct GroupDispatch {
     pub(crate) cursor: Seq,
     pub(crate) keys: Keys,
     pub(crate) batches: KeyBatches,
+    pub(crate) copies: Copies,
     /// For each lane: the retry that a pull with receipts got last, and the last one of that round.
     pub(crate) rounds: FxHashMap<Slot, (PlaceInLine, PlaceInLine)>,
     pub(crate) lanes: Lanes,
@@ -63,6 +65,14 @@ pub(crate) struct GroupDispatch {
     pub(crate) backing_off: FxHashMap<Seq, Millis>,
     /// The named lanes of the messages whose delivery has ended. Such a lane remembers its turn.
     tried: FxHashMap<Seq, Slot>,
+    /// The connection that last failed or snoozed each message, or kept it waiting.
+    pub(crate) avoided: BTreeMap<Seq, SessionId>,
+    /// How often each message was recalled in its current attempt from a slot that looked free.
+    pub(crate) bounces: BTreeMap<Seq, u8>,
+    /// Messages for which a lost connection counted no attempt, because of a shared limit.
+    pub(crate) excused: BTreeSet<Seq>,
+    /// The earliest time of the next search for messages that wait in a busy consumer.
+    pub(crate) next_search: Millis,
     /// Expired messages whose end is proposed and not durable yet.
     pub(crate) leaving: FxHashSet<Seq>,
     /// Messages that retention removed since the last delivery.
@@ -103,30 +113,30 @@ impl GroupDispatch {
 
     pub(crate) fn offer(&mut self, key: SubscriptionKey, subscription: &Subscription) {
         if subscription.has_credit() {
-            self.offers.insert((subscription.in_flight, key));
+            self.offers.insert((subscription.in_flight, subscription.last_lease, key));
         }
     }
 
     pub(crate) fn withdraw(&mut self, key: SubscriptionKey, subscription: &Subscription) {
-        self.offers.remove((subscription.in_flight, key));
+        self.offers.remove((subscription.in_flight, subscription.last_lease, key));
     }
 
     pub(crate) fn least_loaded(&self) -> Option<SubscriptionKey> {
-        self.offers.first().map(|(_, key)| key)
+        self.offers.first().map(|(.., key)| key)
     }
 
     /// The consumers with credit, the least loaded first.
     pub(crate) fn offered(&self) -> impl Iterator<Item = SubscriptionKey> {
-        self.offers.iter().map(|(_, key)| key)
+        self.offers.iter().map(|(.., key)| key)
     }
 
     /// The consumer with credit that has no leases.
     pub(crate) fn idle(&self) -> Option<SubscriptionKey> {
-        self.offers.first().filter(|(in_flight, _)| *in_flight == 0).map(|(_, key)| key)
+        self.offers.first().filter(|(in_flight, ..)| *in_flight == 0).map(|(.., key)| key)
     }
 
     pub(crate) fn is_offered(&self, key: SubscriptionKey, subscription: &Subscription) -> bool {
-        self.offers.contains((subscription.in_flight, key))
+        self.offers.contains((subscription.in_flight, subscription.last_lease, key))
     }
 
     /// Whether a suspect waits or a consumer is reserved for one, and no suspect is leased.
@@ -171,6 +181,10 @@ impl GroupDispatch {
 
     /// Forgets a settled message. Returns the time of its retry, if it was backing off.
     pub(crate) fn forget(&mut self, seq: Seq, group: &Group) -> Option<Millis> {
+        self.forget_copy(seq);
+        self.avoided.remove(&seq);
+        self.bounces.remove(&seq);
+        self.excused.remove(&seq);
         if let Some(filter) = &mut self.filter {
             filter.forget(seq);
         }
@@ -232,6 +246,10 @@ impl GroupDispatch {
     /// Forgets all messages below `to`, which `group` has settled. Returns the retries that are
     /// void.
     pub(crate) fn forget_below(&mut self, to: Seq, group: &Group) -> Vec<(Seq, Millis)> {
+        self.forget_copies_below(to);
+        self.avoided = self.avoided.split_off(&to);
+        self.bounces = self.bounces.split_off(&to);
+        self.excused = self.excused.split_off(&to);
         self.cursor = self.cursor.max(to);
         self.lanes.may_hold_settled = true;
         self.ready = self.ready.split_off(&to);

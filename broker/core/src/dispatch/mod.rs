@@ -34,6 +34,7 @@ use consumers::adaptive::is_controlled;
 pub use consumers::notices::{Notice, NoticeKind};
 use consumers::reader::Readers;
 pub use consumers::reader::Reading;
+pub use consumers::slots::SharedLimit;
 use consumers::subscription::Subscription;
 pub use consumers::subscription::{Bounds, DELIVERY_OVERHEAD_BYTES, Subscribe};
 pub use consumers::throughput::Settlements;
@@ -90,6 +91,8 @@ pub struct Delivery {
     pub seq: Seq,
     /// 1 for the first delivery.
     pub attempt: u32,
+    /// Whether the message is dead-lettered or dropped if this attempt fails.
+    pub is_last_attempt: bool,
     /// Streams: messages that retention removed since the group's last delivery.
     pub skipped: u64,
     /// How long the lease lasts, in milliseconds.
@@ -311,11 +314,15 @@ impl Dispatch {
         is_ready: IsReady<'_>,
     ) -> Option<Delivery> {
         self.end_waits_for_limits(now);
+        if let Some(delivery) = self.deliver_in_turn(state, now, is_ready) {
+            return Some(delivery);
+        }
         while let Some(&key) = self.runnable.front() {
             if let Some(delivery) = self.deliver_from(state, now, key, is_ready) {
                 return Some(delivery);
             }
             self.recall_for_urgent(state, now, key);
+            self.recall_for_idle(now, key);
             self.runnable.pop_front();
             if let Some(live) = self.groups.get_mut(&key) {
                 live.queued = false;
@@ -344,6 +351,7 @@ impl Dispatch {
         let mut live = self.prepare(key, context)?;
         loop {
             if live.may_isolate() {
+                self.skip_full_pools(now, key);
                 if let Some(delivery) = self.deliver_isolated(context, key) {
                     return Some(delivery);
                 }
@@ -380,13 +388,12 @@ impl Dispatch {
     ) -> Option<Delivery> {
         let live = self.groups.get_mut(&key)?;
         let subscription = self.subscriptions.get_mut(&to).expect("offered subscriptions are open");
-        if live.narrow(context, to, subscription) {
+        if live.narrow(context, to, subscription)
+            || live.wait_for_slot(&mut self.leases.pools, context.now, to, subscription)
+        {
             return None;
         }
-        let picked = match subscription.has_receipts() {
-            false => live.pick(context, is_ready),
-            true => live.pick_for_receipt(context, subscription, &self.leases, is_ready),
-        };
+        let picked = live.pick_for(context, subscription, &self.leases, is_ready);
         let Some(picked) = picked.inspect_err(|_| self.steps.interrupt(key, live, context)).ok()?
         else {
             let at = live.lanes.next_timer();
@@ -397,6 +404,9 @@ impl Dispatch {
             live.withdraw(to, subscription);
             subscription.pull.as_mut().expect("only a pull has no room").full = true;
             return None;
+        }
+        if subscription.pull.is_none() && live.avoided.get(&picked.seq) == Some(&to.session) {
+            return Some(self.grant_avoiding(context, key, to, &picked));
         }
         Some(self.leases.grant(context, live, to, subscription, &picked))
     }
@@ -595,6 +605,8 @@ impl Dispatch {
             assert!(!group.is_settled(lease.seq), "{} is leased and settled", lease.seq);
         }
         self.leases.check_invariants();
+        let running = self.leases.iter().map(|(_, lease)| lease).filter(|lease| !lease.settling);
+        self.leases.pools.check_invariants(running);
         for key in &self.listed {
             let live = &self.groups[key];
             live.check_invariants(

@@ -103,6 +103,17 @@ impl UniqueKeys {
 }
 
 impl Dispatch {
+    /// Records a new message with a unique key, so that no group leases it beside another copy.
+    /// `previous` is the [last](UniqueKeys::last) message of that key before it.
+    pub fn add_copy(&mut self, queue: &Queue, key: UniqueKey, previous: Option<Seq>, seq: Seq) {
+        for group in queue.groups().values().filter(|group| !group.is_settled(seq)) {
+            if let Some(live) = self.groups.get_mut(&GroupKey { queue: queue.id, group: group.id })
+            {
+                live.add_copy(key, previous.filter(|seq| !group.is_settled(*seq)), seq);
+            }
+        }
+    }
+
     /// Whether a group is done with a message, and that is not durable yet. A dead letter may wait
     /// long for room, and has no lease then.
     fn is_leaving(&self, queue: &Queue, seq: Seq) -> bool {

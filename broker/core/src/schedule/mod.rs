@@ -125,12 +125,6 @@ impl Jitter {
     pub fn due_at(self, time: Millis) -> Millis {
         time.saturating_add(self.delay_ms)
     }
-
-    /// The oldest format that holds a schedule with it.
-    #[must_use]
-    pub fn format(self) -> Format {
-        if self.max_ms == 0 { Format::FLOW_CONTROL } else { Format::V0_1_1 }
-    }
 }
 
 /// What users set of a schedule. The core stores the expression and the zone as text, so a schedule
@@ -147,6 +141,22 @@ pub struct Definition {
     pub jitter: Jitter,
     /// What it publishes.
     pub message: Template,
+    /// Whether an application manages it, so that `apply --prune` keeps it.
+    pub is_from_code: bool,
+}
+
+impl Definition {
+    /// The oldest format that can store it.
+    #[must_use]
+    pub fn format(&self) -> Format {
+        if self.is_from_code {
+            Format::V0_1_2
+        } else if self.jitter.max_ms > 0 {
+            Format::V0_1_1
+        } else {
+            Format::FLOW_CONTROL
+        }
+    }
 }
 
 /// Why times were missed.

@@ -1,5 +1,5 @@
-//! The encoding of schedules in entries and rows. They belong to format 4, and those with a jitter
-//! to format 9.
+//! The encoding of schedules in entries and rows. They belong to format 4, those with a jitter to
+//! format 9, and those from code to format 10.
 
 use std::sync::Arc;
 
@@ -16,6 +16,9 @@ const VERSION: u8 = 1;
 
 /// In the byte of the rule for missed times: a jitter follows.
 const HAS_JITTER: u8 = 0x80;
+
+/// In the same byte: an application manages the schedule.
+const FROM_CODE: u8 = 0x40;
 
 fn put_optional(out: &mut Vec<u8>, value: Option<u64>) {
     out.push(u8::from(value.is_some()));
@@ -46,6 +49,7 @@ impl Definition {
             zone,
             missed,
             jitter,
+            is_from_code,
             message: Template { payload, headers, ordering_key, lane, priority, ttl_ms },
         } = self;
         match timing {
@@ -59,7 +63,9 @@ impl Definition {
             }
         }
         put_bytes(out, zone.as_bytes());
-        out.push(u8::from(*missed == Missed::All) | if jitter.max_ms > 0 { HAS_JITTER } else { 0 });
+        let jitter_flag = if jitter.max_ms > 0 { HAS_JITTER } else { 0 };
+        let code_flag = if *is_from_code { FROM_CODE } else { 0 };
+        out.push(u8::from(*missed == Missed::All) | jitter_flag | code_flag);
         if jitter.max_ms > 0 {
             put_varint(out, jitter.max_ms);
             put_varint(out, jitter.delay_ms);
@@ -91,7 +97,8 @@ impl Definition {
             } else {
                 Jitter { max_ms: from.varint()?, delay_ms: from.varint()? }
             },
-            missed: match flags & !HAS_JITTER {
+            is_from_code: flags & FROM_CODE != 0,
+            missed: match flags & !(HAS_JITTER | FROM_CODE) {
                 0 => Missed::Last,
                 1 => Missed::All,
                 other => return Err(newer("rule for missed times", other)),

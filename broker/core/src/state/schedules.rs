@@ -70,7 +70,7 @@ impl State {
             (Change::Delete, Some(_)) => None,
         };
         if let Some(schedule) = changed {
-            self.uses(schedule.definition.jitter.format());
+            self.uses(schedule.definition.format());
             self.schedules.insert(key.clone(), schedule);
         }
         self.uses(Format::FLOW_CONTROL);

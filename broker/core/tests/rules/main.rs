@@ -29,6 +29,7 @@
 //! | `depth`, `depth r`, `letters`, `groups` | shows how many messages are stored, the dead letters, the groups |
 
 mod filters;
+mod fleet;
 mod flow;
 mod interventions;
 #[path = "../support/random.rs"]
@@ -40,6 +41,7 @@ mod scenario;
 mod steps;
 mod symptoms;
 mod unmatched;
+mod workers;
 
 use qwerq_core::QueueOptions;
 use qwerq_core::options::{Mode, OnExpiry, OnFailure, OnFull};

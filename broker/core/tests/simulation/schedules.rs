@@ -341,6 +341,7 @@ impl World {
             zone: "UTC".to_owned(),
             missed,
             jitter: qwerq_core::schedule::Jitter::default(),
+            is_from_code: message.ttl_ms.is_some(),
             message,
         }
     }

@@ -182,7 +182,13 @@ impl Shard {
             );
             let first = match &applied {
                 Applied::Published { queue, first, replaced, .. } => {
-                    self.leader.unique.stored(&self.state, *queue, *first, &logged.unique_keys);
+                    self.leader.unique.stored(
+                        &self.state,
+                        &mut self.leader.dispatch,
+                        *queue,
+                        *first,
+                        &logged.unique_keys,
+                    );
                     if !replaced.is_empty() {
                         self.parts.metrics.replaced.add(replaced.len() as u64);
                     }
@@ -193,7 +199,13 @@ impl Shard {
                     0
                 }
                 Applied::Moved { origin, to, first, moved, .. } => {
-                    self.leader.unique.stored(&self.state, *to, *first, &logged.unique_keys);
+                    self.leader.unique.stored(
+                        &self.state,
+                        &mut self.leader.dispatch,
+                        *to,
+                        *first,
+                        &logged.unique_keys,
+                    );
                     self.count_moved(origin, moved.len() as u64);
                     self.leader.cursors.dumps.moved(origin, *first, moved);
                     0

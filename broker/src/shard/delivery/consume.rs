@@ -3,7 +3,7 @@
 //! `read.rs`.
 
 use prost::Message;
-use qwerq_core::dispatch::{Bounds, GroupKey, Subscribe};
+use qwerq_core::dispatch::{Bounds, GroupKey, SharedLimit, Subscribe};
 use qwerq_core::options::{Groups, Mode};
 use qwerq_core::{Proposal, Queue, QueueId, SessionId, SubscriptionKey};
 use qwerq_proto::name::DEFAULT_GROUP;
@@ -169,6 +169,8 @@ impl Shard {
         }
         if opened.is_ok() && consume.follows_controls {
             self.leader.dispatch.follow_controls(&self.state, self.clock.now(), key);
+            let shared = SharedLimit { id: consume.shared_limit_id, slots: consume.shared_limit };
+            self.leader.dispatch.count_slots(key, (shared.id != 0).then_some(shared));
         }
         Ok(opened.map(|()| ack).map_err(|rejection| reply::refusal(&rejection)))
     }

@@ -57,6 +57,9 @@ const DELIVER_MESSAGES: u8 = 2;
 const DELIVER_REPORT_BEGUN: u8 = 4;
 const REPORT_BEGUN_BYTES: usize = 2;
 
+/// The encoding of `Delivered.last_attempt = true`. The tag of field 16 takes two bytes.
+const LAST_ATTEMPT: &[u8] = &[0x80, 0x01, 1];
+
 /// The payload of a MESSAGE or FETCHED frame, and the counters of the leases in it.
 #[derive(Default)]
 struct Deliveries {
@@ -317,6 +320,7 @@ pub(super) fn put_delivered(frame: &mut Vec<u8>, field: u8, delivery: &Delivery,
     let (_, stored) = split_attachment(stored);
     let skipped_len = if delivery.skipped == 0 { 0 } else { 1 + varint_len(delivery.skipped) };
     let attempt_len = varint_len(u64::from(delivery.attempt));
+    let last_attempt = if delivery.is_last_attempt { LAST_ATTEMPT } else { &[] };
     let own = 2
         + LEASE_ID_BYTES
         + 1
@@ -327,7 +331,7 @@ pub(super) fn put_delivered(frame: &mut Vec<u8>, field: u8, delivery: &Delivery,
         + 1
         + varint_len(delivery.lease_ms);
     frame.push(field << 3 | 2);
-    varint(frame, (own + stored.len()) as u64);
+    varint(frame, (own + stored.len() + last_attempt.len()) as u64);
     field_bytes(frame, 1, &delivery.lease_id.to_bytes());
     field_varint(frame, 2, delivery.seq);
     field_varint(frame, 3, u64::from(delivery.attempt));
@@ -336,6 +340,7 @@ pub(super) fn put_delivered(frame: &mut Vec<u8>, field: u8, delivery: &Delivery,
     }
     field_varint(frame, 5, delivery.lease_ms);
     frame.extend_from_slice(stored);
+    frame.extend_from_slice(last_attempt);
 }
 
 /// Appends a stored message to the FETCHED of a PEEK.
@@ -380,6 +385,7 @@ mod tests {
             queue: QueueId(0),
             seq: 0,
             attempt: 2,
+            is_last_attempt: true,
             skipped: 12,
             lease_ms: 30_000,
             at: 0,
@@ -424,13 +430,14 @@ mod tests {
             priority: Some(0),
             delay_key: "d".to_owned(),
             payload: "payload".into(),
-            last_attempt: false,
+            last_attempt: true,
         };
         let read = wire::Delivered {
             lease_id: Bytes::new(),
             seq: 7,
             attempt: 1,
             skipped: 300,
+            last_attempt: false,
             lease_ms: 0,
             ..expected.clone()
         };

@@ -19,7 +19,8 @@ impl Shard {
     /// The connection has cut the text to its limit.
     pub(in crate::shard) fn progress(&mut self, requester: Requester, progress: &wire::Progress) {
         let outcome = self.message_leased_to(requester, Opcode::Progress, &progress.lease_id);
-        if let Ok((_, message)) = &outcome {
+        if let Ok((id, message)) = &outcome {
+            self.leader.dispatch.note_alive(self.clock.now(), requester.session, *id);
             self.leader.progress.note(
                 &self.leader.dispatch,
                 *message,

@@ -137,7 +137,7 @@ impl<'a> View<'a> {
             tz: definition.zone.clone(),
             missed: definition.missed.word().to_owned(),
             jitter_ms: jitter.max_ms,
-            from_code: false,
+            from_code: definition.is_from_code,
             message: None,
             paused: schedule.is_paused,
             next: std::iter::successors(next(&progress.through.max(due_through)), next)

@@ -6,7 +6,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-use qwerq_core::dispatch::{UniqueKey, UniqueKeys};
+use qwerq_core::dispatch::{Dispatch, UniqueKey, UniqueKeys};
 use qwerq_core::options::Mode;
 use qwerq_core::{
     Admission, Format, Holder, MessageId, Millis, NewTie, PartTally, Pending, Properties, Queue,
@@ -59,13 +59,17 @@ impl Unique {
     pub(in crate::shard) fn stored(
         &mut self,
         state: &State,
+        dispatch: &mut Dispatch,
         queue: QueueId,
         first: Seq,
         items: &[UniqueItem],
     ) {
         for item in items {
             let queue = state.queue(queue).expect("it has just got messages");
-            self.keys.stored(queue, item.key, item.id, first + u64::from(item.at));
+            let seq = first + u64::from(item.at);
+            let previous = self.keys.last(queue.id, item.key).map(|(_, seq)| seq);
+            dispatch.add_copy(queue, item.key, previous, seq);
+            self.keys.stored(queue, item.key, item.id, seq);
         }
     }
 }

@@ -33,6 +33,7 @@ fn definition(timing: Timing, zone: &str) -> Definition {
         ttl_ms: None,
     };
     Definition {
+        is_from_code: false,
         timing,
         zone: zone.to_owned(),
         missed: Missed::Last,

@@ -1,6 +1,6 @@
 //! Adaptive prefetch. Prefetched messages bypass priorities and fair scheduling. When those are in
 //! use, a consumer holds only as many messages as it handles concurrently, or as it settled in the
-//! last 100 ms.
+//! last 100 ms. `pools.rs` has the looser bound that applies to workers on every queue.
 //!
 //! A window only shrinks as time passes. So it opens when a lease ends, and it is narrowed when its
 //! consumer is about to get a message.

@@ -95,7 +95,7 @@ impl Dispatch {
         }
     }
 
-    fn followers_of(&self, group: GroupKey) -> Vec<SubscriptionKey> {
+    pub(super) fn followers_of(&self, group: GroupKey) -> Vec<SubscriptionKey> {
         self.followers
             .get(&group)
             .into_iter()
@@ -104,7 +104,7 @@ impl Dispatch {
     }
 
     /// The leases of a subscription that may not have begun, and were not recalled before.
-    fn recallable(&self, key: SubscriptionKey) -> Vec<(u64, Lease)> {
+    pub(super) fn recallable(&self, key: SubscriptionKey) -> Vec<(u64, Lease)> {
         let held = self
             .leases
             .of(self.subscriptions[&key].leases)
@@ -115,7 +115,7 @@ impl Dispatch {
         .collect()
     }
 
-    fn want(&mut self, counter: u64, lease: &Lease) {
+    pub(super) fn want(&mut self, counter: u64, lease: &Lease) {
         self.leases.get_mut_and_next(counter).expect("the caller has found it").0.is_wanted = true;
         self.leases.notify(counter, lease, NoticeKind::Wanted);
     }

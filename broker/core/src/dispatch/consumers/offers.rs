@@ -1,11 +1,11 @@
-//! The consumers of a group that have credit, the least loaded first.
+//! The consumers of a group that have credit, the least loaded first. Equals take turns.
 
 use std::collections::BTreeSet;
 
 use crate::ids::SubscriptionKey;
 
-/// A consumer's messages in flight, and its subscription.
-type Offer = (u32, SubscriptionKey);
+/// A consumer's messages in flight, the counter of its last lease, and its subscription.
+type Offer = (u32, u64, SubscriptionKey);
 
 /// An ordered set that stores its first element inline. So a group with a single consumer never
 /// touches the tree.
@@ -58,7 +58,7 @@ mod tests {
         fn agrees_with_a_sorted_set(steps in proptest::collection::vec((0_u32..4, 0_u64..4, proptest::bool::ANY), 0..60)) {
             let (mut offers, mut plain) = (Offers::default(), BTreeSet::new());
             for (in_flight, number, comes) in steps {
-                let offer = (in_flight, SubscriptionKey { session: SessionId(1), number });
+                let offer = (in_flight, number % 2, SubscriptionKey { session: SessionId(1), number });
                 if comes {
                     offers.insert(offer);
                     plain.insert(offer);

@@ -14,7 +14,7 @@ use crate::dispatch::lease::record::LeaseId;
 use crate::ids::{Millis, SessionId, SubscriptionKey};
 
 /// How many of the least loaded consumers are searched for an idle one.
-const SEARCHED_MAX: usize = 64;
+pub(super) const SEARCHED_MAX: usize = 64;
 
 /// How long a consumer gets no messages if it is asked for all that it holds. It has nothing left
 /// whose settlement could end the wait.
@@ -65,7 +65,8 @@ impl Dispatch {
         let mut peers = offered
             .filter(|peer| *peer != key)
             .take(SEARCHED_MAX)
-            .map(|peer| &self.subscriptions[&peer]);
+            .map(|peer| &self.subscriptions[&peer])
+            .filter(|peer| self.leases.pools.has_free_slot(peer.serial));
         peers.any(|peer| peer.in_flight < peer.concurrency && !peer.is_stalled)
     }
 

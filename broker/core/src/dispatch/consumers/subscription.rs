@@ -1,6 +1,9 @@
 //! A subscription: one consumer's credit and leases. This file opens and closes it, and handles a
 //! disconnect.
 
+use std::collections::BTreeSet;
+
+use crate::dispatch::consumers::slots::SharedLimit;
 use crate::dispatch::consumers::throughput::Throughput;
 use crate::dispatch::consumers::window::Window;
 use crate::dispatch::lease::failure::Failure;
@@ -82,6 +85,13 @@ pub(crate) struct Subscription {
     /// It gets notices.
     pub(crate) follows_controls: bool,
     pub(crate) starts: Starts,
+    /// The counter of its newest lease, or 0 if it has had none.
+    pub(crate) last_lease: u64,
+    pub(crate) shared_limit: Option<SharedLimit>,
+    /// Whether a pool counts its handler slots.
+    pub(crate) is_pooled: bool,
+    /// It gets no message until its pool gives it a turn.
+    pub(crate) awaits_slot: bool,
 }
 
 impl Subscription {
@@ -106,6 +116,10 @@ impl Subscription {
             throughput: Throughput::default(),
             follows_controls: false,
             starts: Starts::default(),
+            last_lease: 0,
+            shared_limit: None,
+            is_pooled: false,
+            awaits_slot: false,
         }
     }
 
@@ -124,7 +138,7 @@ impl Subscription {
     pub(crate) fn has_credit(&self) -> bool {
         let is_full =
             self.starts.window.is_full || self.window.as_ref().is_some_and(|window| window.is_full);
-        !self.reserved && !self.is_skipped() && self.is_able() && !is_full
+        !self.reserved && !self.is_skipped() && self.is_able() && !is_full && !self.awaits_slot
     }
 
     /// Whether it would get something if it had no leases.
@@ -251,6 +265,7 @@ impl Dispatch {
         self.unreserve_consumer(key);
         self.forget_skip(key);
         let subscription = self.subscriptions.remove(&key)?;
+        self.leases.pools.leave(subscription.serial);
         self.forget_follower(subscription.group, key);
         self.silent.remove(&key);
         if let Some(live) = self.groups.get_mut(&subscription.group) {
@@ -263,8 +278,8 @@ impl Dispatch {
     }
 
     /// Ends all subscriptions of a connection. The oldest `concurrency` leases of each, closed ones
-    /// included, count as attempts, unless the close was `graceful`. The other leases are released
-    /// without counting. Detached leases stay.
+    /// included, count as attempts, unless the close was `graceful` or they may have waited for a
+    /// shared slot. The other leases are released without counting. Detached leases stay.
     pub fn disconnect(
         &mut self,
         state: &State,
@@ -281,6 +296,7 @@ impl Dispatch {
         let closed: Vec<_> =
             self.closed.range((first, 0)..=(last, u64::MAX)).map(|(key, _)| *key).collect();
         gone.extend(closed.into_iter().filter_map(|key| self.closed.remove(&key)));
+        let excused = if graceful { BTreeSet::new() } else { self.excuse_waiting(&gone) };
         let mut proposals = Vec::new();
         for subscription in gone.into_iter().filter(|subscription| !subscription.is_detached()) {
             let mut counted = if graceful { 0 } else { subscription.concurrency };
@@ -288,8 +304,9 @@ impl Dispatch {
                 if self.leases.get(counter).is_none_or(|lease| lease.settling) {
                     continue;
                 }
-                if counted > 0 {
-                    counted -= 1;
+                let counts = counted > 0 && !excused.contains(&counter);
+                counted = counted.saturating_sub(1);
+                if counts {
                     let failure =
                         Failure { cause: Cause::Disconnected, now, not_before: now, error: "" };
                     proposals.push(self.end_attempt(state, counter, &failure));

@@ -1,11 +1,11 @@
-//! [`Window`]: counts the events of the last 100 ms, to size a prefetch.
+//! [`Window`]: counts recent events, to size a prefetch.
 
 use std::collections::VecDeque;
 
 use crate::ids::Millis;
 
 /// For how long a settled message counts.
-const RECENT_MS: Millis = 100;
+pub(crate) const RECENT_MS: Millis = 100;
 
 /// What an adaptive consumer has settled lately, or what a consumer under a rate has begun.
 #[derive(Debug, Default)]
@@ -22,26 +22,39 @@ impl Window {
     #[inline]
     pub(crate) fn open(&mut self, settled_at: Option<Millis>) {
         self.is_full = false;
-        let Some(now) = settled_at else { return };
+        if let Some(now) = settled_at {
+            self.add(now, RECENT_MS, 1);
+        }
+    }
+
+    /// Counts `events` that stay relevant for `span_ms`.
+    #[inline]
+    pub(crate) fn add(&mut self, now: Millis, span_ms: Millis, events: u32) {
         match self.settled.back_mut() {
-            Some((at, count)) if *at == now => *count += 1,
+            Some((at, count)) if *at == now => *count += events,
             _ => {
-                self.forget_old(now);
-                self.settled.push_back((now, 1));
+                self.forget_old(now, span_ms);
+                self.settled.push_back((now, events));
             }
         }
-        self.sum += 1;
+        self.sum += events;
     }
 
     /// How many were counted lately.
     #[inline]
     pub(crate) fn recent(&mut self, now: Millis) -> u32 {
-        self.forget_old(now);
+        self.within(now, RECENT_MS)
+    }
+
+    /// Returns the number of events in the last `span_ms`.
+    #[inline]
+    pub(crate) fn within(&mut self, now: Millis, span_ms: Millis) -> u32 {
+        self.forget_old(now, span_ms);
         self.sum
     }
 
-    fn forget_old(&mut self, now: Millis) {
-        while let Some(&(_, count)) = self.settled.front().filter(|(at, _)| at + RECENT_MS <= now) {
+    fn forget_old(&mut self, now: Millis, span_ms: Millis) {
+        while let Some(&(_, count)) = self.settled.front().filter(|(at, _)| at + span_ms <= now) {
             self.settled.pop_front();
             self.sum -= count;
         }

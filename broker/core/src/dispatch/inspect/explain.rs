@@ -54,6 +54,7 @@ impl Dispatch {
             .keys
             .holder(facts.properties.key)
             .filter(|holder| *holder != seq && !group.is_settled(*holder))
+            .or_else(|| live.copies.blocker(seq))
         {
             return Obstacle::KeyBlocked {
                 by: holder,

@@ -44,7 +44,7 @@ pub enum Obstacle {
         /// Until then.
         remaining_ms: u64,
     },
-    /// Another message of its ordering key is first.
+    /// Another message of its ordering key is first, or one of its unique key is leased.
     KeyBlocked {
         /// Which.
         by: Seq,

@@ -49,7 +49,7 @@ pub enum SymptomKind {
         waiting: u64,
     },
     /// A consumer holds a message far longer than its lease at first, and than the group needs for
-    /// others.
+    /// others, without reporting progress.
     Hanging {
         /// The message that has begun first.
         seq: Seq,
@@ -150,7 +150,7 @@ impl Dispatch {
             .filter(|lease| !lease.settling);
         let (since, lease) = running
             .filter_map(|lease| Some((lease.progress.since()?, lease)))
-            .min_by_key(|(since, lease)| (*since, lease.seq))?;
+            .min_by_key(|(since, lease)| (lease.progress.alive_at.max(*since), lease.seq))?;
         // A consumer whose attempts fail slowly still settles messages.
         let throughput = &live.settled.throughput;
         let usual_ms = throughput
@@ -162,7 +162,8 @@ impl Dispatch {
             .max(lease.visibility_timeout_ms)
             .max(3 * live.settled.longest_ms().max(usual_ms));
         let kind = SymptomKind::Hanging { seq: lease.seq };
-        (now.saturating_sub(since) > allowed_ms).then_some((kind, since))
+        let silent_ms = now.saturating_sub(lease.progress.alive_at.max(since));
+        (silent_ms > allowed_ms).then_some((kind, since))
     }
 }
 

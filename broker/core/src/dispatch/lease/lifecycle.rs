@@ -10,6 +10,7 @@ use crate::dispatch::lease::table::Leases;
 use crate::dispatch::select::choice::Picked;
 use crate::dispatch::{Delivery, Dispatch, Ending, GroupKey, Proposal};
 use crate::ids::{Millis, QueueId, SessionId, SubscriptionKey};
+use crate::options::OnFailure;
 use crate::rejection::Rejection;
 
 impl Leases {
@@ -54,6 +55,9 @@ impl Leases {
         }
         live.withdraw(to, subscription);
         subscription.lease(bytes);
+        subscription.last_lease = counter;
+        subscription.awaits_slot =
+            subscription.is_pooled && self.pools.occupy(subscription.serial, counter);
         self.insert(counter, lease, &mut subscription.leases);
         live.offer(to, subscription);
         live.leased.insert(seq, counter);
@@ -63,6 +67,8 @@ impl Leases {
             queue: subscription.group.queue,
             seq,
             attempt,
+            is_last_attempt: attempt >= context.rules().max_deliveries()
+                && context.queue.on_failure() != OnFailure::RetryForever,
             skipped: std::mem::take(&mut live.skipped),
             lease_ms: subscription.visibility_timeout_ms,
             at,
@@ -79,6 +85,7 @@ impl Leases {
     ) -> Lease {
         let (lease, link) = self.remove(counter).expect("a group names leases in force");
         live.lanes.lease_ended(lease.lane);
+        live.unpark_next_copy(lease.seq);
         if lease.settling {
             live.settled.note(lease.granted_at, self.applied_at, lease.is_acked);
         }

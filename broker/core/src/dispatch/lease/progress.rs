@@ -27,6 +27,8 @@ enum Report {
 pub(crate) struct Progress {
     /// Since when it counts as begun. [`NEVER`]: it waits.
     since: Millis,
+    /// When its handler last reported progress, or 0 if it never did.
+    pub(crate) alive_at: Millis,
     report: Report,
     /// It is among the oldest `concurrency` leases of its subscription.
     is_in_front: bool,
@@ -37,6 +39,7 @@ pub(crate) struct Progress {
 impl Progress {
     pub(crate) const WAITING: Progress = Progress {
         since: NEVER,
+        alive_at: 0,
         report: Report::Nothing,
         is_in_front: false,
         is_unreported: false,
@@ -54,6 +57,11 @@ impl Progress {
     /// Whether the client has said that it has begun.
     pub(crate) fn is_certain(self) -> bool {
         self.report == Report::Begun
+    }
+
+    /// Whether the client's last report was that the message waits.
+    pub(crate) fn is_reported_waiting(self) -> bool {
+        self.report == Report::Waits
     }
 }
 
@@ -146,7 +154,7 @@ impl Dispatch {
                 (progress.report, progress.since) = (Report::Begun, progress.since.min(now))
             }
         }
-        let Lease { group, subscription: key, serial, .. } = *lease;
+        let Lease { group, subscription: key, serial, granted_at, .. } = *lease;
         let Some(subscription) =
             self.subscriptions.get_mut(&key).filter(|open| open.serial == serial)
         else {
@@ -161,12 +169,24 @@ impl Dispatch {
                 .offer(key, subscription);
             self.make_runnable(group);
         }
+        self.leases.pools.measure(serial, now.saturating_sub(granted_at));
+    }
+
+    /// Records that a handler has reported progress, so it does not count as hanging. A stale lease
+    /// changes nothing.
+    pub fn note_alive(&mut self, now: Millis, session: SessionId, id: LeaseId) {
+        if let Ok(counter) = self.check(session, id) {
+            let (lease, _) = self.leases.get_mut_and_next(counter).expect("just checked");
+            lease.progress.alive_at = now;
+        }
     }
 
     /// Whether the messages of a subscription go out with the request to report their beginning.
     #[must_use]
     pub fn wants_reports(&self, key: SubscriptionKey) -> bool {
-        self.subscriptions.get(&key).is_some_and(|subscription| subscription.starts.are_reported)
+        self.subscriptions.get(&key).is_some_and(|subscription| {
+            subscription.starts.are_reported || self.leases.pools.is_probing(subscription.serial)
+        })
     }
 
     /// How many messages wait in the subscription that holds this one.

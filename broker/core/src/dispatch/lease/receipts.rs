@@ -301,6 +301,7 @@ impl GroupDispatch {
         let last = takes_batches.then(|| leases.get(leases.of(pull.leases).last()?)).flatten();
         if let Some(first) = last
             .and_then(|last| self.pick_for_batch(context, last.seq))
+            .filter(|next| self.copies.blocker(next.seq).is_none())
             .or_else(|| self.pick_suspect(context))
         {
             return Ok(Some(first));

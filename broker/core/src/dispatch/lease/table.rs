@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use rustc_hash::FxHashMap;
 
 use crate::dispatch::consumers::notices::Notice;
+use crate::dispatch::consumers::pools::Pools;
 use crate::dispatch::lease::record::{Lease, LeaseIds};
 use crate::ids::Millis;
 
@@ -121,6 +122,8 @@ pub(crate) struct Leases {
     pub(crate) applied_at: Millis,
     /// The notices that wait to be sent.
     pub(crate) notices: Vec<Notice>,
+    /// The handler slots that the leases occupy.
+    pub(crate) pools: Pools,
     slots: LeaseSlots,
     count: usize,
     /// The number that was given last. They begin at 1.
@@ -137,6 +140,7 @@ impl Leases {
             ids,
             applied_at: 0,
             notices: Vec::new(),
+            pools: Pools::default(),
             slots: LeaseSlots::default(),
             count: 0,
             newest: 0,
@@ -209,6 +213,9 @@ impl Leases {
         let index = self.slots.index(number);
         let slot = self.slots.0.get_mut(index)?.take_if(|slot| slot.number == number)?;
         self.count -= 1;
+        if !slot.lease.settling {
+            self.pools.vacate(number, &slot.lease, false);
+        }
         Some((slot.lease, slot.links[ListKind::Subscription as usize]))
     }
 
@@ -221,6 +228,9 @@ impl Leases {
     pub(crate) fn hold(&mut self, number: u64) -> Option<&mut Lease> {
         self.stop_timer(number);
         let lease = &mut self.slots.get_mut(number)?.lease;
+        if !lease.settling {
+            self.pools.vacate(number, lease, true);
+        }
         lease.settling = true;
         Some(lease)
     }

@@ -7,8 +7,10 @@
 //! (`lease/isolation.rs`).
 
 use crate::dispatch::IsReady;
+use crate::dispatch::consumers::subscription::Subscription;
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
+use crate::dispatch::lease::table::Leases;
 use crate::dispatch::select::budget::Interrupted;
 use crate::dispatch::select::eligibility::is_spent;
 use crate::dispatch::select::lanes::Slot;
@@ -87,6 +89,28 @@ impl Picked {
 }
 
 impl GroupDispatch {
+    /// Picks the next message for a consumer, and parks those whose unique key is in use.
+    #[inline]
+    pub(crate) fn pick_for(
+        &mut self,
+        context: Context<'_>,
+        consumer: &Subscription,
+        leases: &Leases,
+        is_ready: IsReady<'_>,
+    ) -> Result<Option<Picked>, Interrupted> {
+        loop {
+            let picked = match consumer.has_receipts() {
+                false => self.pick(context, is_ready)?,
+                true => self.pick_for_receipt(context, consumer, leases, is_ready)?,
+            };
+            match picked {
+                Some(copy) if self.copies.blocker(copy.seq).is_some() => self.park_copy(&copy),
+                _ => return Ok(picked),
+            }
+            self.step.look()?;
+        }
+    }
+
     /// The next message to deliver, once the group is [sorted](GroupDispatch::sort). It stays the
     /// next one until it is [taken](GroupDispatch::take).
     #[inline]
@@ -159,7 +183,9 @@ impl GroupDispatch {
     /// The oldest suspect that can go.
     pub(crate) fn pick_suspect(&self, context: Context<'_>) -> Option<Picked> {
         let (seq, suspect) = self.suspects.iter().find(|(seq, suspect)| {
-            self.lanes.get(suspect.lane).is_open() && !is_spent(context, **seq)
+            self.lanes.get(suspect.lane).is_open()
+                && !is_spent(context, **seq)
+                && self.copies.blocker(**seq).is_none()
         })?;
         Some(Picked::new(
             context,
@@ -177,7 +203,31 @@ impl GroupDispatch {
         if room > 0 {
             self.lanes.start.note_batch(context.now);
         }
-        let is_again = match picked.from {
+        let is_again = self.remove_picked(picked);
+        self.copies.lease(picked.seq);
+        let in_flight = self.lanes.get(picked.lane).in_flight;
+        self.lanes.delivered(picked.lane, is_again, room, context);
+        let limits = context.rules().limits();
+        if let Some(rate) = limits.rate {
+            self.meter.count(limits, &self.lanes.start, context.now, room);
+            let allows_at = self.meter.allows_at(limits, &self.lanes.start);
+            self.lanes.bottleneck.count(rate, allows_at, picked.at, in_flight, context.now);
+        }
+    }
+
+    /// Sets a picked message aside until the leased copy of its unique key is done.
+    fn park_copy(&mut self, picked: &Picked) {
+        self.pin_lane(picked.seq, picked.lane);
+        self.remove_picked(picked);
+        self.lanes.arrange(picked.lane);
+        self.copies.park(picked.seq);
+    }
+
+    /// Removes a message from where it was picked. Returns whether it is a redelivery, or `None` if
+    /// it is outside its lane's order.
+    #[inline]
+    fn remove_picked(&mut self, picked: &Picked) -> Option<bool> {
+        match picked.from {
             Source::Cursor(key) => {
                 self.cursor = picked.seq + 1;
                 self.keys.lock(key, picked.seq);
@@ -200,14 +250,6 @@ impl GroupDispatch {
                 self.batches.join(key, picked.seq);
                 None
             }
-        };
-        let in_flight = self.lanes.get(picked.lane).in_flight;
-        self.lanes.delivered(picked.lane, is_again, room, context);
-        let limits = context.rules().limits();
-        if let Some(rate) = limits.rate {
-            self.meter.count(limits, &self.lanes.start, context.now, room);
-            let allows_at = self.meter.allows_at(limits, &self.lanes.start);
-            self.lanes.bottleneck.count(rate, allows_at, picked.at, in_flight, context.now);
         }
     }
 }

@@ -3,6 +3,7 @@
 
 pub(super) mod budget;
 pub(super) mod choice;
+pub(super) mod copies;
 pub(super) mod eligibility;
 pub(super) mod filtering;
 mod held_keys;

@@ -2,10 +2,11 @@
 //! first is in `choice.rs`.
 
 use qwerq_core::dispatch::{Dispatch, GroupKey};
+use qwerq_core::options::OnFailure;
 use qwerq_core::{Delivery, Millis, Seq, State};
 
 use super::suspect::is_suspect;
-use super::{Class, Lease, Model};
+use super::{Class, Lease, Model, Subscription};
 
 /// What a delivery may take in a pull's answer beside payload and headers.
 const FRAME_BYTES: u64 = 2_048;
@@ -57,8 +58,9 @@ impl Model {
         thorough: bool,
         asked: bool,
     ) {
-        let Delivery { subscription: to, lease_id, queue, seq, attempt, skipped, lease_ms, at } =
-            *delivery;
+        let Delivery {
+            subscription: to, lease_id, queue, seq, attempt, skipped, lease_ms, at, ..
+        } = *delivery;
         let subscription = self.open(to).expect("a delivery goes to an open subscription");
         let key = subscription.group;
         assert_eq!(key.queue, queue, "a delivery comes from the subscription's queue");
@@ -77,6 +79,10 @@ impl Model {
         let group = self.group(key).unwrap();
         let ended = group.attempts.get(&seq).map_or(0, |attempt| attempt.ended);
         assert_eq!(attempt, ended + 1, "the attempt of {seq} is one more than have ended");
+        let source = &self.queues[&queue];
+        let is_last = attempt >= source.max_deliveries(group)
+            && source.on_failure() != OnFailure::RetryForever;
+        assert_eq!(delivery.is_last_attempt, is_last, "attempt {attempt} of {seq}");
         assert_eq!(
             skipped, group.skipped,
             "{key:?} is told how many messages went before it saw them"
@@ -99,6 +105,7 @@ impl Model {
             seq,
             lane,
             owner: (!subscription.is_detached()).then_some(to.session),
+            session: to.session,
             serial: subscription.serial,
             visibility_timeout_ms: lease_ms,
             granted_at: now,
@@ -109,6 +116,7 @@ impl Model {
             alone: suspect,
             acked: false,
         });
+        self.open_mut(to).unwrap().last_lease = lease_id.counter;
         self.count_delivery(key, lane, self.queues[&queue].stored[&seq].at, now, room);
         self.next_copy += 1;
         let group = self.queues.get_mut(&queue).unwrap().groups.get_mut(&key.group).unwrap();
@@ -121,7 +129,7 @@ impl Model {
     }
 
     /// A delivery goes to a consumer with credit, and to the one that has the fewest; one may be
-    /// kept for a suspect.
+    /// kept for a suspect. Equals take turns, and a retry passes over the connection that failed.
     fn check_consumer(
         &self,
         now: Millis,
@@ -153,8 +161,19 @@ impl Model {
                 to.key
             );
             let kept = usize::from(!thorough || self.may_keep_one(to.group, now));
-            let fewer =
-                self.willing(to.group, now).filter(|other| self.held(other).0 < mine).count();
+            let failed_on = self.group(to.group).unwrap().failed_on.get(&delivery.seq);
+            let may_be_passed = |other: &Subscription| {
+                failed_on.is_some_and(|session| {
+                    other.key.session == *session
+                        || other.stalled
+                        || self.held(other).0 >= other.concurrency
+                })
+            };
+            let fewer = self
+                .willing(to.group, now)
+                .filter(|other| (self.held(other).0, other.last_lease) < (mine, to.last_lease))
+                .filter(|other| !may_be_passed(other))
+                .count();
             assert!(fewer <= kept, "{:?} holds {mine}, others fewer", to.key);
         }
     }

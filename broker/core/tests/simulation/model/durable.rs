@@ -184,12 +184,13 @@ impl Model {
     fn attempt_ended(&mut self, now: Millis, attempt: &AttemptEnded) -> Applied {
         let key = GroupKey { queue: attempt.queue, group: attempt.group };
         let Some(queue) = self.queues.get_mut(&attempt.queue) else { return Applied::Nothing };
-        if !queue.groups.contains_key(&attempt.group) {
-            return Applied::Nothing;
-        }
-        self.end_leases(|lease| {
+        let Some(group) = queue.groups.get_mut(&attempt.group) else { return Applied::Nothing };
+        let has_failed = |lease: &super::Lease| {
             lease.group == key && attempt.ended.iter().any(|ended| ended.seq == lease.seq)
-        });
+        };
+        let failed = self.leases.iter().filter(|lease| has_failed(lease));
+        group.failed_on.extend(failed.map(|lease| (lease.seq, lease.session)));
+        self.end_leases(has_failed);
         let group =
             self.queues.get_mut(&attempt.queue).unwrap().groups.get_mut(&attempt.group).unwrap();
         for ended in &attempt.ended {

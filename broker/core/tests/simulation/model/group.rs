@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use qwerq_core::{Millis, Seq};
+use qwerq_core::{Millis, Seq, SessionId};
 
 use super::controls::Controls;
 use super::limits::Rates;
@@ -14,6 +14,8 @@ pub(crate) struct Group {
     /// Each one, also those before the group was.
     pub(crate) settled: BTreeSet<Seq>,
     pub(crate) attempts: BTreeMap<Seq, Attempt>,
+    /// The connection on which each message last failed.
+    pub(crate) failed_on: BTreeMap<Seq, SessionId>,
     /// Copies that it acknowledged, and must not get again unless somebody asks for it.
     pub(crate) acked: BTreeSet<u64>,
     /// Delivered in this epoch.

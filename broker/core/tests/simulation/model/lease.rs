@@ -18,6 +18,8 @@ pub(crate) struct Lease {
     pub(super) lane: u64,
     /// Whose it is; nobody's: whoever has the id may settle it.
     pub(crate) owner: Option<SessionId>,
+    /// The connection that received it.
+    pub(super) session: SessionId,
     pub(crate) serial: u64,
     pub(super) visibility_timeout_ms: u64,
     pub(super) granted_at: Millis,

@@ -26,6 +26,8 @@ pub(crate) struct Subscription {
     pub(super) skipped_until: Option<Millis>,
     /// When it settled each message; `None`: its prefetch is not adaptive.
     pub(super) settled_at: Option<Vec<Millis>>,
+    /// The counter of its newest lease.
+    pub(super) last_lease: u64,
 }
 
 /// How a subscription differs that takes what is there.
@@ -51,7 +53,7 @@ impl Model {
         self.subscriptions.iter().find(|subscription| subscription.key == key && subscription.open)
     }
 
-    fn open_mut(&mut self, key: SubscriptionKey) -> Option<&mut Subscription> {
+    pub(super) fn open_mut(&mut self, key: SubscriptionKey) -> Option<&mut Subscription> {
         self.subscriptions
             .iter_mut()
             .find(|subscription| subscription.key == key && subscription.open)
@@ -104,6 +106,7 @@ impl Model {
             stalled,
             skipped_until,
             settled_at: None,
+            last_lease: 0,
         });
         self.use_changed(group);
     }

@@ -59,6 +59,7 @@ pub(in crate::shard::admin) fn definition_of(
         missed,
         jitter,
         message,
+        is_from_code: known.map_or(set.from_code, |known| known.is_from_code),
     };
     match Calendar::of(&definition, wall).map_err(|why| invalid("cron", why))?.next(wall, 0) {
         Some(_) => check_jitter(&definition).map(|()| definition),

@@ -2,8 +2,8 @@
 //!
 //! `definition.rs` parses the requests, and `inspect/schedules.rs` builds the replies.
 
-use qwerq_core::Body;
 use qwerq_core::schedule::{Change, Definition, Key, Run, Schedule};
+use qwerq_core::{Body, Format};
 use qwerq_proto::{ErrorCode, excerpt, size, wire};
 
 use super::definition::{audited, definition_of};
@@ -31,6 +31,9 @@ impl Committer<'_> {
         let (queue, name) = (queue_of(self.state(), &set.queue)?, &set.name);
         let key = (queue.id, name.as_str().into());
         if let Some(known) = self.state().schedules().get(&key) {
+            if set.from_code {
+                return self.replace_schedule(set, definition);
+            }
             let differing: Vec<_> = audited(Some(&*known.definition), Some(&definition))
                 .into_iter()
                 .map(|value| value.name)
@@ -75,10 +78,7 @@ impl Committer<'_> {
         }
         let definition = definition_of(set, None, self.clock().wall())?;
         if self.view().schedule_of(&set.queue, &set.name).is_err() {
-            self.formats().check(
-                definition.jitter.format(),
-                if definition.jitter.max_ms == 0 { "a schedule" } else { "a jitter" },
-            )?;
+            self.check_schedule_format(&definition)?;
             self.planner().check_room_for_schedule(&definition, None)?;
         }
         Ok(definition)
@@ -89,10 +89,20 @@ impl Committer<'_> {
         set: &wire::ScheduleSet,
     ) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
+        let (_, known) = self.view().schedule_of(&set.queue, &set.name)?;
+        let definition = definition_of(set, Some(&known.definition), self.clock().wall())?;
+        self.replace_schedule(set, definition)
+    }
+
+    /// Replaces the definition of the schedule that `set` names. Its pause and history stay.
+    fn replace_schedule(
+        &mut self,
+        set: &wire::ScheduleSet,
+        definition: Definition,
+    ) -> Handled<wire::ScheduleInfo> {
         let (key, known) = self.view().schedule_of(&set.queue, &set.name)?;
         let (wall, before) = (self.clock().wall(), &*known.definition);
-        let definition = definition_of(set, Some(before), wall)?;
-        self.formats().check(definition.jitter.format(), "a jitter")?;
+        self.check_schedule_format(&definition)?;
         self.planner().check_room_for_schedule(&definition, Some(before))?;
         check_message(
             self.parts(),
@@ -106,6 +116,15 @@ impl Committer<'_> {
             self.change_schedule(Action::ScheduleUpdate, &key, change, values)?;
         }
         Ok(self.view().current_schedule(&key))
+    }
+
+    fn check_schedule_format(&self, definition: &Definition) -> Result<(), wire::Error> {
+        let feature = match definition.format() {
+            Format::V0_1_2 => "a schedule from code",
+            Format::V0_1_1 => "a jitter",
+            _ => "a schedule",
+        };
+        self.formats().check(definition.format(), feature)
     }
 
     pub(in crate::shard) fn schedule_pause(

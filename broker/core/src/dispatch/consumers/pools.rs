@@ -1,0 +1,325 @@
+//! [`Pools`]: tracks the handler slots of workers, and decides how many messages each may hold.
+//!
+//! Subscriptions that share a concurrency limit are the members of one pool. Any other adaptive
+//! worker has a pool of its own. A pool gets a message for each free slot, and prefetches only as
+//! many as it has settled recently. Members that wait for a slot are served least recently served
+//! first.
+//!
+//! This file only counts. `slots.rs` applies its decisions to subscriptions and groups.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use rustc_hash::FxHashMap;
+
+use crate::dispatch::consumers::window::{RECENT_MS, Window};
+use crate::dispatch::lease::record::Lease;
+use crate::ids::{Millis, SessionId, SubscriptionKey};
+
+/// A pool measures its round trip until it has settled this many messages.
+const PROBES: u32 = 3;
+
+/// A later report is taken for an ordinary renewal, and not for a measurement.
+const ROUND_TRIP_MAX_MS: Millis = 1_000;
+
+/// From this round trip on, a window that opens slowly costs noticeable throughput.
+const DISTANT_MS: Millis = 5;
+
+/// The weight of a distant worker's settlement if the network took longer than the handler.
+const DISTANT_WEIGHT: u32 = 16;
+
+/// Identifies a pool.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum PoolId {
+    /// The pool of a single subscription, by its serial.
+    Own(u64),
+    /// A shared limit, by its connection and the client's id for it.
+    Shared(SessionId, u32),
+}
+
+/// The load of a pool or of a member.
+#[derive(Debug, Default)]
+struct Load {
+    slots: u32,
+    /// Leases that the client has not settled.
+    held: u32,
+    settled: Window,
+}
+
+impl Load {
+    fn has_free_slot(&self) -> bool {
+        self.held < self.slots
+    }
+
+    fn may_prefetch(&mut self, now: Millis, span_ms: Millis) -> bool {
+        self.held < self.settled.within(now, span_ms)
+    }
+}
+
+#[derive(Debug, Default)]
+struct Pool {
+    load: Load,
+    /// The held messages that could run if only the concurrency of each member applied.
+    demand: u32,
+    members: u32,
+    /// The turn and the serial of each member that waits for a slot.
+    line: BTreeSet<(u64, u64)>,
+    round_trip_ms: Option<Millis>,
+    settlements: u32,
+    /// Whether it is in [`Pools::runnable`].
+    is_runnable: bool,
+}
+
+impl Pool {
+    /// How long a settlement counts. Over a slow link, the prefetch must also cover the round trip.
+    fn span_ms(&self) -> Millis {
+        RECENT_MS + 2 * self.round_trip_ms.unwrap_or(0)
+    }
+
+    fn has_free_slot(&self) -> bool {
+        self.demand < self.load.slots
+    }
+
+    fn has_room(&mut self, now: Millis) -> bool {
+        self.has_free_slot() || self.load.may_prefetch(now, self.span_ms())
+    }
+}
+
+#[derive(Debug)]
+struct Member {
+    /// `None` once the subscription is closed. Its remaining leases still occupy slots.
+    key: Option<SubscriptionKey>,
+    pool: PoolId,
+    load: Load,
+    /// The counter of its newest lease that was not released.
+    turn: u64,
+    /// The counter of its newest settled lease.
+    settled_turn: u64,
+    is_waiting: bool,
+}
+
+/// The pools of all connections. Members are identified by the serial of their subscription.
+#[derive(Debug, Default)]
+pub(crate) struct Pools {
+    pools: FxHashMap<PoolId, Pool>,
+    members: FxHashMap<u64, Member>,
+    /// The member and the grant time of each settlement that is not in a window yet. An ack does
+    /// not carry the current time.
+    settled: Vec<(u64, Millis)>,
+    /// Pools that may have room for a waiting member.
+    runnable: VecDeque<PoolId>,
+}
+
+impl Pools {
+    /// Adds a subscription without leases to a pool. The first member sets the number of slots.
+    pub(crate) fn join(
+        &mut self,
+        id: PoolId,
+        slots: u32,
+        key: SubscriptionKey,
+        serial: u64,
+        concurrency: u32,
+    ) {
+        let load = |slots: u32| Load { slots: slots.max(1), ..Load::default() };
+        let pool =
+            self.pools.entry(id).or_insert_with(|| Pool { load: load(slots), ..Pool::default() });
+        pool.members += 1;
+        let member = Member {
+            key: Some(key),
+            pool: id,
+            load: load(concurrency),
+            turn: 0,
+            settled_turn: 0,
+            is_waiting: false,
+        };
+        self.members.insert(serial, member);
+    }
+
+    /// Closes a member, and removes it if it has no leases.
+    pub(crate) fn leave(&mut self, serial: u64) {
+        let Some((member, pool)) = self.get_mut(serial) else { return };
+        pool.line.remove(&(member.turn, serial));
+        member.key = None;
+        member.is_waiting = false;
+        if member.load.held > 0 {
+            return;
+        }
+
+        let id = member.pool;
+        pool.members -= 1;
+        if pool.members == 0 {
+            self.pools.remove(&id);
+        }
+        self.members.remove(&serial);
+    }
+
+    fn get(&self, serial: u64) -> Option<(&Member, &Pool)> {
+        let member = self.members.get(&serial)?;
+        Some((member, &self.pools[&member.pool]))
+    }
+
+    #[inline]
+    fn get_mut(&mut self, serial: u64) -> Option<(&mut Member, &mut Pool)> {
+        let member = self.members.get_mut(&serial)?;
+        let pool = self.pools.get_mut(&member.pool).expect("a pool outlives its members");
+        Some((member, pool))
+    }
+
+    /// Whether a subscription's pool has a free slot. True if it has no pool.
+    pub(crate) fn has_free_slot(&self, serial: u64) -> bool {
+        self.get(serial).is_none_or(|(_, pool)| pool.has_free_slot())
+    }
+
+    /// Whether some messages in a subscription's pool must be waiting for a shared slot.
+    pub(crate) fn is_oversubscribed(&self, serial: u64) -> bool {
+        self.get(serial).is_some_and(|(_, pool)| pool.demand > pool.load.slots)
+    }
+
+    /// Whether a subscription may get another message. If not, it waits until [`Pools::next_turn`]
+    /// returns it.
+    #[inline]
+    pub(crate) fn admit(&mut self, serial: u64, now: Millis) -> bool {
+        let Some((member, pool)) = self.get_mut(serial) else { return true };
+        let span_ms = pool.span_ms();
+        let is_admitted = if member.load.has_free_slot() {
+            pool.has_room(now)
+        } else {
+            member.load.may_prefetch(now, span_ms) && pool.load.may_prefetch(now, span_ms)
+        };
+        member.is_waiting = !is_admitted;
+
+        // A member whose own handlers are all busy joins the line when one of its leases ends.
+        if !is_admitted && member.load.has_free_slot() {
+            pool.line.insert((member.turn, serial));
+        }
+        is_admitted
+    }
+
+    /// Counts a new lease. Returns whether its subscription must now wait for its next turn.
+    #[inline]
+    pub(crate) fn occupy(&mut self, serial: u64, counter: u64) -> bool {
+        let Some((member, pool)) = self.get_mut(serial) else { return false };
+        pool.demand += u32::from(member.load.has_free_slot());
+        pool.load.held += 1;
+        member.load.held += 1;
+
+        pool.line.remove(&(member.turn, serial));
+        member.turn = counter;
+        member.is_waiting = pool.members > 1;
+        if !member.is_waiting {
+            return false;
+        }
+        self.line_up(serial);
+        true
+    }
+
+    /// Frees the slot of a lease that was settled, or else released or revoked.
+    #[inline]
+    pub(crate) fn vacate(&mut self, counter: u64, lease: &Lease, is_settled: bool) {
+        let serial = lease.serial;
+        let Some((member, pool)) = self.get_mut(serial) else { return };
+        member.load.held -= 1;
+        pool.load.held -= 1;
+        pool.demand -= u32::from(member.load.has_free_slot());
+
+        pool.line.remove(&(member.turn, serial));
+        if is_settled {
+            member.settled_turn = member.settled_turn.max(counter);
+            member.turn = member.turn.max(counter);
+        } else {
+            // A recalled message does not use up a turn, or its queue could starve.
+            member.turn = member.settled_turn;
+        }
+
+        let is_closed = member.key.is_none();
+        if member.is_waiting || !pool.line.is_empty() {
+            self.line_up(serial);
+        }
+        if is_closed {
+            self.leave(serial);
+        } else if is_settled {
+            self.settled.push((serial, lease.granted_at));
+        }
+    }
+
+    /// Puts a member in line if it is waiting, and schedules its pool.
+    fn line_up(&mut self, serial: u64) {
+        let (member, pool) = self.get_mut(serial).expect("the caller has found it");
+        if member.is_waiting {
+            pool.line.insert((member.turn, serial));
+        }
+        let id = member.pool;
+        if !std::mem::replace(&mut pool.is_runnable, true) {
+            self.runnable.push_back(id);
+        }
+    }
+
+    /// Ends the wait of the next member whose pool has room, and returns it.
+    #[inline]
+    pub(crate) fn next_turn(&mut self, now: Millis) -> Option<SubscriptionKey> {
+        while let Some((serial, granted_at)) = self.settled.pop() {
+            self.count_settlement(serial, granted_at, now);
+        }
+
+        while let Some(id) = self.runnable.pop_front() {
+            let Some(pool) = self.pools.get_mut(&id) else { continue };
+            if pool.has_room(now)
+                && let Some((_, serial)) = pool.line.pop_first()
+            {
+                self.runnable.push_back(id);
+                let member = self.members.get_mut(&serial).expect("members in line are open");
+                member.is_waiting = false;
+                return member.key;
+            }
+            pool.is_runnable = false;
+        }
+        None
+    }
+
+    fn count_settlement(&mut self, serial: u64, granted_at: Millis, now: Millis) {
+        let Some((member, pool)) = self.get_mut(serial) else { return };
+        let held_ms = now.saturating_sub(granted_at);
+        let is_network_bound =
+            pool.round_trip_ms.is_some_and(|ms| ms >= DISTANT_MS && held_ms < 2 * ms);
+        let weight = if is_network_bound { DISTANT_WEIGHT } else { 1 };
+
+        let span_ms = pool.span_ms();
+        member.load.settled.add(now, span_ms, weight);
+        pool.load.settled.add(now, span_ms, weight);
+        pool.settlements = pool.settlements.saturating_add(1);
+    }
+
+    /// Whether a subscription should report when its handlers start, to measure the round trip.
+    pub(crate) fn is_probing(&self, serial: u64) -> bool {
+        self.get(serial).is_some_and(|(_, pool)| pool.settlements < PROBES)
+    }
+
+    /// Records the time from a delivery to the report that its handler has started.
+    pub(crate) fn measure(&mut self, serial: u64, elapsed_ms: Millis) {
+        if let Some((_, pool)) = self.get_mut(serial)
+            && elapsed_ms <= pool.round_trip_ms.unwrap_or(ROUND_TRIP_MAX_MS)
+        {
+            pool.round_trip_ms = Some(elapsed_ms);
+        }
+    }
+
+    /// Checks the counts against the leases that are not settling.
+    pub(crate) fn check_invariants<'a>(&self, running: impl Iterator<Item = &'a Lease>) {
+        if self.pools.is_empty() {
+            return;
+        }
+        let serials: Vec<_> = running.map(|lease| lease.serial).collect();
+        for (id, pool) in &self.pools {
+            let (mut members, mut held, mut demand) = (0, 0, 0);
+            for (serial, member) in self.members.iter().filter(|(_, member)| member.pool == *id) {
+                let leases = serials.iter().filter(|other| *other == serial).count();
+                assert_eq!(member.load.held as usize, leases, "{member:?} counts its leases");
+                let is_woken = leases > 0 || pool.line.contains(&(member.turn, *serial));
+                assert!(!member.is_waiting || is_woken, "{member:?} would wait forever");
+                members += 1;
+                held += member.load.held;
+                demand += member.load.held.min(member.load.slots);
+            }
+            assert_eq!((pool.members, pool.load.held, pool.demand), (members, held, demand));
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Moves work to other consumers: retries, and messages that wait in a busy worker.
+//!
+//! A message avoids the connection that last failed it, snoozed it or kept it waiting. That is only
+//! a preference, so a message never waits for another consumer. Unlike the recalls of `recall.rs`,
+//! these need no lease renewal, but reach only subscriptions that follow controls.
+
+use crate::dispatch::consumers::recall::SEARCHED_MAX;
+use crate::dispatch::consumers::subscription::Subscription;
+use crate::dispatch::context::Context;
+use crate::dispatch::lease::record::Lease;
+use crate::dispatch::select::choice::Picked;
+use crate::dispatch::{Delivery, Dispatch, GroupKey};
+use crate::ids::{Millis, SubscriptionKey};
+
+/// A message is recalled only after this time in a client. A fast worker starts it sooner.
+const RECALL_AFTER_MS: Millis = 200;
+
+/// The shortest time between two searches for waiting messages in one group.
+const SEARCH_INTERVAL_MS: Millis = 50;
+
+impl Subscription {
+    /// Whether its own concurrency would let it start another message.
+    fn has_free_handler(&self) -> bool {
+        self.unacked() < self.concurrency && (self.is_pooled || !self.is_stalled)
+    }
+}
+
+impl Dispatch {
+    /// Leases a message to a consumer on another connection that can start it soon, or else to
+    /// `avoided`.
+    pub(crate) fn grant_avoiding(
+        &mut self,
+        context: Context<'_>,
+        group: GroupKey,
+        avoided: SubscriptionKey,
+        picked: &Picked,
+    ) -> Delivery {
+        let live = self.groups.get_mut(&group).expect("the caller has found it");
+        let peers: Vec<_> = live
+            .offered()
+            .take(SEARCHED_MAX)
+            .filter(|key| key.session != avoided.session)
+            .collect();
+        let peer = peers.into_iter().find(|key| {
+            let peer = self.subscriptions.get_mut(key).expect("offered subscriptions are open");
+            // A pool has room only if a slot is free or its handlers are fast.
+            (peer.is_pooled || peer.has_free_handler())
+                && !peer.has_receipts()
+                && peer.has_room(picked.bytes)
+                && !live.narrow(context, *key, peer)
+                && !live.wait_for_slot(&mut self.leases.pools, context.now, *key, peer)
+        });
+
+        let to = peer.unwrap_or(avoided);
+        let subscription = self.subscriptions.get_mut(&to).expect("offered subscriptions are open");
+        self.leases.grant(context, live, to, subscription, picked)
+    }
+
+    /// Recalls prefetched messages for the idle consumers of a group that has nothing to deliver.
+    #[inline]
+    pub(crate) fn recall_for_idle(&mut self, now: Millis, group: GroupKey) {
+        let Some(live) = self.groups.get_mut(&group) else { return };
+        if live.consumers < 2
+            || live.leased.is_empty()
+            || live.least_loaded().is_none()
+            || !self.followers.contains_key(&group)
+        {
+            return;
+        }
+        if now >= live.next_search {
+            live.next_search = now + SEARCH_INTERVAL_MS;
+            if !self.search_for_waiting(now, group) {
+                return;
+            }
+        }
+        let live = self.groups.get_mut(&group).expect("looked up above");
+        self.steps.wake(group, live, live.next_search);
+    }
+
+    /// Recalls from each busy consumer if another is idle. Returns whether to search again later.
+    fn search_for_waiting(&mut self, now: Millis, group: GroupKey) -> bool {
+        let (idle, without_slot): (Vec<_>, Vec<_>) = self.groups[&group]
+            .offered()
+            .take(SEARCHED_MAX)
+            .filter(|key| self.subscriptions[key].has_free_handler())
+            .partition(|key| self.leases.pools.has_free_slot(self.subscriptions[key].serial));
+
+        // Another queue may free a shared slot without waking this group.
+        let mut searches_again = !without_slot.is_empty();
+        for key in self.followers_of(group) {
+            if idle.iter().any(|peer| *peer != key) {
+                searches_again |= self.recall_newer_half(now, key);
+            }
+        }
+        searches_again
+    }
+
+    /// Recalls half of a consumer's overdue messages, so that it does not become the idle one next.
+    /// Returns whether others may still be waiting in it.
+    fn recall_newer_half(&mut self, now: Millis, key: SubscriptionKey) -> bool {
+        let holder = &self.subscriptions[&key];
+        let group = holder.group;
+        let has_surplus = holder.unacked() > holder.concurrency
+            || self.leases.pools.is_oversubscribed(holder.serial);
+        if !has_surplus && !holder.is_pooled && holder.shared_limit.is_none() {
+            return false;
+        }
+
+        // A slot that looks free may be occupied by a batch, or by a handler that has lost its
+        // lease. Each recall on that suspicion doubles the wait, so a slow transfer still succeeds.
+        let leases = self.recallable(key);
+        let bounces = &self.groups[&group].bounces;
+        let is_overdue = |lease: &Lease| {
+            let doublings = bounces.get(&lease.seq).filter(|_| !has_surplus).unwrap_or(&0);
+            lease.granted_at + (RECALL_AFTER_MS << doublings) <= now
+        };
+        let overdue: Vec<_> = leases.iter().filter(|(_, lease)| is_overdue(lease)).collect();
+
+        let recalled = &overdue[overdue.len() / 2..];
+        for (counter, lease) in recalled {
+            self.want(*counter, lease);
+            let live = self.groups.get_mut(&group).expect("a subscription's group exists");
+            live.avoided.insert(lease.seq, key.session);
+            if !has_surplus {
+                *live.bounces.entry(lease.seq).or_default() += 1;
+            }
+        }
+        recalled.len() < leases.len()
+    }
+}

@@ -1,0 +1,132 @@
+//! Delivers to workers according to their free handler slots, which `pools.rs` counts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::dispatch::consumers::pools::{PoolId, Pools};
+use crate::dispatch::consumers::subscription::Subscription;
+use crate::dispatch::group_dispatch::GroupDispatch;
+use crate::dispatch::{Delivery, Dispatch, GroupKey, IsReady};
+use crate::ids::{Millis, SubscriptionKey};
+use crate::state::State;
+
+/// A concurrency limit that several subscriptions of one connection share.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SharedLimit {
+    /// The client's id for the limit.
+    pub id: u32,
+    /// The number of handlers that run concurrently. It is 0 for a batch handler, whose messages
+    /// are not counted.
+    pub slots: u32,
+}
+
+impl GroupDispatch {
+    /// Withdraws a consumer's offer if its pool has no room for it. Returns whether it must wait.
+    #[inline]
+    pub(crate) fn wait_for_slot(
+        &mut self,
+        pools: &mut Pools,
+        now: Millis,
+        key: SubscriptionKey,
+        subscription: &mut Subscription,
+    ) -> bool {
+        if subscription.is_pooled && !pools.admit(subscription.serial, now) {
+            self.withdraw(key, subscription);
+            subscription.awaits_slot = true;
+        }
+        subscription.awaits_slot
+    }
+}
+
+impl Dispatch {
+    /// Limits a new subscription to its free handler slots, if it is adaptive or shares a limit.
+    /// Call it after [`Dispatch::adapt`] and [`Dispatch::follow_controls`], before any delivery.
+    pub fn count_slots(&mut self, key: SubscriptionKey, shared: Option<SharedLimit>) {
+        let Some(subscription) = self.subscriptions.get_mut(&key) else { return };
+        let Subscription { serial, concurrency, .. } = *subscription;
+        subscription.shared_limit = shared;
+        let (id, slots) = match shared.filter(|limit| limit.slots > 0) {
+            Some(limit) => (PoolId::Shared(key.session, limit.id), limit.slots),
+            None if subscription.window.is_some() => (PoolId::Own(serial), concurrency),
+            None => return,
+        };
+        subscription.is_pooled = true;
+        self.leases.pools.join(id, slots, key, serial, concurrency);
+    }
+
+    /// Serves the subscriptions that have waited for a slot. They go before all runnable groups, so
+    /// that a busy queue cannot take back the slot that it has just freed.
+    #[inline]
+    pub(crate) fn deliver_in_turn(
+        &mut self,
+        state: &State,
+        now: Millis,
+        is_ready: IsReady<'_>,
+    ) -> Option<Delivery> {
+        while let Some(key) = self.leases.pools.next_turn(now) {
+            let subscription = self.subscriptions.get_mut(&key).expect("members in line are open");
+            let group = subscription.group;
+            subscription.awaits_slot = false;
+            self.groups
+                .get_mut(&group)
+                .expect("a subscription's group exists")
+                .offer(key, subscription);
+            if subscription.shared_limit.is_none() {
+                self.make_runnable(group);
+            } else if let Some(delivery) = self.deliver_from(state, now, group, is_ready) {
+                self.make_runnable(group);
+                return Some(delivery);
+            } else {
+                self.recall_for_idle(now, group);
+            }
+        }
+        None
+    }
+
+    /// Withdraws the first offers of a group while their pools have no room.
+    pub(crate) fn skip_full_pools(&mut self, now: Millis, group: GroupKey) {
+        let live = self.groups.get_mut(&group).expect("the caller has found it");
+        while let Some(key) = live.least_loaded() {
+            let subscription =
+                self.subscriptions.get_mut(&key).expect("offered subscriptions are open");
+            if !live.wait_for_slot(&mut self.leases.pools, now, key, subscription) {
+                break;
+            }
+        }
+    }
+
+    /// Returns the leases of a lost connection that may have been waiting for a shared slot, and so
+    /// count no attempt. A message is excused only once, because it may be the cause of the crash.
+    pub(crate) fn excuse_waiting(&mut self, lost: &[Subscription]) -> BTreeSet<u64> {
+        #[derive(Default)]
+        struct Usage {
+            slots: usize,
+            demand: usize,
+            leases: Vec<u64>,
+        }
+
+        let mut limits = BTreeMap::<u32, Usage>::new();
+        for subscription in lost {
+            let Some(limit) = subscription.shared_limit else { continue };
+            let held =
+                self.leases.of(subscription.leases).filter(|counter| self.is_running(*counter));
+            let oldest: Vec<_> = held.take(subscription.concurrency as usize).collect();
+            let usage = limits.entry(limit.id).or_default();
+            usage.slots = usage.slots.max(limit.slots.max(1) as usize);
+            usage.demand += if limit.slots == 0 { oldest.len().min(1) } else { oldest.len() };
+            usage.leases.extend(oldest);
+        }
+
+        let mut excused = BTreeSet::new();
+        for usage in limits.into_values() {
+            for counter in usage.leases {
+                let lease = self.leases.get(counter).expect("just listed");
+                let may_wait = usage.demand > usage.slots || lease.progress.is_reported_waiting();
+                let live = self.groups.get_mut(&lease.group).expect("a lease's group exists");
+                if may_wait && !lease.progress.is_certain() && live.excused.insert(lease.seq) {
+                    excused.insert(counter);
+                }
+            }
+        }
+        excused
+    }
+}

@@ -1,0 +1,106 @@
+//! [`Copies`]: lets a group lease only one message of a unique key at a time.
+//!
+//! A publish during a lease stores another copy, because the handler may have started. That copy is
+//! parked until the lease ends, so further publishes are its duplicates. A key with a single
+//! message is not tracked here. `unique_keys.rs` decides what is a duplicate.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::dispatch::UniqueKey;
+use crate::dispatch::group_dispatch::GroupDispatch;
+use crate::ids::Seq;
+
+/// The unsettled messages of a group that share a unique key with another message.
+#[derive(Debug, Default)]
+pub(crate) struct Copies {
+    keys: BTreeMap<Seq, UniqueKey>,
+    sets: BTreeMap<UniqueKey, CopySet>,
+}
+
+/// The copies of one key.
+#[derive(Debug, Default)]
+struct CopySet {
+    count: u64,
+    leased: Option<Seq>,
+    parked: BTreeSet<Seq>,
+}
+
+impl Copies {
+    #[inline]
+    fn set_of(&mut self, seq: Seq) -> Option<&mut CopySet> {
+        self.sets.get_mut(self.keys.get(&seq)?)
+    }
+
+    /// Returns the leased copy that a message must wait for.
+    #[inline]
+    pub(crate) fn blocker(&self, seq: Seq) -> Option<Seq> {
+        self.sets[self.keys.get(&seq)?].leased
+    }
+
+    /// Parks a blocked message that was taken out of its lane.
+    pub(crate) fn park(&mut self, seq: Seq) {
+        self.set_of(seq).expect("a blocked message is a copy").parked.insert(seq);
+    }
+
+    /// Records that a message is leased.
+    #[inline]
+    pub(crate) fn lease(&mut self, seq: Seq) {
+        if let Some(set) = self.set_of(seq) {
+            set.leased = Some(seq);
+            set.parked.remove(&seq);
+        }
+    }
+}
+
+impl GroupDispatch {
+    /// Records a new message with a unique key. `previous` is the key's last message, if the group
+    /// has not settled it.
+    pub(crate) fn add_copy(&mut self, key: UniqueKey, previous: Option<Seq>, seq: Seq) {
+        if previous.is_none() && !self.copies.sets.contains_key(&key) {
+            return;
+        }
+        let set = self.copies.sets.entry(key).or_default();
+        for seq in previous.into_iter().chain([seq]) {
+            set.count += u64::from(self.copies.keys.insert(seq, key).is_none());
+            if self.leased.contains_key(&seq) {
+                set.leased = Some(seq);
+            }
+        }
+    }
+
+    /// Unparks the next copy of a message that is not leased any more, unless another one is.
+    #[inline]
+    pub(crate) fn unpark_next_copy(&mut self, seq: Seq) {
+        let Some(set) = self.copies.set_of(seq) else { return };
+        set.leased.take_if(|leased| *leased == seq);
+        // An operator's retry may have brought a parked message back already.
+        if set.leased.is_none()
+            && let Some(next) = set.parked.pop_first()
+            && !self.was_delivered(next)
+        {
+            self.bring_back(next);
+        }
+    }
+
+    /// Forgets a settled message.
+    #[inline]
+    pub(crate) fn forget_copy(&mut self, seq: Seq) {
+        let Some(set) = self.copies.set_of(seq) else { return };
+        set.parked.remove(&seq);
+        set.count -= 1;
+        let is_last = set.count == 0;
+        self.unpark_next_copy(seq);
+
+        let key = self.copies.keys.remove(&seq).expect("it has a set");
+        if is_last {
+            self.copies.sets.remove(&key);
+        }
+    }
+
+    /// Forgets all messages below `to`.
+    pub(crate) fn forget_copies_below(&mut self, to: Seq) {
+        while let Some((&seq, _)) = self.copies.keys.range(..to).next() {
+            self.forget_copy(seq);
+        }
+    }
+}

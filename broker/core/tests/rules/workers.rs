@@ -1,0 +1,196 @@
+//! How jobs are spread over workers: retries, prefetch, recalls, unique keys and shared limits.
+
+use qwerq_core::dispatch::SymptomKind;
+
+use crate::fleet::{Fleet, HOUR_MS, Settings, WORKER};
+use crate::random::Random;
+
+const FIXED_PREFETCH: Settings = Settings { is_adaptive: false, ..WORKER };
+
+fn sessions(fleet: &Fleet) -> Vec<u64> {
+    fleet.started.iter().map(|job| job.subscription.session.0).collect()
+}
+
+fn queues(fleet: &Fleet) -> Vec<u32> {
+    fleet.started.iter().map(|job| job.queue.0).collect()
+}
+
+#[test]
+fn idle_workers_take_turns() {
+    let mut fleet = Fleet::new(1);
+    (0..3).for_each(|_| _ = fleet.start(WORKER));
+    for _ in 0..6 {
+        fleet.publish(0, &[1]);
+        fleet.finish();
+    }
+    assert_eq!(sessions(&fleet), [1, 2, 3, 1, 2, 3]);
+}
+
+#[test]
+fn a_retry_prefers_another_worker_even_if_that_one_has_more_jobs() {
+    let mut fleet = Fleet::new(1);
+    fleet.start(Settings { slots: 2, concurrency: 2, ..WORKER });
+    fleet.start(Settings { is_broken: true, ..WORKER });
+    fleet.publish(0, &[1_000, 1]);
+    fleet.finish();
+    assert_eq!(sessions(&fleet), [1, 2, 1]);
+}
+
+#[test]
+fn a_worker_with_slow_jobs_prefetches_only_if_it_asks_to() {
+    for (settings, in_flight) in [(WORKER, 1), (FIXED_PREFETCH, 32)] {
+        let mut fleet = Fleet::new(1);
+        fleet.start(settings);
+        fleet.publish(0, &[500; 40]);
+        fleet.run(1_200);
+        assert_eq!(fleet.dispatch.in_flight(), in_flight);
+    }
+}
+
+#[test]
+fn fast_handlers_keep_their_rate_over_any_link() {
+    for (latency_ms, duration_ms, count) in
+        [(1, 1, 500), (10, 1, 2_000), (10, 90, 50), (150, 1, 2_000)]
+    {
+        let [adaptive, fixed] = [WORKER, FIXED_PREFETCH].map(|settings| {
+            let mut fleet = Fleet::new(1);
+            fleet.start(Settings { latency_ms, ..settings });
+            fleet.publish(0, &vec![duration_ms; count]);
+            fleet.finish()
+        });
+        assert!(adaptive * 95 <= fixed * 100, "{adaptive} ms, not {fixed}, at {latency_ms} ms");
+    }
+}
+
+#[test]
+fn no_worker_idles_while_a_job_waits_even_if_three_start_late() {
+    for (settings, allowed_ms) in [(WORKER, 20), (FIXED_PREFETCH, 300)] {
+        let mut fleet = Fleet::new(1);
+        fleet.start(settings);
+        fleet.publish(0, &[3_000, 300, 700, 1_500].repeat(10));
+        fleet.run(1_000);
+        (0..3).for_each(|_| _ = fleet.start(settings));
+        fleet.finish();
+        assert_eq!(fleet.started.len(), 40);
+        assert!(fleet.longest_idle_ms <= allowed_ms, "idle for {} ms", fleet.longest_idle_ms);
+    }
+}
+
+#[test]
+fn a_job_does_not_wait_behind_a_handler_that_has_lost_its_lease() {
+    let mut fleet = Fleet::new(1);
+    fleet.start(WORKER);
+    fleet.publish(0, &[HOUR_MS]);
+    fleet.run(10);
+    fleet.purge(0);
+    fleet.publish(0, &[1]);
+    fleet.run(10);
+    fleet.start(WORKER);
+    assert!(fleet.finish() < 300);
+}
+
+#[test]
+fn a_unique_key_has_one_copy_leased_and_one_waiting() {
+    let mut fleet = Fleet::new(1);
+    fleet.start(FIXED_PREFETCH);
+    fleet.start(WORKER);
+    for _ in 0..50 {
+        fleet.publish_unique(7, 1_000);
+        fleet.run(10);
+    }
+    fleet.finish();
+    assert_eq!(fleet.started.len(), 2);
+}
+
+#[test]
+fn a_job_that_reports_progress_does_not_hang() {
+    let mut fleet = Fleet::new(1);
+    let worker = fleet.start(WORKER);
+    fleet.publish(0, &[9 * HOUR_MS]);
+    fleet.run(10);
+    let hangs = |fleet: &Fleet, hours| {
+        let queue = fleet.queue(0);
+        let found = fleet.dispatch.symptoms(queue, queue.group("g").unwrap(), hours * HOUR_MS);
+        found.iter().any(|symptom| symptom.kind == SymptomKind::Hanging { seq: 0 })
+    };
+    assert!(hangs(&fleet, 2));
+    fleet.dispatch.note_alive(2 * HOUR_MS, worker, fleet.started[0].lease_id);
+    assert_eq!([hangs(&fleet, 3), hangs(&fleet, 4)], [false, true]);
+}
+
+#[test]
+fn queues_that_share_a_limit_take_turns() {
+    let mut fleet = Fleet::new(3);
+    (0..3).for_each(|queue| fleet.publish(queue, &[300; 3]));
+    fleet.start(WORKER);
+    fleet.run(400);
+    assert_eq!(fleet.dispatch.in_flight(), 1);
+    fleet.finish();
+    assert_eq!(queues(&fleet), [0, 1, 2].repeat(3));
+}
+
+#[test]
+fn a_handler_with_a_lower_concurrency_leaves_shared_slots_to_others() {
+    let mut fleet = Fleet::new(2);
+    fleet.start(Settings { slots: 3, ..WORKER });
+    fleet.publish(0, &[[1; 20], [1_000; 20]].concat());
+    fleet.run(500);
+    fleet.publish(1, &[1_000]);
+    fleet.run(5);
+    assert_eq!(queues(&fleet).last(), Some(&1));
+}
+
+#[test]
+fn a_crash_costs_no_attempt_of_a_job_that_waited_for_a_shared_slot() {
+    // After fast jobs the worker prefetches, so the broker cannot tell which job was running.
+    for (fast_jobs, attempts) in [(0, [2, 1, 1]), (20, [1, 1, 1])] {
+        let mut fleet = Fleet::new(3);
+        let worker = fleet.start(WORKER);
+        fleet.publish(0, &vec![1; fast_jobs]);
+        fleet.finish();
+        (0..3).for_each(|queue| fleet.publish(queue, &[500]));
+        fleet.run(100);
+        fleet.crash(worker);
+
+        fleet.started.clear();
+        fleet.start(WORKER);
+        fleet.finish();
+        fleet.started.sort_by_key(|job| job.queue);
+        assert_eq!(fleet.started.iter().map(|job| job.attempt).collect::<Vec<_>>(), attempts);
+    }
+}
+
+#[test]
+fn random_fleets_finish_every_job_and_leave_no_worker_idle() {
+    for seed in 0..100 {
+        println!("seed {seed}");
+        let mut dice = Random::new(seed);
+        let queues = dice.within_u32(1, 4);
+        let mut fleet = Fleet::new(queues);
+        let mut workers = Vec::new();
+        for _ in 0..60 {
+            let queue = dice.within_u32(0, queues - 1);
+            match dice.below(12) {
+                0 if !workers.is_empty() => fleet.crash(workers.remove(0)),
+                1 | 2 => {
+                    let slots = dice.within_u32(1, 3);
+                    workers.push(fleet.start(Settings {
+                        slots,
+                        concurrency: dice.within_u32(1, slots),
+                        is_adaptive: !dice.one_in(4),
+                        latency_ms: dice.below(12),
+                        is_broken: dice.one_in(6),
+                    }));
+                }
+                3 if dice.one_in(4) => fleet.purge(queue),
+                4..=6 => fleet.publish_unique(dice.below(2), dice.below(300)),
+                7 | 8 => fleet.publish(queue, &[dice.below(2_000)]),
+                _ => fleet.publish(queue, &[dice.below(5); 6]),
+            }
+            fleet.run(dice.below(80));
+        }
+        fleet.start(WORKER);
+        fleet.finish();
+        assert!(fleet.longest_idle_ms <= 500, "idle for {} ms", fleet.longest_idle_ms);
+    }
+}
