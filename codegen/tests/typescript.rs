@@ -13,7 +13,8 @@ use prost::Message;
 use prost_types::field_descriptor_proto::Type;
 use qwerq_codegen::{
     contract::{Language, Request, Runtime, TypeScriptOptions, TypeSource},
-    generate,
+    generate, generate_with,
+    settings::Settings,
 };
 
 #[test]
@@ -54,15 +55,22 @@ fn the_runtimes_wire_messages_are_current() {
     let written = files
         .map(|file| file.expect("a file").path())
         .filter(|path| path.is_file() && !path.to_string_lossy().ends_with("_pb.ts"));
-    let code: String =
-        written.map(|path| std::fs::read_to_string(path).expect("a source is text")).collect();
+    let code: String = written
+        .map(|path| std::fs::read_to_string(path).expect("a source is text"))
+        .filter(|source| !source.contains("wire_management_pb"))
+        .collect();
     let named: Vec<_> = code
         .split(|c: char| !c.is_alphanumeric())
         .filter_map(|word| word.strip_suffix("Schema"))
         .collect();
-    compare_wire("wire_pb.ts", |name| named.contains(&name) && !READ_BY_HAND.contains(&name));
+    compare_wire("wire_pb.ts", is_used_by_client, |name| {
+        named.contains(&name) && !READ_BY_HAND.contains(&name)
+    });
+    compare_wire("wire_management_pb.ts", is_used_for_management, |name| {
+        MANAGEMENT_FIELDS.iter().any(|(message, _)| *message == name)
+    });
     // The broker of `testing` needs the messages that clients read and write by hand.
-    compare_wire("wire_broker_pb.ts", |name| {
+    compare_wire("wire_broker_pb.ts", is_used_by_client, |name| {
         ["PublishAck", "PublishResult", "Error", "Deliver", "Delivered", "Header", "Progress"]
             .contains(&name)
     });
@@ -74,7 +82,7 @@ const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("PublishItem", &["attachment"]),
     ("Parts", &["ended"]),
     ("MessageStatusResponse", &["result_version", "published_at_ms", "due_at_ms", "ended_at_ms"]),
-    ("QueueOptions", &["groups", "on_unmatched"]),
+    ("QueueOptions", &["groups", "dead_letter_queue", "on_unmatched"]),
     ("QueueUpdate", &["labels", "removed_labels"]),
     ("QueueInfo", &["unmatched", "unmatched_dropped", "records"]),
     ("Consume", &["filter"]),
@@ -92,16 +100,46 @@ const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("SchemaResponse", &["value_rules", "rules", "rule_warnings", "schema_mode"]),
     ("SchemaSelect", &["compatibility_for"]),
     ("Explanation", &["next"]),
-    ("Control", &["update", "create_at", "others"]),
-    ("Controls", &["groups"]),
 ];
 
+/// The messages and fields for managing queues from code, which only typed queues load. No fields
+/// means all of them.
+const MANAGEMENT_FIELDS: &[(&str, &[&str])] = &[
+    ("Control", &["queue", "group", "lane", "pause", "resume"]),
+    ("Controlled", &["pause"]),
+    ("Controls", &["pause"]),
+    ("Done", &[]),
+    ("PublishItem", &["payload"]),
+    ("QueueInfo", &["options", "depth", "ready", "delayed", "backing_off", "in_flight"]),
+    ("QueueName", &[]),
+    ("QueueOptions", &["dead_letter_queue"]),
+    (
+        "ScheduleInfo",
+        &["name", "cron", "every_ms", "tz", "message", "paused", "next", "last_run", "from_code"],
+    ),
+    ("ScheduleList", &[]),
+    ("ScheduleListResponse", &[]),
+    ("ScheduleName", &[]),
+    ("ScheduleSet", &[]),
+];
+
+/// Decides by the names of a message and of its field whether the field is generated.
+type FieldFilter = fn(&str, &str) -> bool;
+
+fn is_used_by_client(message: &str, field: &str) -> bool {
+    !UNUSED_FIELDS.iter().any(|(name, unused)| *name == message && unused.contains(&field))
+}
+
+fn is_used_for_management(message: &str, field: &str) -> bool {
+    MANAGEMENT_FIELDS
+        .iter()
+        .all(|(name, used)| *name != message || used.is_empty() || used.contains(&field))
+}
+
 /// Removes the unused fields of a message, and the oneofs that are empty then.
-fn remove_unused_fields(message: &mut prost_types::DescriptorProto) {
-    let Some((_, unused)) = UNUSED_FIELDS.iter().find(|(name, _)| *name == message.name()) else {
-        return;
-    };
-    message.field.retain(|field| !unused.contains(&field.name()));
+fn remove_unused_fields(message: &mut prost_types::DescriptorProto, is_used: FieldFilter) {
+    let name = message.name().to_owned();
+    message.field.retain(|field| is_used(&name, field.name()));
     let all = std::mem::take(&mut message.oneof_decl);
     for index in message.field.iter_mut().filter_map(|field| field.oneof_index.as_mut()) {
         let oneof = &all[usize::try_from(*index).expect("an index")];
@@ -114,14 +152,14 @@ fn remove_unused_fields(message: &mut prost_types::DescriptorProto) {
 
 /// Compares a file of the runtime with the code for some messages of wire.proto, and for those that
 /// they contain.
-fn compare_wire(file: &str, is_wanted: impl Fn(&str) -> bool) {
+fn compare_wire(file: &str, is_used: FieldFilter, is_wanted: impl Fn(&str) -> bool) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let folder = qwerq_codegen::folder::read(&root.join("proto/proto"), &[])
         .unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
     let mut set = prost_types::FileDescriptorSet::decode(folder.types.descriptor_set.clone())
         .expect("a descriptor set");
     let wire = set.file.last_mut().expect("wire.proto");
-    wire.message_type.iter_mut().for_each(remove_unused_fields);
+    wire.message_type.iter_mut().for_each(|message| remove_unused_fields(message, is_used));
     let mut wanted: Vec<String> = wire
         .message_type
         .iter()
@@ -253,4 +291,27 @@ fn the_runtime_may_be_a_package() {
         !output.files.iter().any(|file| file.path.starts_with("qwerq")),
         "it is no part of the output"
     );
+}
+
+#[test]
+fn every_file_is_marked_for_linters_and_on_request_for_tsc() {
+    let shop = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/shop");
+    for ts_nocheck in [false, true] {
+        let mut settings = Settings::default();
+        settings.ts_nocheck = ts_nocheck;
+        let output = generate_with(&case_request(&shop), &settings).expect("the case is valid");
+
+        for file in &output.files {
+            let header: Vec<_> = file
+                .text
+                .lines()
+                .take_while(|line| line.is_empty() || line.starts_with('/'))
+                .collect();
+            let markers =
+                ["/* eslint-disable */", "// biome-ignore-all lint: generated", "// @ts-nocheck"];
+            let counts =
+                markers.map(|marker| header.iter().filter(|line| **line == marker).count());
+            assert_eq!(counts, [1, 1, usize::from(ts_nocheck)], "{}", file.path.display());
+        }
+    }
 }

@@ -2,6 +2,8 @@
 //!
 //! `qwerq_codegen::lower::typescript` fills these views. Multiline strings are already indented.
 
+use std::collections::BTreeMap;
+
 use askama::Template;
 
 /// `..._pb.ts`: the message code of one .proto file.
@@ -124,7 +126,7 @@ pub struct ServiceView {
     pub call: String,
 }
 
-/// `queues.ts`: a typed member for each queue.
+/// `queues.ts`, with a typed member for each queue, or `only/QUEUE.ts` with a single one.
 #[derive(Debug, Template)]
 #[template(path = "queues.ts.jinja")]
 pub struct QueuesFile {
@@ -142,8 +144,10 @@ pub struct QueuesFile {
     pub groups: Vec<GroupView>,
     /// The constants of declared groups.
     pub declared: Vec<crate::groups::GroupConstants>,
-    /// The outboxes, and the checks of value rules.
-    pub outbox: crate::outbox::OutboxView,
+    /// Whether any queue has an outbox.
+    pub has_outbox: bool,
+    /// The name and the message descriptor of each queue whose value rules are checked.
+    pub checked: Vec<(String, String)>,
 }
 
 /// One queue's client.
@@ -167,6 +171,31 @@ pub struct QueueView {
     pub reply: Option<String>,
     /// The result's descriptor, of a queue whose handlers return one.
     pub result: Option<String>,
+    /// The property's type.
+    pub handle: String,
+    /// The type of the queue's outbox, if it has one.
+    pub outbox: Option<String>,
+    /// The queue's types, in a strict output.
+    pub strict: Option<StrictView>,
+}
+
+/// The interface that describes a strict queue to the compiler.
+#[derive(Debug)]
+pub struct StrictView {
+    /// The interface's name.
+    pub name: String,
+    /// The message type.
+    pub message: String,
+    /// The type that consumers see, which may be a subset.
+    pub body: String,
+    /// The result or reply type.
+    pub result: String,
+    /// The union of the declared groups, or `string`.
+    pub group: String,
+    /// Whether `wait` compiles.
+    pub has_records: bool,
+    /// The union of each message's required properties, by its full name.
+    pub required: BTreeMap<String, String>,
 }
 
 /// The rpcs of one service.
@@ -201,6 +230,8 @@ pub struct IndexFile {
     pub queues: String,
     /// The specifier of the runtime.
     pub runtime: String,
+    /// The statements that export messages and enums.
+    pub types: Vec<String>,
 }
 
 impl MessagesFile {
@@ -266,7 +297,10 @@ const RUNTIME: &[(&str, &str)] = &[
     ("logging.ts", include_str!("../typescript/runtime/src/logging.ts")),
     ("memory_queue.ts", include_str!("../typescript/runtime/src/memory_queue.ts")),
     ("memory_requests.ts", include_str!("../typescript/runtime/src/memory_requests.ts")),
+    ("message_encoder.ts", include_str!("../typescript/runtime/src/message_encoder.ts")),
     ("message_id.ts", include_str!("../typescript/runtime/src/message_id.ts")),
+    ("message_input.ts", include_str!("../typescript/runtime/src/message_input.ts")),
+    ("message_plan.ts", include_str!("../typescript/runtime/src/message_plan.ts")),
     ("opcode.ts", include_str!("../typescript/runtime/src/opcode.ts")),
     ("otel.ts", include_str!("../typescript/runtime/src/otel.ts")),
     ("outbox.ts", include_str!("../typescript/runtime/src/outbox.ts")),
@@ -278,6 +312,7 @@ const RUNTIME: &[(&str, &str)] = &[
     ("publish_window.ts", include_str!("../typescript/runtime/src/publish_window.ts")),
     ("publisher.ts", include_str!("../typescript/runtime/src/publisher.ts")),
     ("queue.ts", include_str!("../typescript/runtime/src/queue.ts")),
+    ("queue_controls.ts", include_str!("../typescript/runtime/src/queue_controls.ts")),
     ("queue_outbox.ts", include_str!("../typescript/runtime/src/queue_outbox.ts")),
     ("reader.ts", include_str!("../typescript/runtime/src/reader.ts")),
     ("reads.ts", include_str!("../typescript/runtime/src/reads.ts")),
@@ -285,14 +320,19 @@ const RUNTIME: &[(&str, &str)] = &[
     ("responder.ts", include_str!("../typescript/runtime/src/responder.ts")),
     ("results.ts", include_str!("../typescript/runtime/src/results.ts")),
     ("retry_key.ts", include_str!("../typescript/runtime/src/retry_key.ts")),
+    ("scalars.ts", include_str!("../typescript/runtime/src/scalars.ts")),
+    ("schedules.ts", include_str!("../typescript/runtime/src/schedules.ts")),
     ("scope.ts", include_str!("../typescript/runtime/src/scope.ts")),
     ("service.ts", include_str!("../typescript/runtime/src/service.ts")),
     ("session.ts", include_str!("../typescript/runtime/src/session.ts")),
     ("session_publishes.ts", include_str!("../typescript/runtime/src/session_publishes.ts")),
     ("session_receivers.ts", include_str!("../typescript/runtime/src/session_receivers.ts")),
+    ("shared_limit.ts", include_str!("../typescript/runtime/src/shared_limit.ts")),
     ("shutdown.ts", include_str!("../typescript/runtime/src/shutdown.ts")),
     ("signals.ts", include_str!("../typescript/runtime/src/signals.ts")),
     ("status.ts", include_str!("../typescript/runtime/src/status.ts")),
+    ("strict.ts", include_str!("../typescript/runtime/src/strict.ts")),
+    ("strict_fields.ts", include_str!("../typescript/runtime/src/strict_fields.ts")),
     ("subscription.ts", include_str!("../typescript/runtime/src/subscription.ts")),
     ("successors.ts", include_str!("../typescript/runtime/src/successors.ts")),
     ("tcp.ts", include_str!("../typescript/runtime/src/tcp.ts")),
@@ -301,13 +341,17 @@ const RUNTIME: &[(&str, &str)] = &[
     ("transport.ts", include_str!("../typescript/runtime/src/transport.ts")),
     ("turns.ts", include_str!("../typescript/runtime/src/turns.ts")),
     ("unanswered.ts", include_str!("../typescript/runtime/src/unanswered.ts")),
+    ("value_error.ts", include_str!("../typescript/runtime/src/value_error.ts")),
     ("value_rules.ts", include_str!("../typescript/runtime/src/value_rules.ts")),
     ("verdicts.ts", include_str!("../typescript/runtime/src/verdicts.ts")),
     ("websocket.ts", include_str!("../typescript/runtime/src/websocket.ts")),
+    ("well_known.ts", include_str!("../typescript/runtime/src/well_known.ts")),
     ("wire_broker_pb.ts", include_str!("../typescript/runtime/src/wire_broker_pb.ts")),
     ("wire_file.ts", include_str!("../typescript/runtime/src/wire_file.ts")),
+    ("wire_management_pb.ts", include_str!("../typescript/runtime/src/wire_management_pb.ts")),
     ("wire_pb.ts", include_str!("../typescript/runtime/src/wire_pb.ts")),
     ("worker.ts", include_str!("../typescript/runtime/src/worker.ts")),
+    ("writer.ts", include_str!("../typescript/runtime/src/writer.ts")),
 ];
 
 /// The runtime's files as they are put into the output, in no order that matters.
@@ -318,6 +362,13 @@ pub fn runtime() -> impl Iterator<Item = (&'static str, String)> {
     RUNTIME.iter().map(|&(path, text)| {
         (path, if path.ends_with("_pb.ts") { text.to_owned() } else { format!("{MARK}{text}") })
     })
+}
+
+/// The names that the runtime's `index.ts` exports.
+pub fn runtime_exports() -> impl Iterator<Item = &'static str> {
+    let index = include_str!("../typescript/runtime/src/index.ts");
+    let lists = index.split(['{', '}']).skip(1).step_by(2);
+    lists.flat_map(|list| list.split(',')).filter_map(|export| export.split_whitespace().last())
 }
 
 #[cfg(test)]

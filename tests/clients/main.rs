@@ -31,5 +31,7 @@ mod rust_worker;
 mod traces;
 // TypeScript: the generated client, in Node. In a browser it is in `http`.
 mod typescript;
+// TypeScript: an output with `strict = true`, and the messages of the compiler.
+mod typescript_strict;
 
 use qwerq_test_support as support;

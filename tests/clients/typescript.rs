@@ -159,7 +159,8 @@ fn an_existing_output_keeps_its_import_suffix_unless_a_flag_changes_it() {
 fn the_commands_of_the_page_run_and_its_code_compiles() {
     // What the first block has made, for the others; and what the text calls by name.
     const GIVEN: &str = "import { connect } from \"./queues/index.js\";\nawait using q = await \
-        connect(\"localhost:9876\");\ndeclare const orders: { id: string }[];\n";
+        connect(\"localhost:9876\");\ndeclare const orders: \
+        { id: string; customer: string; totalCents: bigint }[];\n";
     let Some(modules) = node_modules() else { return };
     let broker = broker_with_examples("orders");
     examples::register_reports(&broker);
@@ -272,7 +273,7 @@ fn the_packed_runtime_works_in_an_empty_project() {
     // Code that another line of runtimes would fit does not compile.
     let queues = src.join("queues/queues.ts");
     let text = fs::read_to_string(&queues).expect("it was written");
-    fs::write(&queues, text.replace("ClientFor<\"0.1.1\">", "ClientFor<\"0.9.0\">"))
+    fs::write(&queues, text.replace("ClientFor<\"", "ClientFor<\"0.9.0\">; // "))
         .expect("the folder is ours");
     let said = try_compile(&modules, folder).expect_err("the runtime does not fit");
     assert!(

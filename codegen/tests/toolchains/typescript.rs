@@ -6,8 +6,9 @@
 use std::{collections::BTreeMap, path::Path};
 
 use qwerq_codegen::contract::{ImportSuffix, Language, Request, Runtime, TypeScriptOptions};
-use qwerq_codegen::generate;
 use qwerq_codegen::output::Output;
+use qwerq_codegen::settings::Settings;
+use qwerq_codegen::{generate, generate_with};
 
 use crate::support::cases;
 use crate::support::es::{self, case_request, emit};
@@ -85,6 +86,8 @@ fn files_that_are_there_already_are_imported_and_not_emitted() {
         order(&package)
             .contains("import type { Money } from \"@acme/contracts/shop/v1/money_pb.js\";")
     );
+    let tree = with("shop/", "@acme/contracts").unwrap_or_else(|found| panic!("{found}"));
+    assert!(!tree.files.iter().any(|file| file.path.starts_with("shop")));
     let folder = with("shop/v1/mon*", "../gen").unwrap_or_else(|found| panic!("{found}"));
     assert!(
         order(&folder).contains("import type { Money } from \"../../../gen/shop/v1/money_pb.js\";")
@@ -93,7 +96,7 @@ fn files_that_are_there_already_are_imported_and_not_emitted() {
     for (pattern, place, said) in [
         ("shop/v2/*", "../gen", "`files` has shop/v2/*, but the output has no such file"),
         ("shop/v1/*", "a\"; evil()", "shop/v1/* has the invalid location"),
-        ("shop/v1/*", "/gen", "use a folder relative to the output"),
+        ("shop/v1/*", "/gen", "use a folder relative to qwerq.toml"),
     ] {
         let refused = with(pattern, place).expect_err(place).to_string();
         assert!(refused.contains(said), "{refused}");
@@ -142,6 +145,9 @@ fn emitted_trees_compile_at_the_strictest_settings() {
             erasable_syntax: suffix == ImportSuffix::Ts,
             ..Default::default()
         });
+        let mut output_settings = Settings::default();
+        output_settings.strict = suffix == ImportSuffix::Js;
+        let generate = |request: &Request| generate_with(request, &output_settings);
         for case in cases() {
             let request =
                 Request { language: language.clone(), ..crate::support::request(&case.join("in")) };

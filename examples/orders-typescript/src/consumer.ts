@@ -1,8 +1,6 @@
 // Bills orders until it is told to stop, by Ctrl-C for instance: `npm run consumer`.
 
-import { connect } from "./queues/index.js";
-import { Worker } from "./queues/qwerq/worker.js";
-import type { Order } from "./queues/shop/v1/order_pb.js";
+import { type Order, Worker, connect } from "./queues/index.js";
 
 const queues = await connect(process.env["QWERQ_BROKER"] ?? "localhost:9876", { worker: true });
 const worker = new Worker(queues);

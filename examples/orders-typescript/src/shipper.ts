@@ -2,8 +2,7 @@
 //
 // What does not fit into one parcel is rejected, and becomes a dead letter.
 
-import { type Delivery, connect } from "./queues/index.js";
-import type { Order } from "./queues/shop/v1/order_pb.js";
+import { type Delivery, type Order, connect } from "./queues/index.js";
 
 /** How many pieces of an article fit into one parcel. */
 const PIECES_MAX = 4;

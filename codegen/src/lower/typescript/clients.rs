@@ -1,89 +1,88 @@
 //! Builds the TypeScript clients: a typed member per queue, and shortcuts for service RPCs.
 
 use heck::{ToLowerCamelCase, ToUpperCamelCase};
-use qwerq_sdk_templates::outbox::OutboxQueue;
 use qwerq_sdk_templates::typescript::{GroupView, QueueView, QueuesFile, RpcView};
 
 use super::{
+    Context,
     imports::{Imports, Symbol},
-    model::Model,
     names,
+    reach::TypeRef,
+    strict,
 };
 use crate::{
-    contract::{Runtime, TypeScriptOptions},
+    contract::Runtime,
     ir::{
         ClientModel, QueueContract,
         clients::{Member, Service, ServiceRpc, summary},
-        linked::Linked,
     },
+    output::OutputFile,
 };
 
-/// The file's own path.
-const MODULE: &str = "./queues.js";
+/// The names that a clients file declares, and the globals that it uses.
+const OWN_NAMES: [&str; 7] =
+    ["Queues", "connect", "groups", "outbox", "AsyncDisposable", "Promise", "Symbol"];
 
-/// The runtime's module.
-pub(super) fn runtime(place: Runtime) -> &'static str {
-    match place {
-        Runtime::Copy => "./qwerq/index.js",
-        Runtime::Package => "qwerq",
-    }
+/// The view of `queues.ts`.
+pub(super) fn all(context: &Context<'_>) -> QueuesFile {
+    view(context, "./queues.js", &context.clients.members, groups(context.clients))
 }
 
-/// The view of the clients' file.
-pub(super) fn view(
-    contracts: &[QueueContract],
-    clients: &ClientModel<'_>,
-    linked: &Linked,
-    model: &Model,
-    options: &TypeScriptOptions,
+/// A client for a single queue. A bundle that imports it includes no other contract.
+pub(super) fn only(context: &Context<'_>, member: &Member<'_>) -> OutputFile {
+    // Without underscores, the name cannot collide with that of a `_pb` file.
+    let stem = format!("only/{}", member.words.replace('_', "-"));
+    let view = view(context, &format!("./{stem}.js"), std::slice::from_ref(member), Vec::new());
+    OutputFile { path: format!("{stem}.ts").into(), text: view.text() }
+}
+
+fn view(
+    context: &Context<'_>,
+    module: &str,
+    members: &[Member<'_>],
+    groups: Vec<GroupView>,
 ) -> QueuesFile {
-    let groups = groups(clients);
-    let mut imports = Imports::new(MODULE, options.import_suffix);
-    for name in
-        ["Queues", "connect"].into_iter().chain(groups.iter().map(|group| group.class.as_str()))
-    {
+    let mut imports = Imports::new(module, context.options.import_suffix);
+    for name in OWN_NAMES.into_iter().chain(groups.iter().map(|group| group.class.as_str())) {
         imports.declare(name);
     }
-    if !clients.groups.is_empty() {
-        imports.declare("groups");
-    }
-    let property = |words: &str| identifier(&words.to_lower_camel_case());
-    runtime_names(contracts, runtime(options.runtime), &mut imports);
-    outbox_names(clients, runtime(options.runtime), &mut imports);
-    let members = |imports: &mut Imports| -> Vec<QueueView> {
-        let one = |member: &Member<'_>| {
-            queue(
-                member.contract,
-                &identifier(&member.words.to_lower_camel_case()),
-                linked,
-                model,
-                imports,
-            )
-        };
-        clients.members.iter().map(one).collect()
+    runtime_names(members, context.runtime(), &mut imports);
+
+    let views = |imports: &mut Imports| -> Vec<QueueView> {
+        members.iter().map(|member| queue(context, member, imports)).collect()
     };
     // The first pass only collects names. See `imports`.
-    members(&mut imports);
+    views(&mut imports);
     imports.settle();
-    let queues = members(&mut imports);
-    let written = |queue: &QueueView| OutboxQueue {
-        name: queue.name.clone(),
-        queue: queue.queue.clone(),
-        message: queue.schema.clone(),
-        contract: queue.fingerprint.clone(),
-    };
+    let queues = views(&mut imports);
+
+    let property = |words: &str| identifier(&words.to_lower_camel_case());
+    let mut declared = crate::groups::view(&context.clients.groups, property, property);
+    if members.len() < context.clients.members.len() {
+        declared.retain(|constants| queues.iter().any(|queue| queue.queue == constants.queue));
+    }
+    let checked = members
+        .iter()
+        .zip(&queues)
+        .filter(|(member, _)| member.contract.checks_rules)
+        .map(|(_, queue)| (queue.queue.clone(), queue.schema.clone()))
+        .collect();
+    let contracts: Vec<QueueContract> =
+        members.iter().map(|member| member.contract.clone()).collect();
+
     QueuesFile {
-        outbox: crate::outbox::view(clients, queues.iter().map(written)),
-        contracts: summary(contracts),
-        runtime: match options.runtime {
+        contracts: summary(&contracts),
+        runtime: match context.options.runtime {
             Runtime::Copy => format!("the folder qwerq, {}", crate::runtime_range()),
             Runtime::Package => format!("the package qwerq {}", crate::runtime_range()),
         },
         since: crate::RUNTIME_SINCE,
-        queues,
         imports: imports.statements(),
+        queues,
         groups,
-        declared: crate::groups::view(&clients.groups, property, property),
+        declared,
+        has_outbox: members.iter().any(Member::has_outbox),
+        checked,
     }
 }
 
@@ -109,68 +108,58 @@ fn groups(model: &ClientModel<'_>) -> Vec<GroupView> {
     model.services.iter().map(group).collect()
 }
 
-/// Imports the runtime symbols that the clients use.
-fn runtime_names(contracts: &[QueueContract], runtime: &str, imports: &mut Imports) {
-    let mut names = vec![
-        ("connectClient", true),
-        ("AnyClient", false),
-        ("Client", false),
-        ("ClientFor", false),
-        ("ConnectOptions", false),
-    ];
-    if contracts
-        .iter()
-        .any(|contract| contract.reply_type.is_none() && contract.result_type.is_none())
-    {
-        names.extend([("makeQueue", true), ("Queue", false)]);
+/// Imports the runtime symbols that the templates name. They come first, so none gets an alias.
+fn runtime_names(members: &[Member<'_>], runtime: &str, imports: &mut Imports) {
+    imports.value(&Symbol::new("connectClient", runtime));
+    for name in ["AnyClient", "Client", "ClientFor", "ConnectOptions"] {
+        imports.r#type(&Symbol::new(name, runtime));
     }
-    if contracts.iter().any(|contract| contract.result_type.is_some()) {
-        names.extend([("makeResultQueue", true), ("ResultQueue", false)]);
-    }
-    if contracts.iter().any(|contract| contract.reply_type.is_some()) {
-        names.extend([("makeService", true), ("Service", false)]);
-    }
-    for (name, is_value) in names {
-        let symbol = Symbol::new(name, runtime);
-        // Nothing of this file has such a name, and these come first: none gets an alias.
-        if is_value {
-            imports.value(&symbol)
-        } else {
-            imports.r#type(&symbol)
-        };
+    for member in members {
+        imports.value(&Symbol::new(&format!("make{}", kind(member.contract)), runtime));
+        if member.has_outbox() {
+            imports.value(&Symbol::new("makeOutbox", runtime));
+        }
+        if member.contract.checks_rules {
+            imports.value(&Symbol::new("checkValueRules", runtime));
+            imports.value(&Symbol::new("createValidator", "@bufbuild/protovalidate"));
+        }
     }
 }
 
-/// Imports the symbols for outboxes and value rule checks, which never need aliases.
-fn outbox_names(clients: &ClientModel<'_>, runtime: &str, imports: &mut Imports) {
-    if clients.members.iter().any(Member::has_outbox) {
-        imports.declare("outbox");
-        imports.value(&Symbol::new("makeOutbox", runtime));
-        imports.r#type(&Symbol::new("QueueOutbox", runtime));
-    }
-    if clients.members.iter().any(|member| member.contract.checks_rules) {
-        imports.value(&Symbol::new("checkValueRules", runtime));
-        imports.value(&Symbol::new("createValidator", "@bufbuild/protovalidate"));
+/// Returns the name of the runtime's type for a contract.
+fn kind(contract: &QueueContract) -> &'static str {
+    match (&contract.reply_type, &contract.result_type) {
+        (Some(_), _) => "Service",
+        (None, Some(_)) => "ResultQueue",
+        (None, None) => "Queue",
     }
 }
 
-fn queue(
-    contract: &QueueContract,
-    name: &str,
-    linked: &Linked,
-    model: &Model,
-    imports: &mut Imports,
-) -> QueueView {
-    let files = linked.contracts[&contract.queue];
-    let schema = imports.value(&model.schema(files.message, &contract.message_type));
-    let reply = files
-        .reply
-        .zip(contract.reply_type.as_ref())
-        .map(|(file, name)| imports.value(&model.schema(file, name)));
-    let result = files
-        .result
-        .zip(contract.result_type.as_ref())
-        .map(|(file, name)| imports.value(&model.schema(file, name)));
+fn queue(context: &Context<'_>, member: &Member<'_>, imports: &mut Imports) -> QueueView {
+    let Member { contract, words } = member;
+    let (message, response) = TypeRef::of_contract(contract, context.linked);
+    let schema = imports.value(&context.model.schema(message.file, message.name));
+    let response = response.map(|of| imports.value(&context.model.schema(of.file, of.name)));
+    let strict = context.settings.strict.then(|| {
+        let name = format!("{}Types", identifier(&words.to_upper_camel_case()));
+        strict::view(context, contract, name, imports)
+    });
+
+    let mut generic = |name: &str, arguments: &str| {
+        format!("{}<{arguments}>", imports.r#type(&Symbol::new(name, context.runtime())))
+    };
+    let handle = match (&strict, &response) {
+        (Some(types), _) => generic(&format!("Strict{}", kind(contract)), &types.name),
+        (None, Some(response)) => {
+            generic(kind(contract), &format!("typeof {schema}, typeof {response}"))
+        }
+        (None, None) => generic(kind(contract), &format!("typeof {schema}")),
+    };
+    let outbox = member.has_outbox().then(|| match &strict {
+        Some(types) => generic("StrictOutbox", &types.name),
+        None => generic("QueueOutbox", &format!("typeof {schema}")),
+    });
+
     let doc = match (&contract.reply_type, &contract.result_type) {
         (None, None) => {
             format!("Queue `{}`, which carries `{}`.", contract.queue, contract.message_type)
@@ -195,14 +184,17 @@ fn queue(
         .map(|reads| reads.iter().map(|field| format!("{field:?}")).collect::<Vec<_>>().join(", "));
     QueueView {
         doc,
-        name: name.to_owned(),
+        name: identifier(&words.to_lower_camel_case()),
         queue: contract.queue.clone(),
         version: contract.version,
         fingerprint,
         reads,
         schema,
-        reply,
-        result,
+        reply: response.clone().filter(|_| contract.reply_type.is_some()),
+        result: response.filter(|_| contract.result_type.is_some()),
+        handle,
+        outbox,
+        strict,
     }
 }
 

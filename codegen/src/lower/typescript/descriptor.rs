@@ -251,6 +251,10 @@ impl EnumType {
 }
 
 impl Field {
+    pub(super) fn features(&self, around: Features) -> Features {
+        own_features(around, self.options.as_ref(), Options::Field)
+    }
+
     pub(super) fn is_deprecated(&self) -> bool {
         self.options.as_ref().is_some_and(|options| options.deprecated == Some(true))
     }

@@ -129,7 +129,8 @@ impl Imports {
         statements
     }
 
-    fn specifier(&self, module: &str) -> String {
+    /// Returns the specifier by which this file imports `module`.
+    pub(super) fn specifier(&self, module: &str) -> String {
         let Some(path) = module.strip_prefix("./") else { return module.to_owned() };
         relative(&self.importer[2..], &with_suffix(path, self.suffix))
     }

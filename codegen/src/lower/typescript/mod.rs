@@ -10,20 +10,25 @@ mod descriptor;
 mod docs;
 mod embed;
 mod imports;
+mod index;
+mod markers;
 mod messages;
 mod model;
 mod names;
+mod reach;
 mod rename;
+mod strict;
 
 use std::path::PathBuf;
 
-use qwerq_sdk_templates::typescript::{self, IndexFile};
+use qwerq_sdk_templates::typescript;
 
 use crate::{
     contract::{ImportSuffix, Request, Runtime, TypeScriptOptions},
     diagnostic::Diagnostics,
     ir::{ClientModel, Model, Reserved, linked::Linked},
     output::OutputFile,
+    settings::Settings,
 };
 
 /// The built-in members of `Queues`, plus `then`, which would make it a thenable.
@@ -40,6 +45,25 @@ pub(crate) const RESERVED: Reserved = Reserved {
     ],
     prefixes: &[],
 };
+
+/// The inputs of the client files and the index.
+struct Context<'a> {
+    clients: &'a ClientModel<'a>,
+    linked: &'a Linked,
+    model: &'a model::Model,
+    options: &'a TypeScriptOptions,
+    settings: &'a Settings,
+}
+
+impl Context<'_> {
+    /// The runtime's module.
+    fn runtime(&self) -> &'static str {
+        match self.options.runtime {
+            Runtime::Copy => "./qwerq/index.js",
+            Runtime::Package => "qwerq",
+        }
+    }
+}
 
 /// Emits the whole tree. Errors and warnings go to `diagnostics`.
 pub(crate) fn lower(
@@ -66,13 +90,17 @@ pub(crate) fn lower(
         });
     }
     if schema.has_client {
-        let view = clients::view(&schema.contracts, clients, &linked, &model, options);
-        files.push(OutputFile { path: PathBuf::from("queues.ts"), text: view.text() });
-        let specifier = |module: &str| imports::with_suffix(module, suffix);
-        let index = IndexFile {
-            queues: specifier("./queues.js"),
-            runtime: specifier(clients::runtime(options.runtime)),
+        let context = Context {
+            clients,
+            linked: &linked,
+            model: &model,
+            options,
+            settings: &schema.settings,
         };
+        let view = clients::all(&context);
+        files.push(OutputFile { path: PathBuf::from("queues.ts"), text: view.text() });
+        files.extend(clients.members.iter().map(|member| clients::only(&context, member)));
+        let index = index::view(&context, &view);
         files.push(OutputFile { path: PathBuf::from("index.ts"), text: index.text() });
         if options.runtime == Runtime::Copy {
             files.extend(typescript::runtime().map(|(path, text)| OutputFile {
@@ -80,6 +108,9 @@ pub(crate) fn lower(
                 text: with_suffixes(&text, suffix),
             }));
         }
+    }
+    for file in &mut files {
+        file.text = markers::add(&file.text, schema.settings.ts_nocheck);
     }
     files.sort_by(|a, b| a.path.cmp(&b.path));
     files

@@ -10,8 +10,8 @@ use super::{
     rename::{self, Renames},
 };
 use crate::{
-    config::matches,
     diagnostic::{Diagnostic, Diagnostics},
+    file_map,
     ir::{
         comments,
         linked::{Linked, LinkedFile},
@@ -184,14 +184,18 @@ impl Model {
 
     fn target<'a>(&self, file: usize, type_name: &'a str) -> (&ModelFile, &'a str) {
         let full_name = type_name.trim_start_matches('.');
+        (&self.files[self.defining_file(file, full_name)], full_name)
+    }
+
+    /// Returns the index of the file that defines a type, as `file` refers to it.
+    pub(super) fn defining_file(&self, file: usize, full_name: &str) -> usize {
         let candidates = self.types.get(full_name).map(Vec::as_slice).unwrap_or_default();
-        let at = match candidates {
+        match candidates {
             [only] => *only,
             _ => self
                 .reachable(file, candidates)
                 .expect("descriptor sets were linked when they were compiled or registered"),
-        };
-        (&self.files[at], full_name)
+        }
     }
 
     fn reachable(&self, file: usize, candidates: &[usize]) -> Option<usize> {
@@ -214,12 +218,17 @@ fn module_elsewhere(file: &LinkedFile, elsewhere: &BTreeMap<String, String>) -> 
     if WELL_KNOWN.contains(&file.name.as_str()) {
         return Some(WELL_KNOWN_MODULE.to_owned());
     }
-    let (_, place) = elsewhere.iter().find(|(pattern, _)| matches(pattern, &file.name))?;
+    // Among names and patterns the first match wins, and among prefixes the longest.
+    let place = elsewhere
+        .iter()
+        .find(|(key, _)| !file_map::is_prefix(key) && file_map::covers(key, &file.name))
+        .map(|(_, place)| place.as_str())
+        .or_else(|| Some(file_map::lookup(elsewhere, &file.name)?.1))?;
     let stem = file.name.strip_suffix(".proto").unwrap_or(&file.name);
     let below = if place.starts_with('.') {
         format!("./{}", place.trim_start_matches("./"))
     } else {
-        place.clone()
+        place.to_owned()
     };
     Some(format!("{}/{stem}_pb.js", below.trim_end_matches('/')))
 }
@@ -232,7 +241,7 @@ fn check_elsewhere(
     diagnostics: &mut Diagnostics,
 ) {
     for (pattern, place) in elsewhere {
-        if !linked.files.iter().any(|file| matches(pattern, &file.name)) {
+        if !linked.files.iter().any(|file| file_map::covers(pattern, &file.name)) {
             diagnostics.push(
                 Diagnostic::error(format!(
                     "`files` has {pattern}, but the output has no such file"
@@ -246,10 +255,11 @@ fn check_elsewhere(
         let is_place = |c: char| c.is_alphanumeric() || "@/._-+~".contains(c);
         if place.is_empty() || place.starts_with('/') || !place.chars().all(is_place) {
             diagnostics.push(
-                Diagnostic::error(format!("`files`: {pattern} has the invalid location {place:?}")).help(
-                    "use a folder relative to the output, such as ../gen, or a package, such as \
+                Diagnostic::error(format!("`files`: {pattern} has the invalid location {place:?}"))
+                    .help(
+                        "use a folder relative to qwerq.toml, such as ./gen, or a package, such as \
                      @acme/contracts",
-                ),
+                    ),
             );
         }
     }

@@ -1,5 +1,6 @@
 // Messages that are handled together: so many, or as many as have come when the first one has waited long enough. Knows no handler and no broker.
 
+import type { Gate } from "./shared_limit.js";
 import { TIMER_MS_MAX } from "./shutdown.js";
 
 /** When a batch is complete. */
@@ -25,13 +26,15 @@ interface Waiting<M> {
 export class Batches<M extends Releasable> {
   readonly #limits: Required<BatchLimits> & { readonly concurrency: number };
   readonly #work: (messages: readonly M[]) => Promise<void>;
+  readonly #gate: Gate | undefined;
   #waiting: Waiting<M>[] = [];
   #running = 0;
   #timer: ReturnType<typeof setTimeout> | undefined;
   #over = false;
 
-  /** `work` never rejects; `concurrency` batches are worked on at once. */
-  constructor(limits: Required<BatchLimits> & { readonly concurrency: number }, work: (messages: readonly M[]) => Promise<void>) {
+  /** `work` never rejects; `concurrency` batches are worked on at once, each with a slot of `gate` if there is one. */
+  constructor(limits: Required<BatchLimits> & { readonly concurrency: number }, work: (messages: readonly M[]) => Promise<void>, gate?: Gate) {
+    this.#gate = gate;
     this.#limits = limits;
     this.#work = work;
   }
@@ -51,6 +54,7 @@ export class Batches<M extends Releasable> {
   }
 
   #releaseAll(): void {
+    this.#gate?.cancel();
     clearTimeout(this.#timer);
     for (const { message, done } of this.#waiting.splice(0)) {
       message.release();
@@ -69,6 +73,9 @@ export class Batches<M extends Releasable> {
       const leftMs = first.until - performance.now();
       if (this.#waiting.length < messages && leftMs > 0) {
         this.#timer = setTimeout(() => this.#begin(), Math.min(leftMs, TIMER_MS_MAX));
+        return;
+      }
+      if (this.#gate?.reserve(() => this.#begin()) === false) {
         return;
       }
       void this.#run(this.#waiting.splice(0, messages));

@@ -179,6 +179,8 @@ export class Client implements AsyncDisposable {
   readonly hooks: readonly Hooks[];
   /** @internal For workers. */
   readonly graceMs: number;
+  /** @internal For typed queues. The client of an older output lacks it. */
+  readonly logger: Warner;
   /** @internal The workers that are running. */
   readonly workers: Set<object> = new Set();
   readonly #connection: Connection;
@@ -192,6 +194,7 @@ export class Client implements AsyncDisposable {
   constructor(addresses: readonly string[], options: ConnectOptions, identity: Identity) {
     const window = new Window(options.publishWindow ?? 1024, options.publishWindowBytes ?? 16 * 1024 * 1024);
     this.graceMs = options.graceMs ?? 25_000;
+    this.logger = options.logger ?? console;
     this.#connection = new Connection(
       {
         addresses,
@@ -205,7 +208,7 @@ export class Client implements AsyncDisposable {
         waitMs: options.waitMs ?? (options.worker === true ? WORKER_WAIT_MS : 0),
         graceMs: this.graceMs,
         onConnection: options.onConnection,
-        logger: options.logger ?? console,
+        logger: this.logger,
         dial: options.dial ?? dial,
       },
       (error) => {
@@ -541,7 +544,7 @@ export class Client implements AsyncDisposable {
 }
 
 /** Generated code names the oldest runtime that it fits. A later runtime lists that one here for as long as the code fits. */
-export type GeneratedFor = "0.1.0" | "0.1.1";
+export type GeneratedFor = "0.1.0" | "0.1.1" | "0.1.2";
 
 /** The client as generated code has it. When this does not compile, generate the code again, or install a runtime that its header names. */
 export type ClientFor<Since extends GeneratedFor> = Since extends string ? Client : never;

@@ -71,7 +71,7 @@ export async function* deadLetters<T>(
   const choice = {
     queue,
     group,
-    id: id === undefined ? id : parseId(id),
+    id: id === undefined ? undefined : parseId(id),
     reason,
     sinceMs: millis("since", since?.getTime()),
     untilMs: millis("until", until?.getTime()),

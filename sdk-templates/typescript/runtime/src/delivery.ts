@@ -117,6 +117,8 @@ export class StoredMessage<T> {
  * may settle too; nothing happens.
  */
 export class Delivery<T> extends StoredMessage<T> {
+  /** Whether a failure of this attempt ends the retries. Always false if the queue retries forever, or the broker is older than 0.1.2. */
+  readonly isLastAttempt: boolean;
   /** The broker wants to hear when the program takes it. */
   readonly #reportsBegun: boolean;
   readonly #lease: Lease | undefined;
@@ -125,9 +127,22 @@ export class Delivery<T> extends StoredMessage<T> {
 
   constructor(queue: string, arrival: Arrival, decode: Decode<T>, lease: Lease | undefined) {
     super(queue, arrival, decode);
+    this.isLastAttempt = arrival.lastAttempt === true;
     this.#reportsBegun = arrival.reportBegun === true;
     this.#lease = lease;
     lease?.leases.watch(this, lease);
+    // A handler may destructure its message, as in `({ body, progress })`. A loop over the names would be much slower.
+    this.progress = this.progress.bind(this);
+    this.ack = this.ack.bind(this);
+    this.ackConfirmed = this.ackConfirmed.bind(this);
+    this.nack = this.nack.bind(this);
+    this.nackConfirmed = this.nackConfirmed.bind(this);
+    this.snooze = this.snooze.bind(this);
+    this.snoozeConfirmed = this.snoozeConfirmed.bind(this);
+    this.reject = this.reject.bind(this);
+    this.rejectConfirmed = this.rejectConfirmed.bind(this);
+    this.release = this.release.bind(this);
+    this.extend = this.extend.bind(this);
   }
 
   /** The lease's id; `undefined` for a reader without leases. */

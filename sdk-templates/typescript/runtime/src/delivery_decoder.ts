@@ -18,6 +18,7 @@ export interface Arrival {
   priority?: number | undefined;
   delayKey?: string;
   payload: Uint8Array;
+  lastAttempt?: boolean;
   /** Of its frame: the broker wants to hear when the program takes the message. */
   reportBegun?: boolean;
 }
@@ -131,6 +132,9 @@ function readArrival(reader: Reader): Arrival {
         break;
       case 0x7a:
         arrival.payload = reader.bytes();
+        break;
+      case 0x80:
+        arrival.lastAttempt = reader.number() !== 0;
         break;
       default:
         reader.skip(tag);

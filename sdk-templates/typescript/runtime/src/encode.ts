@@ -1,7 +1,7 @@
 // What this side says, as bytes. Fields that are `undefined` are left out, so that options can be passed on as they are.
 
 import { create, toBinary } from "@bufbuild/protobuf";
-import type { DescMessage, Message, MessageInitShape } from "@bufbuild/protobuf";
+import type { DescMessage, MessageInitShape } from "@bufbuild/protobuf";
 
 import { invalid } from "./errors.js";
 
@@ -15,14 +15,9 @@ export function encode<D extends DescMessage>(schema: D, fields: Fields<D>): Uin
   return toBinary(schema, create(schema, fields as MessageInitShape<D>));
 }
 
-/** By message type: what throws if a message breaks a value rule. `value_rules` fills it. */
-export const RULE_CHECKS: WeakMap<DescMessage, (message: Message) => void> = new WeakMap();
-
-/** As `encode`, for the program's own messages. Refuses text that the encoder would change, and what breaks a value rule that is checked. */
+/** As `encode`, for requests that contain the program's text. Refuses text that the encoder would change. */
 export function encodeExactly<D extends DescMessage>(schema: D, fields: Fields<D>): Uint8Array {
-  const message = create(schema, fields as MessageInitShape<D>);
-  const bytes = toBinary(schema, message);
-  RULE_CHECKS.get(schema)?.(message);
+  const bytes = encode(schema, fields);
   // The encoder writes U+FFFD for half a character, and that begins with this byte.
   if (bytes.includes(0xef)) {
     checkWellFormed(fields, schema.name);

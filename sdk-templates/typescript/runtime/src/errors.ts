@@ -137,7 +137,7 @@ export class DisconnectedError extends QwerqError {
 /** The caller gave up on a publish, by its signal. The name is that of the signal's reason, such as `TimeoutError`, which is the `cause`. */
 export class AbortedError extends QwerqError {
   static override readonly qwerqKind: string = "AbortedError";
-  override readonly name: string;
+  override readonly name: string = "AbortedError";
   /** The message had been sent, so the broker may have stored it. Otherwise it is not sent any more. */
   readonly maybeStored: boolean;
 
@@ -147,7 +147,7 @@ export class AbortedError extends QwerqError {
       cause: reason,
     });
     this.maybeStored = maybeStored;
-    this.name = reason instanceof Error ? reason.name : "AbortedError";
+    this.name = reason instanceof Error ? reason.name : this.name;
   }
 }
 
@@ -241,4 +241,14 @@ export function staleLease(message = "the lease has ended; settle the next deliv
 /** The program has given a value that no broker takes. */
 export function invalid(message: string): RefusedError {
   return new RefusedError("invalid-argument", message, { number: 1001 });
+}
+
+/** Returns a rejection handler that turns the error with that code into `undefined`, and rethrows any other. */
+export function ignoreCode(code: ErrorCode): (error: unknown) => undefined {
+  return (error) => {
+    if (error instanceof QwerqError && error.code === code) {
+      return undefined;
+    }
+    throw error;
+  };
 }

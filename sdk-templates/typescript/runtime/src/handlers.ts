@@ -11,6 +11,7 @@ import { RAN_OUT } from "./lease.js";
 import type { About } from "./log.js";
 import { Outbox } from "./outbox.js";
 import { type Scope, scopes } from "./scope.js";
+import type { Gate } from "./shared_limit.js";
 import { background } from "./shutdown.js";
 import { RetryError, SnoozeError, checkReturned, is, verdictOf } from "./verdicts.js";
 
@@ -41,6 +42,8 @@ type Messages<T> = readonly Delivery<T>[];
 export class Handlers {
   /** Called when a call has ended or was abandoned. */
   changed: () => void = () => {};
+  /** The access to a shared limit, if the handler has one. */
+  gate: Gate | undefined;
   readonly queue: string;
   readonly #connection: Connection;
   readonly #concurrency: number;
@@ -65,7 +68,7 @@ export class Handlers {
 
   /** No further call can begin now. */
   get isFull(): boolean {
-    return this.#running >= this.#concurrency;
+    return this.#running >= this.#concurrency || this.gate?.isWaiting === true;
   }
 
   /** So many cancelled calls still run that no message is taken. */

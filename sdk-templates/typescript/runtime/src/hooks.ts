@@ -82,7 +82,7 @@ export class Hooks {
 
   #publish(queue: string, options: PublishOptions = {}): { options: PublishOptions; tell: (result: Promise<Published>) => void } {
     const headers = {};
-    const done = this.#functions.publish?.({ queue, headers }) ?? ((): void => {});
+    const done = (this.#functions.publish?.({ queue, headers }) as Done | undefined) ?? ((): void => {});
     const given = Object.fromEntries(wireHeaders(options.headers).map(({ name, value }) => [name, value]));
     return {
       options: { ...options, headers: { ...headers, ...given } },

@@ -251,6 +251,11 @@ export class MemoryQueue {
     this.#end(job, "acked");
   }
 
+  /** Whether one more failure ends the job. */
+  isLastAttempt(job: Job): boolean {
+    return job.failures.length + 1 >= this.#maxDeliveries;
+  }
+
   fail(job: Job, failure: FailedAttempt): void {
     job.failures.push(failure);
     if (job.failures.length < this.#maxDeliveries) {

@@ -131,7 +131,7 @@ function encodeOptions(options: PublishOptions): Uint8Array {
     headers: wireHeaders(headers),
     orderingKey,
     idempotencyKey,
-    id: id === undefined ? id : parseId(id),
+    id: id === undefined ? undefined : parseId(id),
     delayMs: millis("delayMs", delayMs && Math.max(delayMs, 0)),
     deliverAtMs: millis("deliverAt", deliverAt?.getTime()),
     ttlMs: millis("ttlMs", ttlMs),

@@ -1,21 +1,24 @@
 // A queue with a contract: publishes and consumes typed messages over the untyped client.
 
 import { fromBinary, isMessage } from "@bufbuild/protobuf";
-import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
+import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 
 import type { Client, FetchOptions } from "./client.js";
 import type { DeadLetter, DeadLetterFilter } from "./dead_letters.js";
 import { type Decode, type Delivery, raw } from "./delivery.js";
-import { encodeExactly } from "./encode.js";
 import { DecodeError, QwerqError, invalid } from "./errors.js";
 import { V0_1_1, V0_1_2, neededByMessage } from "./features.js";
 import type { Cancellation } from "./handlers.js";
+import { type Encode, encoder } from "./message_encoder.js";
+import type { MessageInput } from "./message_input.js";
 import { watched } from "./outbox.js";
 import { type PartsOptions, type PublishedParts, publishSet } from "./parts.js";
 import type { Published, PublishOptions } from "./publish.js";
 import { type OutMessage, type Receipt, refusalOf, withPlaces } from "./publisher.js";
-import { cut, partsOf } from "./reads.js";
+import { type PauseOptions, type QueueCounts, type ResumeOptions, countMessages, setPaused } from "./queue_controls.js";
+import { decodeSubset, partsOf } from "./reads.js";
 import { type Processed, RESULTS, type ResultWriter, returning } from "./results.js";
+import { type Schedule, type ScheduleOptions, Schedules } from "./schedules.js";
 import type { Status, StatusOptions } from "./status.js";
 import type { ConsumeOptions, Subscription } from "./subscription.js";
 
@@ -29,10 +32,12 @@ export interface ContractInfo {
   readonly fingerprint: string;
   /** The fields that consumers read, see `ConsumeOptions`; absent: all. */
   readonly reads?: readonly string[];
+  /** Whether an unknown key in a message is refused. By default it is logged. */
+  readonly strict?: boolean;
 }
 
 /** A message of a batch: by itself, or together with its options, which come before those of the batch. */
-export type BatchItem<D extends DescMessage> = MessageInitShape<D> | readonly [message: MessageInitShape<D>, options: PublishOptions];
+export type BatchItem<D extends DescMessage> = MessageInput<D> | readonly [message: MessageInput<D>, options: PublishOptions];
 
 /** A queue whose messages are of the type that `D` describes. A `ResultQueue` knows the type of their results. */
 export class Queue<D extends DescMessage, Result = unknown> {
@@ -40,6 +45,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
   readonly contract: ContractInfo;
   readonly #client: Client;
   readonly #schema: D;
+  readonly #encode: Encode;
   readonly #fingerprint: Uint8Array;
   readonly #decodeResult: Decode<Result>;
 
@@ -49,17 +55,18 @@ export class Queue<D extends DescMessage, Result = unknown> {
     this.contract = contract;
     this.#client = client;
     this.#schema = schema;
+    this.#encode = encoder(schema, contract.strict, client.logger);
     this.#fingerprint = fingerprintBytes(contract);
   }
 
   /** Publishes one message and resolves when it is durable. Waits for room in the client's window. */
-  publish(message: MessageInitShape<D>, options?: PublishOptions): Promise<Published> {
-    return watched(() => this.#client.publish(this.contract.queue, encodeExactly(this.#schema, message), this.#known(options), this.#fingerprint));
+  publish(message: MessageInput<D>, options?: PublishOptions): Promise<Published> {
+    return watched(() => this.#client.publish(this.contract.queue, this.#encode(message), this.#known(options), this.#fingerprint));
   }
 
   /** Hands one message in and resolves as soon as the window has room; the receipt's result may be awaited later. */
-  submit(message: MessageInitShape<D>, options?: PublishOptions): Promise<Receipt> {
-    return watched(() => this.#client.submit(this.contract.queue, encodeExactly(this.#schema, message), this.#known(options), this.#fingerprint));
+  submit(message: MessageInput<D>, options?: PublishOptions): Promise<Receipt> {
+    return watched(() => this.#client.submit(this.contract.queue, this.#encode(message), this.#known(options), this.#fingerprint));
   }
 
   /**
@@ -86,7 +93,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
    */
   publishParts<F extends DescMessage>(
     parts: Iterable<BatchItem<D>>,
-    then: { queue: Queue<F>; message: MessageInitShape<F> },
+    then: { queue: Queue<F>; message: MessageInput<F> },
     options: PartsOptions,
   ): Promise<PublishedParts> {
     return watched(() => {
@@ -96,8 +103,8 @@ export class Queue<D extends DescMessage, Result = unknown> {
   }
 
   /** @internal For `publishParts` of another queue, which may be of another output. */
-  written(message: MessageInitShape<D>): { queue: string; contract: Uint8Array; content: Uint8Array } {
-    return { queue: this.contract.queue, contract: this.#fingerprint, content: encodeExactly(this.#schema, message) };
+  written(message: MessageInput<D>): { queue: string; contract: Uint8Array; content: Uint8Array } {
+    return { queue: this.contract.queue, contract: this.#fingerprint, content: this.#encode(message) };
   }
 
   /** Where the message with that id stands: its state, attempt and progress, and its result or error. See `Client.status`. */
@@ -138,6 +145,40 @@ export class Queue<D extends DescMessage, Result = unknown> {
     return this.#client.deadLettersAs(this.contract.queue, filter, decoder(this.#schema));
   }
 
+  /** Stops deliveries from the queue, or for one group or lane. Publishing continues, and running handlers finish. */
+  pause(options: PauseOptions = {}): Promise<void> {
+    return setPaused(this.#client, this.contract.queue, true, options);
+  }
+
+  /** Ends the pause of exactly that queue, group or lane. */
+  resume(options: ResumeOptions = {}): Promise<void> {
+    return setPaused(this.#client, this.contract.queue, false, options);
+  }
+
+  /** Counts the queue's messages by state. */
+  counts(): Promise<QueueCounts> {
+    return countMessages(this.#client, this.contract.queue);
+  }
+
+  /** Creates or replaces a schedule that publishes `body`. The next run moves only if the times change, so this is safe at every startup. */
+  async upsertSchedule(name: string, body: MessageInput<D>, options: ScheduleOptions): Promise<Schedule<MessageShape<D>>> {
+    return this.#schedules().upsert(name, this.#encode(body), options);
+  }
+
+  /** Lists the queue's schedules. It makes one request per schedule. */
+  schedules(): Promise<Schedule<MessageShape<D>>[]> {
+    return this.#schedules().list();
+  }
+
+  /** Deletes a schedule, and returns whether it existed. */
+  deleteSchedule(name: string): Promise<boolean> {
+    return this.#schedules().delete(name);
+  }
+
+  #schedules(): Schedules<MessageShape<D>> {
+    return new Schedules(this.#client, this.contract.queue, decoder(this.#schema));
+  }
+
   /** The client of an older output would ignore the options that it does not know. */
   #known(options: PublishOptions | undefined): PublishOptions | undefined {
     const need = options && neededByMessage(options);
@@ -167,10 +208,10 @@ export class Queue<D extends DescMessage, Result = unknown> {
       }
       const { message, options } = item;
       // A message is never an array.
-      const [init, own] = (Array.isArray(message) ? message : [message, {}]) as readonly [MessageInitShape<D>, PublishOptions];
+      const [init, own] = (Array.isArray(message) ? message : [message, {}]) as readonly [MessageInput<D>, PublishOptions];
       let encoded: OutMessage | QwerqError;
       try {
-        encoded = { payload: encodeExactly(this.#schema, init), options: this.#known({ ...options, ...own }) };
+        encoded = { payload: this.#encode(init), options: this.#known({ ...options, ...own }) };
       } catch (error) {
         encoded = refusalOf(error);
       }
@@ -182,31 +223,30 @@ export class Queue<D extends DescMessage, Result = unknown> {
 /** A queue whose handlers return results of the type that `R` describes. */
 export class ResultQueue<D extends DescMessage, R extends DescMessage> extends Queue<D, MessageShape<R>> {
   /** @internal For workers. */
-  readonly results: ResultWriter<MessageInitShape<R>>;
+  readonly results: ResultWriter<MessageInput<R>>;
 
   /** @internal Use `makeResultQueue`. */
   constructor(client: Client, schema: D, result: R, contract: ContractInfo) {
     super(client, schema, contract, decoder(result));
-    this.results = { contract: fingerprintBytes(contract), encode: (value) => encodeResult(result, value), fits: (value) => looksLike(result, value) };
+    const encode = encoder(result, contract.strict, client.logger);
+    this.results = { contract: fingerprintBytes(contract), encode: (value) => encode(checkType(result, value)), fits: (value) => looksLike(result, value) };
   }
 
   /** As `consume(options).forEach(handler)`, and what the handler returns is the message's result. A worker has `process` too. */
   async process(
-    handler: (message: Delivery<MessageShape<D>>, cancellation: Cancellation) => Processed<MessageInitShape<R>>,
+    handler: (message: Delivery<MessageShape<D>>, cancellation: Cancellation) => Processed<MessageInput<R>>,
     options?: ConsumeOptions,
   ): Promise<void> {
     return this.consume({ ...options, needs: RESULTS }).forEach(returning(handler, this.results));
   }
 }
 
-/** The encoder would make an empty message of a number, a text or a list, and take the like fields of another message. */
-function encodeResult<R extends DescMessage>(schema: R, value: MessageInitShape<R>): Uint8Array {
-  const kind = Object.prototype.toString.call(value).slice(8, -1);
-  const type = kind === "Object" ? (value.$typeName ?? schema.typeName) : kind;
-  if (type !== schema.typeName) {
-    throw invalid(`it is a ${type}; return a ${schema.typeName}`);
+/** Refuses a message of another type, from which the encoder would take the fields with matching names. */
+function checkType(schema: DescMessage, value: unknown): unknown {
+  if (isMessage(value) && value.$typeName !== schema.typeName) {
+    throw invalid(`it is a ${value.$typeName}; return a ${schema.typeName}`);
   }
-  return encodeExactly(schema, value);
+  return value;
 }
 
 /** Whether it is such a message, or has some of its fields and nothing else. */
@@ -230,7 +270,7 @@ export function decoder<D extends DescMessage>(schema: D, reads?: readonly strin
   const parts = partsOf(schema, reads);
   return (payload, what) => {
     try {
-      return fromBinary(schema, parts === undefined ? payload : cut(payload, parts));
+      return parts === undefined ? fromBinary(schema, payload) : decodeSubset(schema, payload, parts);
     } catch (cause) {
       throw new DecodeError(what, schema.typeName, cause);
     }

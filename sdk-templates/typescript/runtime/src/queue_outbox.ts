@@ -1,10 +1,11 @@
 // A queue's outbox in PostgreSQL: a publish inserts a row in the program's transaction, and `qwer-q outbox relay` sends it after the commit.
 // Knows no connection to a broker. The row is made in `outbox_row`, and the drivers are in `transaction`.
 
-import type { DescMessage, MessageInitShape } from "@bufbuild/protobuf";
+import type { DescMessage } from "@bufbuild/protobuf";
 
-import { encodeExactly } from "./encode.js";
 import { QwerqError } from "./errors.js";
+import { encoder } from "./message_encoder.js";
+import type { MessageInput } from "./message_input.js";
 import { type OutboxOptions, rowOf } from "./outbox_row.js";
 import { withPlaces } from "./publisher.js";
 import { type Transaction, executor } from "./transaction.js";
@@ -12,12 +13,12 @@ import { type Transaction, executor } from "./transaction.js";
 const INSERT = "insert into qwerq_outbox (queue, message_id, payload, contract, options) select m ->> 'queue', coalesce(cast(m ->> 'id' as uuid), gen_random_uuid()), decode(m ->> 'payload', 'base64'), decode(m ->> 'contract', 'hex'), m -> 'options' from json_array_elements(cast(cast($1 as text) as json)) with ordinality as messages (m, n) order by n";
 
 /** A message of a batch: by itself, or together with its options, which come before those of the batch. */
-export type OutboxItem<D extends DescMessage> = MessageInitShape<D> | readonly [message: MessageInitShape<D>, options: OutboxOptions];
+export type OutboxItem<D extends DescMessage> = MessageInput<D> | readonly [message: MessageInput<D>, options: OutboxOptions];
 
 /** The outbox of a queue whose messages are of the type that `D` describes. */
 export interface QueueOutbox<D extends DescMessage> {
   /** Checks a message, inserts it in the transaction, and resolves with its id. The relay publishes it after the commit. */
-  publish(transaction: Transaction, message: MessageInitShape<D>, options?: OutboxOptions): Promise<string>;
+  publish(transaction: Transaction, message: MessageInput<D>, options?: OutboxOptions): Promise<string>;
   /**
    * Inserts many with one statement, or none if one is refused. With an `idempotencyKey` for all, the first message has it as it is, and the
    * others add their place.
@@ -26,7 +27,8 @@ export interface QueueOutbox<D extends DescMessage> {
 }
 
 /** What generated code makes the members of `outbox` of. An empty fingerprint lets the broker's active version judge. */
-export function makeOutbox<D extends DescMessage>(schema: D, queue: string, fingerprint: string): QueueOutbox<D> {
+export function makeOutbox<D extends DescMessage>(schema: D, queue: string, fingerprint: string, { strict }: { strict?: boolean } = {}): QueueOutbox<D> {
+  const encode = encoder(schema, strict);
   const publishAll: QueueOutbox<D>["publishAll"] = async (transaction, messages, shared = {}) => {
     const execute = executor(transaction);
     const rows = Array.from(withPlaces(messages, shared), (item) => {
@@ -34,8 +36,8 @@ export function makeOutbox<D extends DescMessage>(schema: D, queue: string, fing
         throw item;
       }
       // A message is never an array.
-      const [message, own] = (Array.isArray(item.message) ? item.message : [item.message, {}]) as readonly [MessageInitShape<D>, OutboxOptions];
-      return rowOf(queue, fingerprint, encodeExactly(schema, message), { ...item.options, ...own });
+      const [message, own] = (Array.isArray(item.message) ? item.message : [item.message, {}]) as readonly [MessageInput<D>, OutboxOptions];
+      return rowOf(queue, fingerprint, encode(message), { ...item.options, ...own });
     });
     if (rows.length > 0) {
       await execute(INSERT, JSON.stringify(rows.map(({ row }) => row)));

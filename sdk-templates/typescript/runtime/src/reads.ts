@@ -1,8 +1,10 @@
 // What a consumer reads of a message. The other fields are cut out before a payload is decoded: a later version of the contract may have given
 // them another type, and then the decoder would take the fields behind them for something else.
 
-import type { DescField, DescMessage } from "@bufbuild/protobuf";
+import { type DescField, type DescMessage, type MessageShape, fromBinary, isMessage } from "@bufbuild/protobuf";
 import { BinaryReader, BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
+
+import { classOf } from "./value_error.js";
 
 /** By field number what is read below it; undefined: everything. */
 export type Parts = Map<number, Parts | undefined>;
@@ -43,20 +45,88 @@ function addField(parts: Parts, field: DescField, below: readonly string[]): boo
   return add(value, target, below);
 }
 
+/** The numbers of the fields that were cut out, for each level of the message. */
+type Dropped = Map<Parts, Set<number>>;
+
+type Fields = Record<string, unknown>;
+
+/** The key under which a subset lists the fields that it lacks. Unlike a symbol, it survives both a spread and `structuredClone`. */
+export const UNREAD = "$unread";
+
+/** Decodes the fields that are read, and marks each message that has lost others. */
+export function decodeSubset<D extends DescMessage>(schema: D, payload: Uint8Array, parts: Parts): MessageShape<D> {
+  const dropped: Dropped = new Map();
+  const message = fromBinary(schema, cut(payload, parts, dropped));
+  markUnread(schema, message, parts, dropped);
+  return message;
+}
+
+/** Returns a field that was cut out of a marked message, and that the program has not set since. */
+export function missingFromSubset(schema: DescMessage, message: Readonly<Fields>): string | undefined {
+  const isSameType = message["$typeName"] === schema.typeName;
+  const unread: string[] = Array.isArray(message[UNREAD]) ? message[UNREAD] : [];
+  return unread
+    .filter((name) => isSameType || schema.members.some(({ localName }) => localName === name))
+    .find((name) => !Object.hasOwn(message, name) || isEmpty(message[name]));
+}
+
+function isEmpty(value: unknown): boolean {
+  if (typeof value === "object" && value !== null) {
+    return classOf(value) !== "Date" && Object.values(value).every((member) => member === undefined);
+  }
+  // A 64-bit field with `jstype = JS_STRING` defaults to "0".
+  return !value || value === "0";
+}
+
+function markUnread(schema: DescMessage, value: unknown, parts: Parts, dropped: Dropped): void {
+  if (!isMessage(value, schema)) {
+    return;
+  }
+  const message: Fields = value;
+  const numbers = dropped.get(parts);
+  if (numbers !== undefined) {
+    const names = Array.from(numbers, (number) => {
+      const field = schema.fields.find((field) => field.number === number);
+      return (field?.oneof ?? field)?.localName ?? String(number);
+    });
+    // JSON.stringify leaves the mark out.
+    message[UNREAD] = Object.defineProperty(names, "toJSON", { value: () => undefined });
+  }
+
+  for (const field of schema.fields) {
+    const inside = field.fieldKind === "map" ? parts.get(field.number)?.get(2) : parts.get(field.number);
+    if (inside !== undefined && field.message !== undefined) {
+      for (const nested of valuesOf(message, field)) {
+        markUnread(field.message, nested, inside, dropped);
+      }
+    }
+  }
+}
+
+function valuesOf(message: Fields, { fieldKind, localName, oneof }: DescField): unknown[] {
+  if (oneof !== undefined) {
+    const selected = message[oneof.localName] as Fields;
+    return selected["case"] === localName ? [selected["value"]] : [];
+  }
+  return fieldKind === "message" ? [message[localName]] : Object.values(message[localName] as object);
+}
+
 /** The payload without what is not read. */
-export function cut(payload: Uint8Array, parts: Parts): Uint8Array {
+function cut(payload: Uint8Array, parts: Parts, dropped: Dropped): Uint8Array {
   const [reader, writer] = [new BinaryReader(payload), new BinaryWriter()];
   while (reader.pos < reader.len) {
     const start = reader.pos;
     const [number, wireType] = reader.tag();
     const below = parts.get(number);
     if (below !== undefined && wireType === WireType.LengthDelimited) {
-      writer.tag(number, wireType).bytes(cut(reader.bytes(), below));
+      writer.tag(number, wireType).bytes(cut(reader.bytes(), below, dropped));
       continue;
     }
     reader.skip(wireType, number);
     if (parts.has(number)) {
       writer.raw(payload.subarray(start, reader.pos));
+    } else {
+      dropped.set(parts, (dropped.get(parts) ?? new Set<number>()).add(number));
     }
   }
   return writer.finish();

@@ -48,7 +48,7 @@ export function returning<T, C, R>(
       return;
     }
     try {
-      const result = encode(value);
+      const result = encode(value as R);
       if (result.length > RESULT_BYTES_MAX) {
         throw invalid(`it has ${result.length} bytes; return at most ${RESULT_BYTES_MAX}`);
       }

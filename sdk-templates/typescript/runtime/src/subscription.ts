@@ -9,6 +9,7 @@ import type { Need } from "./features.js";
 import { type Cancellation, type HandlerLimit, Handlers, type Returned, checkLimit } from "./handlers.js";
 import { type Leases, type Lease, leaveLoop } from "./lease.js";
 import type { Receiver } from "./request.js";
+import type { Gate } from "./shared_limit.js";
 import { Loop } from "./shutdown.js";
 import { type ConsumeAck, ConsumeSchema, type StartAt as WireStartAt } from "./wire_pb.js";
 
@@ -55,6 +56,10 @@ export interface ConsumeOptions extends HandlerLimit {
   signal?: AbortSignal;
   /** @internal The feature that every broker of the subscription must have. */
   needs?: Need;
+  /** @internal The fields of CONSUME that describe a shared limit. */
+  shared?: { sharedLimitId: number; sharedLimit: number } | undefined;
+  /** @internal A message is taken only when this has reserved a slot for it. */
+  gate?: Gate | undefined;
 }
 
 /** What the broker has agreed to. */
@@ -176,7 +181,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
 
   #takeNow(by: By): Delivery<T> | undefined {
     const first = this.#first();
-    return first === undefined || this.#takers.length > 0 || this.#needsTurn(first) ? undefined : this.#take(first, by);
+    return first === undefined || this.#takers.length > 0 || this.#options.gate || this.#needsTurn(first) ? undefined : this.#take(first, by);
   }
 
   /** Gives those who wait what is here, each after the client's turn if one is needed. */
@@ -184,6 +189,10 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     for (let taker = this.#takers[0]; taker !== undefined && !this.#waitsForTurn; taker = this.#takers[0], hadTurn = false) {
       const first = this.#first();
       if (first === undefined) {
+        this.#options.gate?.cancel();
+        return;
+      }
+      if (this.#options.gate?.reserve(() => this.#serve(false)) === false) {
         return;
       }
       if (hadTurn || !this.#needsTurn(first)) {
@@ -214,7 +223,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   /**
    * Works on `concurrency` messages at once, until the subscription ends. A message is acknowledged when the handler has returned and
    * nacked when it has thrown or reached `timeoutMs`; one that is no message of the contract is rejected. A handler that settles by itself is left
-   * alone. Call it right after `consume`: then the prefetch adapts to lanes, priorities and limits, as that of a worker does.
+   * alone. Call it right after `consume`: then the prefetch adapts to the handler's speed, as that of a worker does.
    *
    * A handler whose second parameter has a default value, as in `bill(message, retries = 3)`, gets only the message.
    */
@@ -393,6 +402,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
       prefetch: Math.max(1, this.#prefetch),
       prefetchBytes: BigInt(this.#prefetchBytes),
       concurrency: this.#concurrency,
+      ...this.#options.shared,
       adaptive: this.#isAdaptive,
       followsControls: tail !== true,
       // Only a handler that returns results needs a feature.

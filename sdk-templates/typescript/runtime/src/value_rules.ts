@@ -1,12 +1,12 @@
 // Value rules, checked by protovalidate before a message leaves the program. Generated code brings the library, so only programs with
-// `with = ["validate"]` load it. `encode` checks each message, and `testing` each payload.
+// `with = ["validate"]` load it. `message_encoder` checks each message, and `testing` each payload.
 
 import { createRegistry, fromBinary } from "@bufbuild/protobuf";
 import type { DescFile, DescMessage, Message, Registry } from "@bufbuild/protobuf";
 import { type Path, pathToString } from "@bufbuild/protobuf/reflect";
 
-import { RULE_CHECKS } from "./encode.js";
 import { type BrokenRule, RefusedError } from "./errors.js";
+import { RULE_CHECKS } from "./message_encoder.js";
 
 /** What is used of `@bufbuild/protovalidate`. */
 type CreateValidator = (options: { registry: Registry }) => {

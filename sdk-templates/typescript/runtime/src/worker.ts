@@ -1,7 +1,7 @@
 // A worker: handlers for queues, run until the program is told to stop. Owns when things begin and end. Messages come by `subscription`,
 // batches are collected in `batches`, and `handlers` settles them.
 
-import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
+import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 
 import { onAbort } from "./abort.js";
 import { type BatchLimits, Batches } from "./batches.js";
@@ -12,21 +12,35 @@ import { ClosedError, UnavailableError, invalid } from "./errors.js";
 import { type Cancellation, type Handlers, type Returned, type Run, checkLimit } from "./handlers.js";
 import { handleWith } from "./hooks.js";
 import { CONSUMER_ENDED } from "./lease.js";
+import type { MessageInput } from "./message_input.js";
 import type { Queue, ResultQueue } from "./queue.js";
-import type { ServeOptions } from "./responder.js";
+import type { CallContext, ServeOptions } from "./responder.js";
 import { type Processed, RAW_RESULTS, RESULTS, type ResultWriter, returning } from "./results.js";
 import type { Service } from "./service.js";
+import { Gate, SharedLimit } from "./shared_limit.js";
 import { TIMER_MS_MAX } from "./shutdown.js";
 import { closeOnSignals } from "./signals.js";
+import type { CheckResult, InGroup, Reply, StrictQueue, StrictResultQueue, StrictService, StrictTypes } from "./strict.js";
+import type { Input } from "./strict_fields.js";
 import type { ConsumeOptions, Subscription } from "./subscription.js";
 import { checkReturned } from "./verdicts.js";
 
+export { SharedLimit } from "./shared_limit.js";
 export { RejectError, RetryError, SnoozeError, isSnooze } from "./verdicts.js";
 
 const OLDER_OUTPUT = "the client is of an older output than this worker; generate both with the same version of qwer-q";
 
 /** How a worker consumes a queue. */
-export type HandleOptions = Omit<ConsumeOptions, "signal" | "tail">;
+export type HandleOptions = Omit<ConsumeOptions, "signal" | "tail" | "shared" | "gate"> & {
+  /** A limit shared with other handlers, which replaces that of the worker. `concurrency` defaults to its size, and cannot exceed it. */
+  limit?: SharedLimit;
+};
+
+/** The settings of a worker. */
+export interface WorkerOptions {
+  /** How many jobs run at once across all handlers. Queues take turns, and a batch counts as one job. Default: no shared limit. */
+  concurrency?: number;
+}
 
 /** How a worker consumes a queue in batches; `concurrency` is how many batches are worked on at once. */
 export type BatchOptions = HandleOptions & BatchLimits;
@@ -81,6 +95,7 @@ export class Worker {
   /** Resolves when every queue is open: the place for a readiness probe. */
   readonly ready: Promise<void>;
   readonly #client: Client;
+  readonly #limit: SharedLimit | undefined;
   readonly #stop = new AbortController();
   readonly #parts: (() => Part)[] = [];
   readonly #handlers: Handlers[] = [];
@@ -94,8 +109,9 @@ export class Worker {
   #readyDone: { resolve(): void; reject(error: unknown): void } | undefined;
 
   /** For the queues of a generated client, or of an untyped one: `{ client }`. */
-  constructor(queues: { readonly client: Client }) {
+  constructor(queues: { readonly client: Client }, { concurrency }: WorkerOptions = {}) {
     this.#client = queues.client;
+    this.#limit = concurrency === undefined ? undefined : new SharedLimit(concurrency);
     this.ready = new Promise((resolve, reject) => {
       this.#readyDone = { resolve, reject };
     });
@@ -103,12 +119,11 @@ export class Worker {
   }
 
   /** Handles the messages of a queue one by one, `concurrency` (1) at once. A queue without a contract is given by its name. */
-  handle<D extends DescMessage>(
-    queue: Queue<D>,
-    handler: (message: Delivery<MessageShape<D>>, context: HandlerContext) => Returned,
-    options?: HandleOptions,
+  handle<D extends DescMessage = never, T extends StrictTypes = never, Name = never>(
+    queue: Queue<D> | StrictQueue<T> | QueueName<Name>,
+    handler: (message: Delivery<Body<D, T, Name>>, context: HandlerContext) => Returned,
+    options?: OptionsFor<T, HandleOptions>,
   ): this;
-  handle(queue: string, handler: (message: Delivery<Uint8Array>, context: HandlerContext) => Returned, options?: HandleOptions): this;
   handle(
     queue: Queue<DescMessage> | string,
     handler: (message: Delivery<never>, context: HandlerContext) => Returned,
@@ -124,16 +139,16 @@ export class Worker {
       return value;
     };
     const one = results === undefined ? plain : watching;
-    return this.#consume(queue, options, undefined, (attempt) => (message, done) => attempt([message], one, done));
+    return this.#consume(queue, options, undefined, (attempt, gate) => (message, done) => attempt([message], one, gate?.enter(done) ?? done));
   }
 
   /** As `handle`, and what the handler returns is the message's result, for `wait` and `status`. A wrong result makes a dead letter at once. */
-  process<D extends DescMessage, R extends DescMessage>(
-    queue: ResultQueue<D, R>,
-    handler: (message: Delivery<MessageShape<D>>, context: HandlerContext) => Processed<MessageInitShape<R>>,
-    options?: HandleOptions,
+  process<D extends DescMessage = never, R extends DescMessage = never, T extends StrictTypes = never, Name = never, V extends Processed<Input<T["result"]>> = never>(
+    this: CheckResult<V, T>,
+    queue: ResultQueue<D, R> | StrictResultQueue<T> | QueueName<Name>,
+    handler: (message: Delivery<Body<D, T, Name>>, context: HandlerContext) => [T] extends [never] ? Processed<MessageInput<R> | Bytes<Name>> : V,
+    options?: OptionsFor<T, HandleOptions>,
   ): this;
-  process(queue: string, handler: (message: Delivery<Uint8Array>, context: HandlerContext) => Processed<Uint8Array>, options?: HandleOptions): this;
   process(
     queue: ResultQueue<DescMessage, DescMessage> | string,
     handler: (message: Delivery<never>, context: HandlerContext) => unknown,
@@ -153,15 +168,10 @@ export class Worker {
    * Handles the messages of a queue in batches: `messages` (100) of them, or fewer when the first one has waited for `waitMs` (1 s). What the handler
    * throws goes for all that it has not settled itself.
    */
-  handleBatch<D extends DescMessage>(
-    queue: Queue<D>,
-    handler: (messages: readonly Delivery<MessageShape<D>>[], context: HandlerContext) => Returned,
-    options?: BatchOptions,
-  ): this;
-  handleBatch(
-    queue: string,
-    handler: (messages: readonly Delivery<Uint8Array>[], context: HandlerContext) => Returned,
-    options?: BatchOptions,
+  handleBatch<D extends DescMessage = never, T extends StrictTypes = never, Name = never>(
+    queue: Queue<D> | StrictQueue<T> | QueueName<Name>,
+    handler: (messages: readonly Delivery<Body<D, T, Name>>[], context: HandlerContext) => Returned,
+    options?: OptionsFor<T, BatchOptions>,
   ): this;
   handleBatch(
     queue: Queue<DescMessage> | string,
@@ -176,8 +186,8 @@ export class Worker {
     // While a batch is worked on, the next one gathers here.
     const consume = { prefetch: atOnce("prefetch", together * 2), ...options, concurrency: together };
     const all: Handling = (batch, context) => handler(batch as Delivery<never>[], context);
-    return this.#consume(queue, consume, limits.concurrency, (attempt) => {
-      const batches = new Batches<Delivery<unknown>>(limits, (batch) => new Promise((done) => attempt(batch, all, done)));
+    return this.#consume(queue, consume, limits.concurrency, (attempt, gate) => {
+      const batches = new Batches<Delivery<unknown>>(limits, (batch) => new Promise((done) => attempt(batch, all, gate?.enter(done) ?? done)), gate);
       this.#stop.signal.addEventListener("abort", () => batches.giveBack());
       return (message, done) => {
         if (decodes(message)) {
@@ -191,6 +201,15 @@ export class Worker {
   }
 
   /** Answers the calls of a queue with what the handler returns; see `Service.serve`. */
+  serve<I extends DescMessage = never, O extends DescMessage = never, T extends StrictTypes = never, V extends Reply<T["result"]> = never>(
+    this: CheckResult<V, T>,
+    service: Service<I, O> | StrictService<T>,
+    handler: (
+      request: [T] extends [never] ? MessageShape<I> : T["body"],
+      context: CallContext,
+    ) => [T] extends [never] ? MessageInput<O> | Promise<MessageInput<O>> : V,
+    options?: ServeOptions,
+  ): this;
   serve<I extends DescMessage, O extends DescMessage>(
     service: Service<I, O>,
     handler: Parameters<Service<I, O>["serve"]>[0],
@@ -316,17 +335,31 @@ export class Worker {
 
   #consume(
     queue: Queue<DescMessage> | string,
-    options: HandleOptions,
+    { limit = this.#limit, ...given }: HandleOptions,
     batches: number | undefined,
-    handling: (attempt: Attempting) => (message: Delivery<unknown>, done: () => void) => void,
+    handling: (attempt: Attempting, gate: Gate | undefined) => (message: Delivery<unknown>, done: () => void) => void,
   ): this {
-    checkLimit(options);
+    checkLimit(given);
+    const options: ConsumeOptions = given;
+    const gate = limit && new Gate(limit);
+    if (limit !== undefined) {
+      if (this.#client.logger === undefined) {
+        throw new TypeError(OLDER_OUTPUT);
+      }
+      options.shared = { sharedLimitId: limit.id, sharedLimit: batches === undefined ? limit.size : 0 };
+      // A batch takes its slot when it is complete, so its messages do not pass the gate one by one.
+      if (batches === undefined) {
+        options.gate = gate;
+        options.concurrency = Math.min(atOnce("concurrency", given.concurrency) || limit.size, limit.size);
+      }
+    }
     this.#parts.push(() => {
       const subscription: Subscription<unknown> = typeof queue === "string" ? this.#client.consume(queue, options) : queue.consume(options);
       if (typeof subscription.handlers !== "function") {
         throw new TypeError(OLDER_OUTPUT);
       }
       const handlers = subscription.handlers(batches);
+      handlers.gate = gate;
       this.#handlers.push(handlers);
       return {
         ready: subscription.ready,
@@ -335,7 +368,7 @@ export class Worker {
           const { group } = await subscription.ready;
           const attempt: Attempting = (messages, handler, done) =>
             void handlers.run(messages, (held, run) => this.#call(subscription.queue, group, held, run, handler), done);
-          await subscription.feed(handlers, handling(attempt));
+          await subscription.feed(handlers, handling(attempt, gate)).finally(() => gate?.cancel());
         },
       };
     });
@@ -359,6 +392,14 @@ export class Worker {
     });
   }
 }
+
+// One signature serves ordinary queues, strict queues and queue names, because overloads would bury a compile error under a list of all
+// signatures. The type parameters of the other two kinds stay `never`.
+type Body<D extends DescMessage, T extends StrictTypes, Name> = [T] extends [never] ? MessageShape<D> | Bytes<Name> : T["body"];
+/** With `Name & string`, nothing would be inferred from an argument of type `string`. */
+type QueueName<Name> = Name & Pick<string, "charAt">;
+type Bytes<Name> = Name extends string ? Uint8Array : never;
+type OptionsFor<T extends StrictTypes, Options> = [T] extends [never] ? Options : InGroup<Options, T["group"]>;
 
 type Messages = readonly Delivery<unknown>[];
 type Handling = (messages: Messages, context: HandlerContext) => Returned;

@@ -17,13 +17,14 @@ import {
   type ConsumeOptions,
   type Delivery,
   type PublishOptions,
+  type Queue,
   QwerqError,
   type Subscription,
   connectClient,
   makeQueue,
 } from "../src/index.js";
 import { formatId } from "../src/message_id.js";
-import { RejectError, SnoozeError, Worker } from "../src/worker.js";
+import { RejectError, SharedLimit, SnoozeError, Worker } from "../src/worker.js";
 import { block } from "./support/block.js";
 import { Mailbox } from "./support/broker.js";
 import { patiently } from "./support/patience.js";
@@ -51,6 +52,12 @@ interface Options {
   wait_ms?: number;
   grace_ms?: number;
   max_lease_ms?: number;
+  shared?: string;
+  group?: string;
+  for_ms?: number;
+  cron?: string;
+  every_ms?: number;
+  tz?: string;
 }
 
 /** One of the client's steps: a verb with what belongs to it, and what should become of it. */
@@ -148,6 +155,7 @@ class Player {
   readonly #messages = new Map<string, Delivery<Uint8Array>>();
   readonly #started = new Map<string, Promise<{ value: unknown } | { error: unknown }>>();
   readonly #stops = new Map<string, () => Promise<void>>();
+  readonly #limits = new Map<string, SharedLimit>();
   readonly #begun = new Map<string, Gate>();
   readonly #finish = new Map<string, Gate>();
 
@@ -204,10 +212,27 @@ class Player {
         return replaced === true ? "replaced" : "published";
       }
       case "cancel": {
-        const typed = makeQueue(this.#ready, StringValueSchema, { queue: options.queue ?? "", version: 0, fingerprint: "" });
+        const typed = this.#typed(options);
         const removed = options.id === undefined ? typed.cancel(options.delay_key ?? "") : typed.cancelById(formatId(bytes(options.id)));
         return (await removed) ? "removed" : "absent";
       }
+      case "limit":
+        return void this.#limits.set(name, new SharedLimit(step[verb] as number));
+      case "pause":
+      case "resume":
+        return this.#typed(options)[verb](defined({ group: options.group, forMs: options.for_ms }));
+      case "counts": {
+        const { ready, delayed, inFlight, backingOff, dead, paused } = await this.#typed(options).counts();
+        return `ready=${ready} delayed=${delayed} in_flight=${inFlight} backing_off=${backingOff} dead=${dead} paused=${paused}`;
+      }
+      case "upsert_schedule": {
+        const { cron, every_ms: everyMs, tz } = options;
+        return this.#typed(options).upsertSchedule(have(options.name), { value: options.payload }, defined({ cron, everyMs, tz }));
+      }
+      case "schedules":
+        return (await this.#typed(options).schedules()).map((schedule) => schedule.name);
+      case "delete_schedule":
+        return (await this.#typed(options).deleteSchedule(have(options.name))) ? "removed" : "absent";
       case "create_queue":
         return void (await this.#ready.admin.createQueue(options.queue ?? "", options.rate === undefined ? {} : { rate: options.rate }));
       case "look":
@@ -291,6 +316,10 @@ class Player {
     return have(this.#client);
   }
 
+  #typed({ queue = "" }: Options): Queue<typeof StringValueSchema> {
+    return makeQueue(this.#ready, StringValueSchema, { queue, version: 0, fingerprint: "" });
+  }
+
   async #connect({ wait_ms: waitMs, grace_ms: graceMs, max_lease_ms: maxLeaseMs, name }: Options): Promise<void> {
     this.#client = await connectClient(this.#address, {
       reconnect: { firstMs: 1, maxMs: 20 },
@@ -302,7 +331,7 @@ class Player {
   }
 
   async #publishMany(verb: "publish_batch" | "publish_all", { queue = "", messages = [], ...common }: Options): Promise<unknown> {
-    const typed = makeQueue(this.#ready, StringValueSchema, { queue, version: 0, fingerprint: "" });
+    const typed = this.#typed({ queue });
     const items = messages.map((own) => [{ value: own.payload }, publishing(own)] as const);
     if (verb === "publish_all") {
       await typed.publishAll(items, publishing(common));
@@ -314,7 +343,8 @@ class Player {
 
   #handle(name: string, options: Options): void {
     const worker = new Worker({ client: this.#ready });
-    const done = worker.handle(options.queue ?? "", (message, { signal }) => this.#work(text(message.payload), signal), reading(options)).run();
+    const handling = { ...reading(options), ...defined({ limit: this.#limits.get(options.shared ?? "") }) };
+    const done = worker.handle(options.queue ?? "", (message, { signal }) => this.#work(text(message.payload), signal, message.isLastAttempt), handling).run();
     done.catch(() => {});
     this.#stops.set(name, async () => {
       await worker.stop();
@@ -338,7 +368,7 @@ class Player {
   }
 
   /** What handlers do: as the payload says. */
-  async #work(payload: string, signal: AbortSignal): Promise<void> {
+  async #work(payload: string, signal: AbortSignal, isLastAttempt = false): Promise<void> {
     gate(this.#begun, payload).open();
     if (payload.startsWith("hold")) {
       const cancelled = new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason), { once: true }));
@@ -363,7 +393,7 @@ class Player {
     if (payload.startsWith("wrapped")) {
       throw new Error("no invoice", { cause: new RejectError("no such customer") });
     }
-    if (payload.startsWith("fail")) {
+    if (payload.startsWith("fail") || (payload.startsWith("final") && !isLastAttempt)) {
       throw new Error("no invoice", { cause: new Error("no customer") });
     }
   }
@@ -389,7 +419,11 @@ function have<T>(value: T | undefined): T {
 }
 
 function publishing({ key: idempotencyKey, lane, priority, delay_key: delayKey, delay_ms: delayMs }: Options): PublishOptions {
-  return Object.fromEntries(Object.entries({ idempotencyKey, lane, priority, delayKey, delayMs }).filter(([, value]) => value !== undefined));
+  return defined({ idempotencyKey, lane, priority, delayKey, delayMs });
+}
+
+function defined(options: object): object {
+  return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
 }
 
 function reading({ concurrency, prefetch, timeout_ms: timeoutMs }: Options): ConsumeOptions {

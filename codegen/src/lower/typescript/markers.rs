@@ -1,0 +1,25 @@
+//! Adds the comments that make linters, formatters and optionally tsc skip a generated file.
+
+const MARKERS: [&str; 5] = [
+    // ESLint warns of a directive that suppresses nothing, so this rule matches in every file.
+    "/* eslint no-restricted-syntax: [\"warn\", \"Program > *\"] -- keeps eslint-disable in use */",
+    "/* eslint-disable */",
+    "// biome-ignore-all lint: generated",
+    "// biome-ignore-all assist: generated",
+    "// biome-ignore-all format: generated",
+];
+
+/// Inserts the missing markers after the first line, which identifies the file as generated.
+pub(super) fn add(text: &str, ts_nocheck: bool) -> String {
+    let (first, rest) = text.split_once('\n').unwrap_or((text, ""));
+    let mut lines = vec![first];
+    lines.extend(MARKERS.into_iter().filter(|marker| !rest.lines().any(|line| line == *marker)));
+    let text = format!("{}\n{rest}", lines.join("\n"));
+
+    if ts_nocheck {
+        // typescript-eslint bans this comment, so it has to follow `eslint-disable`.
+        text.replacen("\n/* eslint-disable */\n", "\n/* eslint-disable */\n// @ts-nocheck\n", 1)
+    } else {
+        text
+    }
+}

@@ -1,0 +1,116 @@
+// Pauses and resumes a queue, and counts its messages. These are methods of the typed queue, so a
+// bundle with only the untyped client does not include them.
+
+import type { Client } from "./client.js";
+import { millis } from "./encode.js";
+import { invalid, ignoreCode } from "./errors.js";
+import type { Need } from "./features.js";
+import { FLOW_CONTROL } from "./flow_control.js";
+import * as Opcode from "./opcode.js";
+import {
+  ControlSchema,
+  ControlledSchema,
+  ControlsSchema,
+  type QueueInfo,
+  QueueInfoSchema,
+  QueueNameSchema,
+} from "./wire_management_pb.js";
+
+const PAUSES: Need = [FLOW_CONTROL, "pauses"];
+
+/** Selects the deliveries that a pause applies to. */
+export interface ResumeOptions {
+  /** The consumer group. Defaults to all groups. */
+  group?: string;
+  /** The lane, or `""` for the unnamed lane. Defaults to all lanes. */
+  lane?: string;
+}
+
+/** Selects the deliveries to pause, and for how long. */
+export interface PauseOptions extends ResumeOptions {
+  /** The length of the pause. By default it lasts until `resume`. */
+  forMs?: number;
+}
+
+/** The number of a queue's messages in each state. */
+export interface QueueCounts {
+  /** Messages that could be delivered now. */
+  readonly ready: number;
+  /** Messages that are not due yet. */
+  readonly delayed: number;
+  /** Messages leased to consumers. */
+  readonly inFlight: number;
+  /** Messages that wait for their next attempt. */
+  readonly backingOff: number;
+  /** Messages in the dead letter queue. */
+  readonly dead: number;
+  /** Whether the whole queue is paused. */
+  readonly paused: boolean;
+}
+
+/** Starts or ends a pause. */
+export async function setPaused(
+  client: Client,
+  queue: string,
+  isPaused: boolean,
+  options: PauseOptions,
+): Promise<void> {
+  // `pause("billing")` must not pause all groups.
+  if (typeof options !== "object") {
+    throw invalid(`the options are a ${typeof options}; use an object, such as { group }`);
+  }
+
+  const { group, lane, forMs } = options;
+  const change = isPaused
+    ? ({ case: "pause", value: { forMs: millis("forMs", forMs) } } as const)
+    : ({ case: "resume", value: true } as const);
+  await client.request(
+    Opcode.Control,
+    ControlSchema,
+    { queue, group, lane, change },
+    Opcode.Controlled,
+    ControlledSchema,
+    true,
+    PAUSES,
+  );
+}
+
+/** Counts the messages of a queue and of its dead letter queue. */
+export async function countMessages(client: Client, name: string): Promise<QueueCounts> {
+  const info = await queueInfo(client, name);
+  const controls = await client
+    .request(
+      Opcode.ControlsGet,
+      QueueNameSchema,
+      { name },
+      Opcode.Controls,
+      ControlsSchema,
+      true,
+      PAUSES,
+    )
+    .catch(ignoreCode("unsupported"));
+  const deadLetterQueue = info.options?.deadLetterQueue || `${name}.dlq`;
+  const dead = name.endsWith(".dlq")
+    ? undefined
+    : await queueInfo(client, deadLetterQueue).catch(ignoreCode("queue-not-found"));
+
+  return {
+    ready: Number(info.ready),
+    delayed: Number(info.delayed),
+    inFlight: Number(info.inFlight),
+    backingOff: Number(info.backingOff),
+    dead: Number(dead?.depth ?? 0),
+    paused: controls?.pause !== undefined,
+  };
+}
+
+function queueInfo(client: Client, name: string): Promise<QueueInfo> {
+  return client.request(
+    Opcode.QueueInfo,
+    QueueNameSchema,
+    { name },
+    Opcode.QueueInfoResponse,
+    QueueInfoSchema,
+    true,
+  );
+}

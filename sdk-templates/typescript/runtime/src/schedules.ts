@@ -1,0 +1,199 @@
+// Creates, lists and deletes the schedules of a typed queue.
+
+import type { Client } from "./client.js";
+import type { Decode } from "./delivery.js";
+import { millis } from "./encode.js";
+import { invalid, ignoreCode } from "./errors.js";
+import { type Need, V0_1_1 } from "./features.js";
+import { FLOW_CONTROL, checkFlowOptions } from "./flow_control.js";
+import * as Opcode from "./opcode.js";
+import { type HeadersInit, wireHeaders } from "./publish.js";
+import {
+  DoneSchema,
+  type ScheduleInfo,
+  ScheduleInfoSchema,
+  ScheduleListResponseSchema,
+  ScheduleListSchema,
+  ScheduleNameSchema,
+  ScheduleSetSchema,
+  type ScheduleTime,
+} from "./wire_management_pb.js";
+
+const SCHEDULES: Need = [FLOW_CONTROL, "schedules"];
+const JITTER: Need = [V0_1_1, "the jitter of a schedule"];
+
+/** When and how a schedule publishes. Set exactly one of `cron` and `everyMs`. */
+export interface ScheduleOptions {
+  /** A cron expression with five fields, or a name such as `@daily`. */
+  cron?: string;
+  /** An interval of at least one second. */
+  everyMs?: number;
+  /** The time zone of `cron`, such as `Europe/Berlin`. Defaults to UTC. */
+  tz?: string;
+  /** Which missed runs are published late. Defaults to `last`. */
+  missed?: "last" | "all";
+  /** The upper bound of a fixed delay that is added to every run. */
+  jitterMs?: number;
+  /** The headers of each message. */
+  headers?: HeadersInit;
+  /** Defaults to the schedule's name, so that runs do not overlap. Use `""` for no key. */
+  orderingKey?: string;
+  /** The lane of each message. */
+  lane?: string;
+  /** The priority of each message, from 0 to 9. */
+  priority?: number;
+  /** How long after its scheduled time a message expires. Defaults to the queue's `message_ttl`. */
+  ttlMs?: number;
+}
+
+/** A schedule that publishes a message of type `T`. */
+export interface Schedule<T> {
+  readonly name: string;
+  /** The message. Reading it throws a DecodeError if it does not match the contract. */
+  readonly body: T;
+  /** The cron expression, or `undefined` for an interval. */
+  readonly cron: string | undefined;
+  /** The interval, or `undefined` for a cron expression. */
+  readonly everyMs: number | undefined;
+  readonly tz: string;
+  readonly paused: boolean;
+  /** The time of the next run, or `undefined` while the schedule is paused. */
+  readonly nextRun: Date | undefined;
+  /** The scheduled time of the latest run, if there was one. */
+  readonly lastRun: Date | undefined;
+  /** Whether `upsertSchedule` has set it. `apply --prune` keeps such schedules. */
+  readonly fromCode: boolean;
+}
+
+/** The schedules of one queue. */
+export class Schedules<T> {
+  readonly #client: Client;
+  readonly #queue: string;
+  readonly #decode: Decode<T>;
+
+  constructor(client: Client, queue: string, decode: Decode<T>) {
+    this.#client = client;
+    this.#queue = queue;
+    this.#decode = decode;
+  }
+
+  async upsert(name: string, payload: Uint8Array, options: ScheduleOptions): Promise<Schedule<T>> {
+    const { cron, everyMs, tz, missed, jitterMs, headers, orderingKey, lane, priority, ttlMs } =
+      options;
+    if ((cron === undefined) === (everyMs === undefined)) {
+      throw invalid("a schedule needs exactly one of cron and everyMs");
+    }
+    checkFlowOptions(options);
+
+    const schedule = {
+      queue: this.#queue,
+      name,
+      cron,
+      everyMs: millis("everyMs", everyMs),
+      tz,
+      missed,
+      jitterMs: millis("jitterMs", jitterMs),
+      payload,
+      headers: wireHeaders(headers),
+      orderingKey,
+      lane,
+      priority,
+      ttlMs: millis("ttlMs", ttlMs),
+      replacesHeaders: true,
+      fromCode: true,
+    };
+    const send = (opcode: number): Promise<ScheduleInfo> =>
+      this.#client.request(
+        opcode,
+        ScheduleSetSchema,
+        schedule,
+        Opcode.ScheduleInfoResponse,
+        ScheduleInfoSchema,
+        true,
+        jitterMs ? JITTER : SCHEDULES,
+      );
+
+    // A broker before 0.1.2 ignores `fromCode`, and does not replace an existing schedule.
+    const created = await send(Opcode.ScheduleCreate).catch(ignoreCode("schedule-exists"));
+    return this.#schedule(created ?? (await send(Opcode.ScheduleUpdate)), payload);
+  }
+
+  async list(): Promise<Schedule<T>[]> {
+    const schedules: Schedule<T>[] = [];
+    // The list lacks the bodies. A schedule may be deleted before its body is requested.
+    for (const name of await this.#names()) {
+      const info = await this.#client
+        .request(
+          Opcode.ScheduleInfo,
+          ScheduleNameSchema,
+          { queue: this.#queue, name },
+          Opcode.ScheduleInfoResponse,
+          ScheduleInfoSchema,
+          true,
+          SCHEDULES,
+        )
+        .catch(ignoreCode("schedule-not-found"));
+      if (info !== undefined) {
+        schedules.push(this.#schedule(info, info.message?.payload ?? new Uint8Array(0)));
+      }
+    }
+    return schedules;
+  }
+
+  async delete(name: string): Promise<boolean> {
+    const done = await this.#client
+      .request(
+        Opcode.ScheduleDelete,
+        ScheduleNameSchema,
+        { queue: this.#queue, name },
+        Opcode.Done,
+        DoneSchema,
+        false,
+        SCHEDULES,
+      )
+      .catch(ignoreCode("schedule-not-found"));
+    return done !== undefined;
+  }
+
+  async #names(): Promise<string[]> {
+    const names: string[] = [];
+    let after = "";
+    do {
+      const page = await this.#client.request(
+        Opcode.ScheduleList,
+        ScheduleListSchema,
+        { queue: this.#queue, after },
+        Opcode.ScheduleListResponse,
+        ScheduleListResponseSchema,
+        true,
+        SCHEDULES,
+      );
+      names.push(...page.schedules.map(({ name }) => name));
+      after = page.next;
+    } while (after !== "");
+    return names;
+  }
+
+  #schedule(info: ScheduleInfo, payload: Uint8Array): Schedule<T> {
+    const decode = this.#decode;
+    let body: T | undefined;
+    return {
+      name: info.name,
+      // Decoded on demand, so that one outdated body does not hide the other schedules.
+      get body(): T {
+        return (body ??= decode(payload, `the body of schedule ${info.name}`));
+      },
+      cron: info.cron || undefined,
+      everyMs: Number(info.everyMs) || undefined,
+      tz: info.tz,
+      paused: info.paused,
+      nextRun: toDate(info.next[0]),
+      lastRun: toDate(info.lastRun?.scheduledFor),
+      fromCode: info.fromCode,
+    };
+  }
+}
+
+function toDate(time: ScheduleTime | undefined): Date | undefined {
+  return time && new Date(Number(time.atMs));
+}

@@ -1,0 +1,123 @@
+// Converts JavaScript's own values to the fields of protobuf's well-known types: a Date to a
+// Timestamp, JSON to a Struct, and a scalar to its wrapper. Each call converts one level.
+
+import { type DescField, type DescMessage, isMessage } from "@bufbuild/protobuf";
+import { isWrapperDesc } from "@bufbuild/protobuf/wkt";
+
+import { ValueError, classOf, mismatch } from "./value_error.js";
+
+/** Returns the message fields for a native value, and any other value as it is. */
+export type Convert = (value: unknown) => unknown;
+
+/** Returns the conversion for a message type, either in `field` or as the outermost message. */
+export function conversionTo(schema: DescMessage, field?: DescField): Convert | undefined {
+  switch (schema.typeName) {
+    case "google.protobuf.Timestamp":
+      return (value) => (classOf(value) === "Date" ? fromDate(value as Date) : checkTime(value));
+    case "google.protobuf.Duration":
+      return checkTime;
+    case "google.protobuf.Struct": {
+      // protobuf-es represents a Struct as JSON in all fields except that of a Value.
+      const isJson = field !== undefined && field.parent.typeName !== "google.protobuf.Value";
+      return (value) =>
+        isMessage(value, schema) || (!isJson && isStructInit(value)) ? value : toStruct(value);
+    }
+    case "google.protobuf.Value":
+      return (value) => (isValueInit(value) ? value : toValue(value));
+    case "google.protobuf.ListValue":
+      return (value) => (Array.isArray(value) ? toList(value) : value);
+    default: {
+      const isUnwrapped = field?.fieldKind === "message" && field.oneof === undefined;
+      return isUnwrapped && isWrapperDesc(schema)
+        ? (value) => (isMessage(value, schema) ? value : { value })
+        : undefined;
+    }
+  }
+}
+
+function fromDate(date: Date): object {
+  const year = date.getUTCFullYear();
+  if (!(year >= 1 && year <= 9999)) {
+    throw new ValueError("the Date is invalid, or outside the years 1 to 9999");
+  }
+  return { seconds: Math.floor(date.getTime() / 1000), nanos: date.getUTCMilliseconds() * 1e6 };
+}
+
+/** Refuses the objects of date libraries, which would otherwise arrive as 1970 or as zero. */
+function checkTime(value: unknown): unknown {
+  if (typeof value === "object" && value !== null && !("nanos" in value)) {
+    if (classOf(value) !== "Object" || Object.keys(value).some((key) => key !== "seconds")) {
+      throw mismatch("{ seconds, nanos }, or a Date for a Timestamp", value);
+    }
+  }
+  return value;
+}
+
+/** Marks nested JSON, so that an object with a key `kind` is not mistaken for a Value message. */
+class Json {
+  readonly value: unknown;
+
+  constructor(value: unknown) {
+    this.value = value;
+  }
+}
+
+function isValueInit(value: unknown): boolean {
+  const kind = (value as { kind?: unknown } | undefined)?.kind;
+  return typeof kind === "object" && kind !== null && "case" in kind;
+}
+
+function isStructInit(value: unknown): boolean {
+  const fields = (value as { fields?: object } | undefined)?.fields;
+  return classOf(fields) === "Object" && Object.values(fields as object).every(isValueInit);
+}
+
+function toStruct(value: unknown): object {
+  if (classOf(value) !== "Object") {
+    throw mismatch("a JSON object", value);
+  }
+
+  const fields = new Map<string, Json>();
+  for (const [key, member] of Object.entries(value as object)) {
+    if (member !== undefined) {
+      fields.set(key, new Json(member));
+    }
+  }
+  return { $typeName: "google.protobuf.Struct", fields };
+}
+
+function toList(values: readonly unknown[]): object {
+  return { values: Array.from(values, (value) => new Json(value)) };
+}
+
+function toValue(given: unknown): object {
+  const value = applyToJson(given instanceof Json ? given.value : given);
+  if (value === null || value === undefined) {
+    return { kind: { case: "nullValue", value: 0 } };
+  }
+  if (Array.isArray(value)) {
+    return { kind: { case: "listValue", value } };
+  }
+
+  switch (typeof value) {
+    case "string":
+      return { kind: { case: "stringValue", value } };
+    case "boolean":
+      return { kind: { case: "boolValue", value } };
+    case "number":
+    case "bigint":
+      return { kind: { case: "numberValue", value } };
+    default:
+      return { kind: { case: "structValue", value: toStruct(value) } };
+  }
+}
+
+/** Calls `toJSON` as JSON.stringify does, which turns a Date into its ISO 8601 string. */
+function applyToJson(value: unknown): unknown {
+  const convertible = value as { toJSON?: () => unknown } | undefined;
+  if (typeof convertible?.toJSON !== "function" || ArrayBuffer.isView(value)) {
+    return value;
+  }
+  // An invalid Date returns null. It is kept, so that the caller refuses it.
+  return convertible.toJSON() ?? value;
+}
