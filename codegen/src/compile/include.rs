@@ -113,6 +113,10 @@ impl Files for IncludeDirs {
         Ok(None)
     }
 
+    fn sources(&mut self) -> &mut Sources {
+        &mut self.sources
+    }
+
     fn has(&self, name: &str) -> bool {
         self.dirs.iter().any(|dir| dir.join(name).is_file())
     }

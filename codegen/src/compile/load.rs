@@ -2,13 +2,14 @@
 //! them.
 
 use std::collections::{HashMap, HashSet};
+use std::path::Path;
 
 use prost_reflect::DescriptorPool;
 use qwerq_contracts::{FILES_MAX, bundled};
 
-use super::is_built_in;
 use super::mistake::SourceError;
 use super::parse::{ParsedFile, parse};
+use super::{Sources, common_types, is_built_in};
 
 /// Where files come from.
 pub(super) trait Files {
@@ -17,6 +18,9 @@ pub(super) trait Files {
 
     /// Whether there is a file of that name.
     fn has(&self, name: &str) -> bool;
+
+    /// The files that were read so far.
+    fn sources(&mut self) -> &mut Sources;
 
     /// Whether the bundled file of that name may stand in for one that is not there.
     fn takes_bundled(&self, _name: &str) -> bool {
@@ -98,7 +102,10 @@ fn open(name: &str, files: &mut impl Files) -> Result<Option<ParsedFile>, Source
     Ok(Some(file))
 }
 
-fn open_bundled(name: &str, files: &impl Files) -> Result<Option<ParsedFile>, SourceError> {
+fn open_bundled(name: &str, files: &mut impl Files) -> Result<Option<ParsedFile>, SourceError> {
+    if let Some(text) = common_types::text(name).filter(|_| files.takes_bundled(name)) {
+        return files.sources().file(name, Path::new(name), text).map(Some);
+    }
     let Some(text) = bundled::text(name).filter(|_| files.takes_bundled(name)) else {
         return Ok(None);
     };

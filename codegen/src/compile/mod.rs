@@ -8,6 +8,7 @@
 //! `parse` parses one file, `include` locates imports, `load` follows them, and `link` resolves
 //! names. `edition` adds edition support, and `descriptor_set` reads the output of protoc and buf.
 
+mod common_types;
 mod descriptor_set;
 mod edition;
 mod include;

@@ -19,6 +19,10 @@ impl Files for Texts<'_> {
         self.files.get(name).map(|text| self.sources.file(name, Path::new(name), text)).transpose()
     }
 
+    fn sources(&mut self) -> &mut Sources {
+        &mut self.sources
+    }
+
     fn has(&self, name: &str) -> bool {
         self.files.contains_key(name)
     }

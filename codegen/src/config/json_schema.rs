@@ -19,6 +19,11 @@ pub fn json_schema() -> String {
     let texts = |description: &str| json!({ "type": "array", "items": { "type": "string" }, "description": description });
     let word =
         |words: &[&str], description: &str| json!({ "enum": words, "description": description });
+    let flag = |description: &str| json!({ "type": "boolean", "description": description });
+    let one_or_more = json!({ "type": ["string", "array"], "items": { "type": "string" } });
+    let table = |values: &Value, description: &str| {
+        described(json!({ "type": "object", "additionalProperties": values }), description)
+    };
     let output = json!({
         "type": "object",
         "additionalProperties": false,
@@ -30,12 +35,18 @@ pub fn json_schema() -> String {
             "erasable_syntax": { "type": "boolean", "description": "TypeScript: generate enums as constant objects, so that Node can run the files without compiling them." },
             "module": text("Go: the import path of `out`. Needed only if it cannot be derived \
                 from a go.mod."),
-            "files": {
-                "type": "object",
-                "additionalProperties": { "type": "string" },
-                "description": "Go and TypeScript: maps .proto files to the package or folder of \
-                    their generated code, for example to reuse existing code.",
-            },
+            "strict": flag("Make unknown keys, missing fields and undeclared groups compile \
+                errors."),
+            "ts_nocheck": flag("TypeScript: mark the generated files with @ts-nocheck."),
+            "files": table(&shape(Shape::Text), "Maps .proto files to their existing code. A key \
+                is a file, a pattern with *, or a prefix that ends in /."),
+            "go_packages": word(&["auto", "import", "copy"], "Go: whether the packages that \
+                go_package names are imported, or copied into the output."),
+            "extern_path": table(&shape(Shape::Text), "Rust: maps protobuf paths to existing \
+                types or modules, as in prost-build."),
+            "type_attribute": table(&one_or_more, "Rust: attributes for types, by protobuf path."),
+            "field_attribute": table(&one_or_more, "Rust: attributes for fields, by protobuf \
+                path."),
             "queues": texts("The queues to generate clients for; * is a wildcard. Default: all."),
             "subset": {
                 "type": "object",
@@ -59,7 +70,8 @@ pub fn json_schema() -> String {
         "type": "object",
         "additionalProperties": false,
         "properties": {
-            "from": text("The folder of .proto files."),
+            "from": described(one_or_more, "The folder of .proto files, a list of folders, or an \
+                image built by buf or protoc."),
             "include": texts("Additional folders to search for imports."),
             "exclude": texts("Files and folders under `from` to skip; * is a wildcard."),
             "output": { "type": "array", "items": output, "description": "The code to generate, with one entry per output folder." },

@@ -13,6 +13,7 @@ mod table;
 use std::{
     collections::BTreeSet,
     fs,
+    io::ErrorKind,
     path::{Path, PathBuf},
 };
 
@@ -22,6 +23,8 @@ use toml::{Spanned, de::DeTable};
 use crate::{
     diagnostic::{Diagnostic, Diagnostics, Place},
     groups::Groups,
+    lock::LOCK,
+    output::MANIFEST,
 };
 
 pub use json_schema::json_schema;
@@ -44,12 +47,14 @@ pub struct Config {
     keys: Keys,
     outputs: Vec<OutputConfig>,
     queues: Vec<QueueConfig>,
+    /// Lock files and manifests besides those that the file itself implies.
+    earlier_runs: Vec<PathBuf>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Keys {
-    from: Option<PathBuf>,
+    from: Option<Texts>,
     #[serde(default)]
     include: Vec<PathBuf>,
     #[serde(default)]
@@ -96,7 +101,11 @@ impl Config {
         let text = match text {
             // Normalize CRLF so that multiline strings have the same value in a Windows checkout.
             Ok(text) => text.replace("\r\n", "\n"),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            Err(error)
+                if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
+            {
+                return Ok(None);
+            }
             Err(error) => {
                 return Err(Diagnostic::error(format!("cannot read it: {error}"))
                     .at(shown(), None)
@@ -116,7 +125,15 @@ impl Config {
         let keys = Keys::deserialize(toml::de::Deserializer::from(top)).map_err(wrong)?;
         if mistakes.is_empty() {
             let outputs = keys.output.iter().map(|table| table.output.clone()).collect();
-            return Ok(Some(Config { path: path.to_owned(), text, lines, keys, outputs, queues }));
+            return Ok(Some(Config {
+                path: path.to_owned(),
+                text,
+                lines,
+                keys,
+                outputs,
+                queues,
+                earlier_runs: Vec::new(),
+            }));
         }
         mistakes.sort_by_key(|mistake| mistake.at);
         let placed = |it: table::ConfigError| {
@@ -142,15 +159,48 @@ impl Config {
         self.path.parent().unwrap_or(Path::new("")).join(path)
     }
 
-    /// Returns the .proto folder relative to the working directory, or `None` if contracts come
-    /// from a broker. Defaults to the configuration's folder if any `[[queue]]` declares a
-    /// contract.
+    /// Returns the .proto folder or image relative to the working directory, or `None` if contracts
+    /// come from a broker. It is the configuration's folder if `from` is a list, or if `from` is
+    /// absent and a `[[queue]]` declares a contract.
     #[must_use]
     pub fn from(&self) -> Option<PathBuf> {
         match &self.keys.from {
-            Some(from) => Some(self.relative(from)),
+            Some(Texts::One(from)) => Some(self.relative(Path::new(from))),
+            Some(Texts::Several(_)) => Some(self.folder().to_owned()),
             None => self.names_queues().then(|| self.folder().to_owned()),
         }
+    }
+
+    /// Returns the entries of `from`, if it is a list.
+    pub(crate) fn source_list(&self) -> Option<&[String]> {
+        match &self.keys.from {
+            Some(Texts::Several(entries)) => Some(entries),
+            _ => None,
+        }
+    }
+
+    /// Returns the lock files and manifests that show how earlier runs named the .proto files.
+    pub(crate) fn earlier_runs(&self) -> Vec<PathBuf> {
+        let lock = self.path.parent().map(|folder| folder.join(LOCK));
+        let manifests = self.outputs.iter().map(|output| self.relative(&output.out).join(MANIFEST));
+        manifests.chain(lock).chain(self.earlier_runs.iter().cloned()).collect()
+    }
+
+    /// Adds an output folder that the file does not list, so that its import paths are preserved.
+    #[must_use]
+    pub fn writing_to(mut self, out: &Path) -> Config {
+        self.earlier_runs.push(out.join(MANIFEST));
+        self
+    }
+
+    /// Applies the file selection of `outer`, whose `from` folder contains this configuration.
+    #[must_use]
+    pub fn inside(mut self, outer: &Config) -> Config {
+        self.earlier_runs.extend(outer.earlier_runs());
+        if outer.source_list().is_some() {
+            self.keys.from.clone_from(&outer.keys.from);
+        }
+        self.excluding(outer.excluded())
     }
 
     /// The folders in which imports are looked for, relative to the working directory.

@@ -15,7 +15,8 @@ use prost_reflect::{DescriptorPool, FileDescriptor};
 use prost_types::{DescriptorProto, FileDescriptorProto};
 use qwerq_contracts::bundled::{DESCRIPTOR, needs_newer_descriptor, newer_descriptor};
 
-use super::files::name_of;
+use super::files::is_set;
+use super::layout::Layout;
 use crate::{
     compile::{self, Breach, Compiled, Service, compile, compile_together},
     diagnostic::Diagnostic,
@@ -90,10 +91,53 @@ pub(super) struct Closure {
     descriptor_set: OnceCell<Bytes>,
 }
 
+/// The part of a buf image's file descriptor that marks dependencies.
+#[derive(Message)]
+struct ImageFile {
+    #[prost(message, optional, tag = "8042")]
+    buf_extension: Option<ImageFileExtension>,
+}
+
+#[derive(Message)]
+struct ImageFileExtension {
+    #[prost(bool, tag = "1")]
+    is_import: bool,
+}
+
 impl Files {
-    /// Compiles `paths`, which are below `dir`.
-    pub(super) fn compile(dir: &Path, paths: &[PathBuf], includes: &[PathBuf]) -> Files {
-        let names: Vec<String> = paths.iter().map(|path| name_of(dir, path)).collect();
+    /// Reads an image like a folder of its files, so that each contract gets only those it imports.
+    pub(super) fn of_image(path: &Path) -> Result<Files, Diagnostic> {
+        let compiled = compile(path, &[]).map_err(|error| error.0)?;
+        let run = Run::new(files_of(&compiled.descriptor_set), BTreeMap::new(), |_| None);
+        let own_file = |name: String| {
+            let at = *run.by_name.get(&name)?;
+            let marks = ImageFile::decode(run.files[at].raw.clone()).unwrap_or_default();
+            let is_import = marks.buf_extension.is_some_and(|extension| extension.is_import);
+            (!is_import).then(|| FolderFile {
+                name,
+                is_set: false,
+                run: 0,
+                roots: vec![at],
+                closure: OnceCell::new(),
+            })
+        };
+        let mut all: Vec<FolderFile> = compiled.roots.into_iter().filter_map(own_file).collect();
+        all.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(Files { all, runs: vec![run], broken: Vec::new(), breaches: compiled.breaches })
+    }
+
+    /// Returns whether a file of the folder defines the message or service `name`.
+    pub(super) fn define(&self, name: &str) -> bool {
+        self.all.iter().flat_map(|file| self.roots(file)).any(|root| {
+            defines(&root.proto, name) || services(&root.proto).iter().any(|it| it.name == name)
+        })
+    }
+
+    /// Compiles the inputs of `layout`.
+    pub(super) fn compile(layout: &Layout) -> Files {
+        let includes = &layout.import_dirs;
+        let (paths, names): (Vec<PathBuf>, Vec<String>) =
+            layout.inputs.iter().map(|input| (input.path.clone(), input.name.clone())).unzip();
         let mut files = Files::default();
         let mut known: HashMap<String, (usize, usize)> = HashMap::new();
         let mut broken: BTreeMap<usize, Diagnostic> = BTreeMap::new();
@@ -112,7 +156,7 @@ impl Files {
             known.extend(run.by_name.iter().map(|(name, place)| (name.clone(), (0, *place))));
             files.runs.push(run);
         }
-        for at in importers_first(paths, &names) {
+        for at in importers_first(&paths, &names) {
             let (name, is_set) = (names[at].clone(), is_set(&paths[at]));
             // Reuse a file that was already compiled as an import.
             if let Some((run, place)) = known.get(&name).copied().filter(|_| !is_set) {
@@ -342,11 +386,6 @@ fn compile_batch(mut texts: Vec<&str>, includes: &[PathBuf]) -> Option<Compiled>
         texts.remove(at);
     }
     None
-}
-
-/// A descriptor set, not a text.
-fn is_set(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension == "binpb")
 }
 
 fn files_of(descriptor_set: &[u8]) -> Vec<Bytes> {

@@ -28,10 +28,18 @@ pub(super) fn is_excluded(name: &str, patterns: &[String]) -> bool {
     patterns.iter().map(plain).any(|pattern| parts.iter().any(|part| matches(&pattern, part)))
 }
 
-/// The files below `dir`, sorted.
-pub(super) fn find(dir: &Path) -> Result<Vec<PathBuf>, Diagnostic> {
+/// The result of searching a folder.
+pub(super) struct Found {
+    /// The .proto files and descriptor sets, sorted.
+    pub(super) files: Vec<PathBuf>,
+    /// The folders of installed packages, which were not searched.
+    pub(super) installed: Vec<PathBuf>,
+}
+
+/// Searches `dir` recursively.
+pub(super) fn find(dir: &Path) -> Result<Found, Diagnostic> {
     fs::metadata(dir).map_err(|error| refused(dir, &error))?;
-    let mut walk = Walk { files: Vec::new(), links: Vec::new(), seen: BTreeSet::new() };
+    let mut walk = Walk::default();
     walk.folder(dir)?;
     // Follow symlinks last, so that a file with two paths is listed under its real one.
     while let Some(link) = walk.links.pop() {
@@ -48,10 +56,12 @@ pub(super) fn find(dir: &Path) -> Result<Vec<PathBuf>, Diagnostic> {
         }
     }
     walk.files.sort();
-    Ok(walk.files)
+    Ok(Found { files: walk.files, installed: walk.installed })
 }
 
+#[derive(Default)]
 struct Walk {
+    installed: Vec<PathBuf>,
     files: Vec<PathBuf>,
     /// To be followed later.
     links: Vec<PathBuf>,
@@ -74,7 +84,11 @@ impl Walk {
             let (entry_path, kind) = (entry.path(), entry.file_type().map_err(fail)?);
             let name = entry.file_name();
             let is_file = is_schema(&entry_path);
-            if is_left_out(&entry_path) {
+            if is_artifact(&entry_path) {
+                continue;
+            }
+            if !kind.is_file() && has_installed_packages(&entry_path) {
+                self.installed.push(entry_path);
                 continue;
             }
             if kind.is_symlink() && (is_file || entry_path.is_dir()) {
@@ -109,9 +123,34 @@ fn is_schema(path: &Path) -> bool {
         && path.file_name().is_some_and(|name| name != lock::DESCRIPTORS)
 }
 
-/// Returns whether to skip a path: hidden entries, npm packages and Cargo build output. The name
-/// `target` is not enough, since a protobuf package may use it.
+/// Returns whether an input is a descriptor set rather than .proto source.
+pub(super) fn is_set(path: &Path) -> bool {
+    path.extension().is_none_or(|extension| extension != "proto")
+}
+
+/// Returns whether to skip a path: hidden entries, installed packages and Cargo build output.
 pub fn is_left_out(path: &Path) -> bool {
+    is_artifact(path) || has_installed_packages(path)
+}
+
+/// Detects Python environments and vendored dependencies. The name `vendor` is not enough, since a
+/// protobuf package may use it.
+fn has_installed_packages(dir: &Path) -> bool {
+    const MANIFESTS: [&str; 4] = ["go.mod", "Cargo.toml", "composer.json", "Gemfile"];
+    let has_any = |names: &[&str]| names.iter().any(|name| dir.join(name).exists());
+    match dir.file_name().and_then(|name| name.to_str()) {
+        Some("site-packages" | "dist-packages" | "__pypackages__") => true,
+        Some("vendor") => {
+            has_any(&["modules.txt", "github.com"])
+                || MANIFESTS.iter().any(|name| dir.with_file_name(name).is_file())
+        }
+        _ => has_any(&["pyvenv.cfg", "conda-meta"]),
+    }
+}
+
+/// Detects hidden entries, npm packages and Cargo build output. The name
+/// `target` is not enough, since a protobuf package may use it.
+fn is_artifact(path: &Path) -> bool {
     let is_called = |name: &str| path.file_name().is_some_and(|file| file == name);
     let is_hidden = path.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.'));
     is_hidden
@@ -124,7 +163,7 @@ mod tests {
     use super::*;
 
     fn found(dir: &Path) -> Vec<String> {
-        find(dir).expect("readable").iter().map(|file| name_of(dir, file)).collect()
+        find(dir).expect("readable").files.iter().map(|file| name_of(dir, file)).collect()
     }
 
     fn folder(files: &[&str]) -> tempfile::TempDir {

@@ -4,13 +4,14 @@
 //! The folder's `qwerq.toml` maps queues to messages. Without it, only message types are generated.
 //! Contracts read here have no fingerprint; the CLI adds it using the registry.
 //!
-//! `files` finds the inputs, `compiled` compiles them, and `queues` and `types` resolve duplicate
-//! definitions.
+//! `files` finds the inputs, `layout` and `buf` assign their import paths, `compiled` compiles them,
+//! and `queues` and `types` resolve duplicate definitions.
 
+mod buf;
 mod compiled;
 mod files;
-
-pub use files::is_left_out;
+mod layout;
+mod missing_imports;
 mod queues;
 mod types;
 
@@ -21,12 +22,14 @@ use std::{
 
 use crate::{
     compile::Breach,
-    config::{CONFIG, Config},
+    config::{CONFIG, Carried, Config},
     contract::{ContractSource, TypeSource},
     diagnostic::{Diagnostic, Diagnostics, Severity},
     groups::Groups,
 };
 use compiled::Files;
+pub use files::is_left_out;
+use layout::Layout;
 
 /// The hint for a file that does not compile.
 const EXCLUDE_HELP: &str = "to skip unrelated files, set `exclude = [\"old/*\"]` in qwerq.toml";
@@ -51,7 +54,7 @@ pub struct Folder {
 }
 
 /// Compiles every .proto file below `dir`, and reads every descriptor set (`.binpb`). Imports are
-/// relative to `dir`, then to `includes`.
+/// relative to `dir` or its buf modules, then to `includes`. `dir` may also be an image file.
 ///
 /// # Errors
 /// Returns all errors found in the files and in `qwerq.toml`.
@@ -65,8 +68,8 @@ pub fn read(dir: &Path, includes: &[PathBuf]) -> Result<Folder, Diagnostics> {
 /// # Errors
 /// As [`read`].
 pub fn read_with(dir: &Path, includes: &[PathBuf], config: &Config) -> Result<Folder, Diagnostics> {
-    let files = compile(dir, includes, config)?;
-    let mut folder = contracts(&files, dir, config)?;
+    let (files, warnings) = compile(dir, includes, config)?;
+    let mut folder = contracts(&files, dir, config, warnings)?;
     let mut found = Diagnostics(files.broken.iter().cloned().map(with_exclude).collect());
     let chosen: BTreeSet<&str> = config
         .queues()
@@ -91,8 +94,8 @@ pub fn read_queues(
     includes: &[PathBuf],
     config: &Config,
 ) -> Result<Folder, Diagnostics> {
-    let files = compile(dir, includes, config)?;
-    let mut folder = contracts(&files, dir, config)?;
+    let (files, warnings) = compile(dir, includes, config)?;
+    let mut folder = contracts(&files, dir, config, warnings)?;
     let broken = files.broken.iter().cloned().map(with_exclude);
     folder
         .warnings
@@ -106,33 +109,87 @@ pub fn read_queues(
 /// # Errors
 /// When the folder cannot be listed.
 pub fn files(dir: &Path) -> Result<Vec<PathBuf>, Diagnostics> {
-    files::find(dir).map_err(Diagnostics::from)
+    let layout = Layout::of(dir, &[], &Config::default())?;
+    Ok(layout.inputs.into_iter().map(|input| input.path).collect())
+}
+
+/// Returns the folders that [`read_with`] resolves import paths against, in order.
+#[must_use]
+pub fn import_dirs(dir: &Path, includes: &[PathBuf], config: &Config) -> Vec<PathBuf> {
+    Layout::of(dir, includes, config).map(|layout| layout.import_dirs).unwrap_or_default()
+}
+
+/// Returns the files that can affect [`read_with`], including imports and buf's configuration.
+#[must_use]
+pub fn watched(dir: &Path, includes: &[PathBuf], config: &Config) -> Vec<PathBuf> {
+    // Reading reports the error. The list changes once it is fixed.
+    let layout = Layout::of(dir, includes, config).unwrap_or_default();
+    let importable = layout.import_dirs.iter().filter_map(|dir| files::find(dir).ok());
+    let mut paths: BTreeSet<PathBuf> = importable.flat_map(|found| found.files).collect();
+    paths.extend(layout.inputs.into_iter().map(|input| input.path));
+    paths.extend(layout.buf_files);
+    paths.into_iter().collect()
 }
 
 fn normal(name: &str) -> &str {
     name.trim_start_matches("./")
 }
 
-fn compile(dir: &Path, includes: &[PathBuf], config: &Config) -> Result<Files, Diagnostics> {
-    let mut paths = files(dir)?;
-    let is_empty = paths.is_empty();
-    paths.retain(|path| !files::is_excluded(&files::name_of(dir, path), config.excluded()));
-    if paths.is_empty() {
-        let what = if is_empty {
-            "no .proto file in this folder"
-        } else {
+/// Returns the compiled files, and warnings about their layout.
+fn compile(
+    dir: &Path,
+    includes: &[PathBuf],
+    config: &Config,
+) -> Result<(Files, Vec<Diagnostic>), Diagnostics> {
+    if dir.is_file() {
+        let mut files = Files::of_image(dir)?;
+        files.all.retain(|file| !files::is_excluded(&file.name, config.excluded()));
+        return Ok((files, Vec::new()));
+    }
+
+    let mut layout = Layout::of(dir, includes, config)?;
+    let mut files = Files::compile(&layout);
+    let mut missing = named_types(config);
+    missing.retain(|name| !name.starts_with("google.protobuf.") && !files.define(name));
+    // A skipped copy must not stand in for a file that merely fails to compile.
+    if !missing.is_empty() && files.broken.is_empty() && layout.add_definitions(&missing, config) {
+        files = Files::compile(&layout);
+    }
+    if layout.inputs.is_empty() {
+        let what = if layout.has_excluded {
             "`exclude` leaves out every .proto file of this folder"
+        } else {
+            "no .proto file in this folder"
         };
         return Err(Diagnostic::error(what).at(dir.display().to_string(), None).into());
     }
-    let includes: Vec<PathBuf> =
-        std::iter::once(dir.to_owned()).chain(includes.iter().cloned()).collect();
-    Ok(Files::compile(dir, &paths, &includes))
+
+    missing_imports::explain(&mut files.broken, &layout, config);
+    Ok((files, layout.warnings))
+}
+
+/// Returns the messages and services that the queues name.
+fn named_types(config: &Config) -> Vec<&str> {
+    let mut names = Vec::new();
+    for carried in config.queues().iter().filter_map(|queue| queue.carried.as_ref()) {
+        match carried {
+            Carried::Message { message, reply, result } => {
+                names.extend([message].into_iter().chain(reply).chain(result));
+            }
+            Carried::Service(service) => names.push(service),
+        }
+    }
+    names.into_iter().map(|name| name.get_ref().as_str()).collect()
 }
 
 /// The contracts of the queues; no types yet.
-fn contracts(files: &Files, dir: &Path, config: &Config) -> Result<Folder, Diagnostics> {
-    let (mut errors, mut warnings) = (Diagnostics::default(), Vec::new());
+fn contracts(
+    files: &Files,
+    dir: &Path,
+    config: &Config,
+    mut warnings: Vec<Diagnostic>,
+) -> Result<Folder, Diagnostics> {
+    let mut errors = Diagnostics::default();
     let (mut contracts, mut tables, mut sources) = (Vec::new(), Vec::new(), BTreeMap::new());
     for (table, queue) in config.queues().iter().enumerate() {
         match queues::contracts(files, config, queue, &mut warnings) {
@@ -147,6 +204,10 @@ fn contracts(files: &Files, dir: &Path, config: &Config) -> Result<Folder, Diagn
         }
     }
     if errors.has_errors() {
+        // One missing import would otherwise be reported again for every queue.
+        if files.broken.iter().any(|error| missing_imports::name(error).is_some()) {
+            errors.0.truncate(1);
+        }
         // A missing type may be defined in a file that failed to compile.
         let broken = files.broken.iter().cloned().map(with_exclude);
         return Err(Diagnostics(broken.chain(errors.0).collect()));

@@ -229,6 +229,15 @@ impl Output {
     }
 }
 
+/// Returns the version of `qwer-q` that last wrote `folder`, if its manifest records one.
+#[must_use]
+pub fn generator_version(folder: &Path) -> Option<String> {
+    let manifest = read(&folder.join(MANIFEST)).ok()??;
+    let (_, rest) = manifest.lines().next()?.split_once(MARK)?;
+    let version = rest.split_once(':')?.0.trim();
+    (!version.is_empty()).then(|| version.to_owned())
+}
+
 fn is_ours(text: &str) -> bool {
     text.lines().next().is_some_and(|line| line.contains(MARK))
 }

@@ -9,7 +9,11 @@
 mod contracts;
 mod emission;
 mod foreign;
+mod go_imports;
+pub(crate) mod go_module;
+mod invalid_rules;
 mod one_program;
+mod paths;
 mod plan;
 mod proto_tree;
 mod push;
@@ -17,6 +21,7 @@ pub(crate) mod repository;
 mod stable_paths;
 mod suffix;
 mod target;
+mod typescript_files;
 mod unchecked_outbox;
 mod unnamed;
 mod verify;
@@ -34,7 +39,7 @@ use crate::output;
 
 use emission::Emission;
 use plan::Plan;
-use target::{AdditionName, Lang, RuntimeName, Suffix};
+use target::{AdditionName, GoPackagesName, Lang, RuntimeName, Suffix};
 
 /// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "Without --lang and --out, qwerq.toml defines what to generate. \
@@ -88,8 +93,8 @@ struct RunArgs {
     /// Output directory; files that gen did not write are kept
     #[arg(long, value_name = "DIR", requires = "lang")]
     out: Option<PathBuf>,
-    /// Directory of .proto files to use instead of a broker's contracts; its qwerq.toml names the
-    /// queues
+    /// Directory of .proto files, or an image, to use instead of a broker's contracts; the
+    /// directory's qwerq.toml names the queues
     #[arg(long, value_name = "DIR", requires = "lang")]
     from: Option<PathBuf>,
     /// Directory to search for imports of --from; can be repeated
@@ -113,6 +118,10 @@ struct RunArgs {
     /// Go: import path of --out [default: from the go.mod in or above that directory]
     #[arg(long, value_name = "PATH")]
     go_module: Option<String>,
+    /// Go: import the packages that go_package names, or copy them into the output [default: auto,
+    /// which imports those that the module can resolve and keeps existing copies]
+    #[arg(long, value_enum, value_name = "HOW", requires = "lang")]
+    go_packages: Option<GoPackagesName>,
     /// Go, Python, TypeScript: how to provide the client runtime. copy: include it in the output.
     /// package: import it as a dependency
     #[arg(long, value_enum, value_name = "WHERE", requires = "lang")]
@@ -201,7 +210,7 @@ fn generate(args: &RunArgs) -> Result<(), Failure> {
         }
         return proto_tree::write(&contracts.contracts, folder);
     }
-    let emission = Emission::compile(&plan, &contracts)?;
+    let emission = Emission::compile(&plan, &contracts, args.locked || args.check)?;
     match (args.check, args.dry_run) {
         (true, _) => {
             if plan.keeps_lock {

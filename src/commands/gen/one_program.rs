@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use qwerq_codegen::diagnostic::{Diagnostic, Diagnostics};
 use qwerq_codegen::output::Output;
 
+use super::go_module::GoModule;
+
 /// A warning for each pair of Go outputs that have a file or a type in common. Outputs of different
 /// modules are in different programs.
 pub(super) fn clashes(outputs: &[(PathBuf, Output)]) -> Diagnostics {
@@ -59,6 +61,5 @@ pub(super) fn clashes(outputs: &[(PathBuf, Output)]) -> Diagnostics {
 
 /// The folder of the go.mod that an output belongs to.
 fn module_folder(out: &Path) -> Option<PathBuf> {
-    let out = std::path::absolute(out).ok()?;
-    out.ancestors().find(|folder| folder.join("go.mod").is_file()).map(Path::to_owned)
+    GoModule::containing(out).map(|module| module.folder)
 }

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::ValueEnum;
-use qwerq_codegen::config::{Addition, Config, LanguageName, OutputTable, matches};
+use qwerq_codegen::config::{Addition, Config, GoPackages, LanguageName, OutputTable, matches};
 use qwerq_codegen::contract::{GoOptions, ImportSuffix, Language, Runtime, TypeScriptOptions};
 use qwerq_codegen::settings::Settings;
 
-use super::{RunArgs, suffix};
+use super::go_module::GoModule;
+use super::{RunArgs, paths, suffix, typescript_files};
 use crate::failure::Failure;
-use crate::input::text;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Lang {
@@ -60,6 +60,23 @@ pub(super) enum AdditionName {
     Validate,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum GoPackagesName {
+    Auto,
+    Import,
+    Copy,
+}
+
+impl From<GoPackagesName> for GoPackages {
+    fn from(name: GoPackagesName) -> GoPackages {
+        match name {
+            GoPackagesName::Auto => GoPackages::Auto,
+            GoPackagesName::Import => GoPackages::Import,
+            GoPackagesName::Copy => GoPackages::Copy,
+        }
+    }
+}
+
 /// A folder of code in one language.
 #[derive(Debug)]
 pub(super) struct Target {
@@ -71,6 +88,7 @@ pub(super) struct Target {
     pub(super) subset: BTreeMap<String, Vec<String>>,
     /// The compiler settings that do not depend on the contracts or on earlier runs.
     pub(super) settings: Settings,
+    pub(super) go_packages: GoPackages,
 }
 
 impl Target {
@@ -110,6 +128,7 @@ impl Target {
             queues: Vec::new(),
             subset: BTreeMap::new(),
             settings,
+            go_packages: args.go_packages.map(GoPackages::from).unwrap_or_default(),
         })
     }
 
@@ -145,7 +164,7 @@ impl Target {
             LanguageName::TypeScript => Language::TypeScript(TypeScriptOptions {
                 import_suffix: output.import_suffix.unwrap_or_else(|| suffix::default_for(&out)),
                 erasable_syntax: output.erasable_syntax.unwrap_or_default(),
-                files: output.files.clone(),
+                files: typescript_files::resolve(config, output),
                 runtime: output.runtime.unwrap_or_default(),
             }),
         };
@@ -155,6 +174,7 @@ impl Target {
             queues: output.queues.clone(),
             subset: output.subset.clone(),
             settings: settings.clone(),
+            go_packages: table.go_packages.unwrap_or_default(),
         })
     }
 
@@ -239,23 +259,10 @@ fn go_module(given: Option<&String>, out: &Path, otherwise: &str) -> Result<Stri
     if let Some(module) = given {
         return Ok(module.clone());
     }
-    let out = std::path::absolute(out)
-        .map_err(|error| Failure::failed(format!("{}: {error}", out.display())))?;
-    for folder in out.ancestors() {
-        let Ok(text) = text::file(&folder.join("go.mod")) else { continue };
-        let Some(module) = text.lines().find_map(|line| line.trim().strip_prefix("module ")) else {
-            break;
-        };
-        let below = out
-            .strip_prefix(folder)
-            .unwrap_or(Path::new(""))
-            .components()
-            .map(|part| part.as_os_str().to_string_lossy());
-        return Ok(std::iter::once(module.trim().trim_matches('"').into())
-            .chain(below)
-            .collect::<Vec<_>>()
-            .join("/"));
+    if let Some(module) = GoModule::containing(out) {
+        return Ok(module.import_path(out));
     }
+    let out = paths::absolute(out);
     let failure =
         Failure::failed(format!("no go.mod in or above {} defines its import path", out.display()));
     Err(failure.next_step(format!("run `go mod init` first, or {otherwise}")))
