@@ -18,16 +18,16 @@ mod commands;
 
 use std::process::ExitCode;
 
-use clap::FromArgMatches;
+use clap::{ArgMatches, FromArgMatches};
 use qwerq_cli_support::{broker, failure, input, output};
 
 use broker::suggestion;
-use commands::{Arguments, command_line};
+use commands::{Arguments, command_line, project_file};
 
 /// Parses the command line, runs the command, and returns the process exit code.
 #[must_use]
 pub fn run() -> ExitCode {
-    let parsed = command_line().try_get_matches().and_then(|matches| {
+    let parsed = matches().and_then(|matches| {
         let arguments = Arguments::from_arg_matches(&matches)
             .map_err(|error| error.format(&mut command_line()))?;
         Ok((arguments, matches))
@@ -52,4 +52,13 @@ pub fn run() -> ExitCode {
     };
     output::log::flush();
     code
+}
+
+/// Parses the command line. A qwerq.toml in a parent directory is passed on as `--config`.
+fn matches() -> Result<ArgMatches, clap::Error> {
+    let matches = command_line().try_get_matches()?;
+    let Some(config) = project_file::in_parent(&matches) else { return Ok(matches) };
+    output::note(format!("note: using {}", config.display()));
+    let flag = ["--config".into(), config.into_os_string()];
+    command_line().try_get_matches_from(std::env::args_os().chain(flag))
 }

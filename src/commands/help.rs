@@ -12,8 +12,8 @@ pub(super) const GROUPS: [(&str, &[&str]); 3] = [
     (
         "Every day",
         &[
-            "demo", "serve", "apply", "gen", "publish", "consume", "call", "queue", "contract",
-            "group", "schedule", "outbox",
+            "demo", "init", "dev", "serve", "apply", "gen", "publish", "consume", "call", "queue",
+            "contract", "group", "schedule", "outbox",
         ],
     ),
     (

@@ -16,6 +16,7 @@ mod completions;
 mod consume;
 mod contract;
 mod control;
+mod dev;
 mod dlq;
 mod doctor;
 mod explain;
@@ -25,11 +26,13 @@ mod r#gen;
 mod group;
 mod health;
 mod help;
+mod init;
 mod lane;
 mod man;
 mod message;
 mod peek;
 mod preview;
+pub(crate) mod project_file;
 mod publish;
 mod queue;
 mod restore;
@@ -69,6 +72,12 @@ pub(crate) struct Arguments {
 /// The top-level subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Create a project with a contract, a publisher and a worker
+    #[command(after_help = init::EXAMPLES)]
+    Init(init::InitArgs),
+    /// Run a local broker; apply and regenerate on every save
+    #[command(after_help = dev::EXAMPLES)]
+    Dev(dev::DevArgs),
     /// Run the broker
     #[command(after_help = serve::EXAMPLES)]
     Serve(serve::ServeArgs),
@@ -174,6 +183,8 @@ impl Command {
     /// Runs the command to its end.
     pub(crate) fn run(self) -> Result<(), Failure> {
         match self {
+            Command::Init(args) => init::run(&args),
+            Command::Dev(args) => dev::run(args),
             Command::Serve(args) => serve::run(args),
             Command::Demo(args) => qwerq_demo::run(&args, serve::SERVER),
             Command::Apply(args) => apply::run(&args),

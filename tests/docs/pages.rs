@@ -12,6 +12,8 @@ use crate::support::broker::Broker;
 use crate::support::examples::WAYS;
 use crate::support::http::ask;
 use crate::support::page::{Block, Page, without_ids_and_times};
+use crate::support::patience::until;
+use crate::support::project::{NOBODY, Project};
 use crate::support::{go, python, report, tool};
 
 fn root() -> &'static Path {
@@ -21,15 +23,24 @@ fn root() -> &'static Path {
 #[test]
 fn every_command_does_what_the_readme_shows() {
     let Some(modules) = node_modules() else { return };
-    let (page, folder) =
-        (Page::read("README.md"), tempfile::tempdir().expect("a temporary directory"));
-    bring_node_packages(folder.path(), &modules);
+    let page = Page::read("README.md");
+    // `dev` must run before the page does, and it needs the project.
+    let project = Project::empty();
+    let init = page.code("sh").remove(0).text;
+    project.run_in(".", 0, &init.split_whitespace().skip(1).collect::<Vec<_>>());
+    symlink(modules, project.path("node_modules")).expect("the folder is ours");
+
+    let unindented = |text: &str| text.lines().map(str::trim).collect::<Vec<_>>().join("\n");
     for block in ["proto", "toml", "ts"].into_iter().flat_map(|language| page.code(language)) {
-        let comment = block.text.lines().next().and_then(|line| line.split_once(' '));
-        let (_, name) = comment.expect("a comment in the first line names the file");
-        fs::write(folder.path().join(name), &block.text).expect("the folder is ours");
+        let (comment, excerpt) = block.text.split_once('\n').expect("it has several lines");
+        let (_, name) = comment.split_once(' ').expect("the first line names the file");
+        assert!(unindented(&project.read(name)).contains(&unindented(excerpt)), "{name}");
     }
-    let compared = page.run(&Broker::start(&[]), folder.path(), |_| {});
+
+    let folder = project.folder.path();
+    let compared = page.run(&Broker::dev(folder, &[]), folder, |_| {
+        until("`dev` has regenerated", || project.command(NOBODY, &["--check"]).status.success());
+    });
     assert_eq!(
         compared, 3,
         "the README shows the worker's line, the compiler's error and the refusal"

@@ -9,6 +9,14 @@ mod ci;
 mod committed;
 // `strict = true` in Go.
 mod go_strict;
+// `qwer-q dev`, and qwerq.toml in a parent folder.
+mod dev;
+// Where `gen` imports existing code from: go.mod, `go_package` and TypeScript folders.
+mod import_paths;
+// `qwer-q init`.
+mod init;
+// Which files `gen` reads: buf workspaces, images, installed packages and bundled types.
+mod inputs;
 // Declared groups in the lock, and their constants in each language.
 mod groups;
 // What people complain of in code generators, a test for each.

@@ -478,11 +478,8 @@ fn what_is_wrong_in_qwerq_toml_is_said_with_its_place() {
             2,
             "a: `erasable_syntax` applies only to lang = \"typescript\"",
         ),
-        (
-            output("files = { \"shop/*\" = \"../gen\" }\n"),
-            2,
-            "a: `files` applies only to lang = \"go\" and \"typescript\"",
-        ),
+        (output("go_packages = \"copy\"\n"), 2, "a: `go_packages` applies only to lang = \"go\""),
+        (output("type_attribute = { a = 1 }\n"), 2, "expected a string or a list of strings"),
         (output(&output("")), 2, "two [[output]] tables write to a"),
         (
             output("\n[[output]]\nlang = \"typescript\"\nout = \"./b/../a\"\n"),

@@ -153,7 +153,34 @@ impl Broker {
                 give_up("the demo has reached the present");
             }
         }
-        let (child, address, http, sqs) = until_ready(child, stdout).expect("the demo starts");
+        let ready = until_ready(child, stdout).expect("the demo starts");
+        Broker::of_other_command(ready, data, Some(directory))
+    }
+
+    /// Starts `qwer-q dev` on free ports in `folder`. Its stderr goes to `dev.log` there.
+    pub fn dev(folder: &Path, environment: &[(&str, &str)]) -> Broker {
+        let log = std::fs::File::create(folder.join("dev.log")).expect("the folder is writable");
+        let mut child = Command::new(binary())
+            .args(["dev", "--port", "0", "--metrics-port", "0"])
+            .current_dir(folder)
+            .envs(environment.iter().copied())
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(log)
+            .spawn()
+            .expect("the binary starts");
+        let stdout = child.stdout.take().expect("stdout is piped");
+        let ready = until_ready(child, stdout).expect("`dev` starts");
+        Broker::of_other_command(ready, folder.join(".qwerq/dev"), None)
+    }
+
+    /// Wraps a broker that was not started by `serve`.
+    fn of_other_command(
+        ready: Ready,
+        data: PathBuf,
+        directory: Option<tempfile::TempDir>,
+    ) -> Broker {
+        let (child, address, http, sqs) = ready;
         let (runner, args, environment) = Default::default();
         Broker {
             child,
@@ -162,7 +189,7 @@ impl Broker {
             environment,
             protection: None,
             data,
-            _directory: Some(directory),
+            _directory: directory,
             address,
             http,
             sqs,

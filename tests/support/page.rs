@@ -145,6 +145,8 @@ impl Page {
         let refused = shown.is_some_and(|shown| {
             shown.lines().any(|line| line.starts_with("error: ") || line.contains(": error TS"))
         });
+        // A pipeline has the exit code of its last command.
+        let refused = refused && !block.text.contains("| grep");
         assert_eq!(ran.status.success(), !refused, "{}:{}: {printed}", self.name, block.line);
         if let Some(shown) = shown {
             assert_eq!(

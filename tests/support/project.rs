@@ -33,8 +33,23 @@ pub struct Project {
 }
 
 impl Project {
+    /// Creates a project without any file.
+    pub fn empty() -> Project {
+        Project { folder: tempfile::tempdir().expect("a temporary directory") }
+    }
+
+    /// Runs any `qwer-q` command in a subfolder, without a broker, and checks its exit code.
+    /// Returns its stdout and stderr.
+    pub fn run_in(&self, folder: &str, exit: i32, args: &[&str]) -> String {
+        let mut command = Command::new(binary());
+        let output =
+            command.args(args).current_dir(self.path(folder)).env("QWERQ_BROKER", NOBODY).finish();
+        assert_eq!(output.status.code(), Some(exit), "{args:?}: {output:?}");
+        stdout(&output) + &stderr(&output)
+    }
+
     pub fn new(config: &str) -> Project {
-        let project = Project { folder: tempfile::tempdir().expect("a temporary directory") };
+        let project = Project::empty();
         project.write("qwerq.toml", config);
         project
     }

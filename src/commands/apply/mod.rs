@@ -7,6 +7,7 @@
 mod at_start;
 mod dead_letter_queues;
 mod drift;
+pub(super) mod in_development;
 mod mistakes;
 pub(super) mod offline;
 mod plan;

@@ -28,6 +28,8 @@ pub(super) struct Report {
     is_json: bool,
     /// The lines go to the log of the broker that runs in this process.
     is_log: bool,
+    /// Whether breaking changes are accepted although the user has not forced them.
+    warns_of_breaks: bool,
     annotator: Option<Annotator>,
     /// The folders that the names of .proto files are relative to.
     pub(super) folders: Vec<PathBuf>,
@@ -82,6 +84,7 @@ impl Report {
             output: Output::stdout(),
             is_json: args.json,
             is_log: false,
+            warns_of_breaks: false,
             annotator,
             folders: Vec::new(),
             config: args.config.display().to_string(),
@@ -93,9 +96,19 @@ impl Report {
             output: Output::stdout(),
             is_json: false,
             is_log: true,
+            warns_of_breaks: false,
             annotator: None,
             folders: Vec::new(),
             config: config.display().to_string(),
+        }
+    }
+
+    pub(super) fn in_development(config: &Path) -> Report {
+        Report {
+            output: Output::stderr(),
+            is_log: false,
+            warns_of_breaks: true,
+            ..Report::to_log(config)
         }
     }
 
@@ -111,6 +124,14 @@ impl Report {
     pub(super) fn plans(&mut self, plans: &[Plan], others: &[String]) -> Result<(), Failure> {
         for plan in plans {
             plan.changes.iter().try_for_each(|change| self.change(&plan.queue, change))?;
+            let mut findings = plan.changes.iter().flat_map(|change| &change.findings);
+            if self.warns_of_breaks && findings.any(is_break) {
+                self.line(format!(
+                    "warning: accepted a breaking change to {0}; `qwer-q apply` refuses it without \
+                     `--force {0}`",
+                    plan.queue
+                ))?;
+            }
         }
         for plan in plans {
             plan.undeclared

@@ -89,8 +89,7 @@ impl Emission {
     }
 
     /// Writes what differs, the lock last: it speaks of code that is there.
-    pub(super) fn write(&self) -> Result<(), Failure> {
-        let mut output = Output::stdout();
+    pub(super) fn write(&self, mut output: Output) -> Result<(), Failure> {
         let (mut written, mut removed, mut unchanged) = (0, 0, 0);
         for (out, generated) in &self.outputs {
             let done = generated.write(out).map_err(|error| Failure::failed(error.to_string()))?;
@@ -124,7 +123,7 @@ impl Emission {
     pub(super) fn write_locked(&self) -> Result<(), Failure> {
         let stale = self.stale_lock()?;
         if stale.is_empty() {
-            return self.write();
+            return self.write(Output::stdout());
         }
         let failure = Failure::failed("qwerq.lock would change, which --locked forbids");
         let failure = stale.iter().map(Stale::to_string).fold(failure, Failure::excerpt);

@@ -12,6 +12,7 @@ mod foreign;
 mod go_imports;
 pub(crate) mod go_module;
 mod invalid_rules;
+pub(crate) mod offline;
 mod one_program;
 mod paths;
 mod plan;
@@ -25,7 +26,7 @@ mod typescript_files;
 mod unchecked_outbox;
 mod unnamed;
 mod verify;
-mod watch;
+pub(crate) mod watch;
 
 use std::path::PathBuf;
 
@@ -35,11 +36,12 @@ use qwerq_codegen::diagnostic::Diagnostics;
 
 use crate::broker::{BrokerArgs, suggestion};
 use crate::failure::Failure;
-use crate::output;
+use crate::output::{self, Output};
 
 use emission::Emission;
 use plan::Plan;
-use target::{AdditionName, GoPackagesName, Lang, RuntimeName, Suffix};
+pub(crate) use target::Lang;
+use target::{AdditionName, GoPackagesName, RuntimeName, Suffix};
 
 /// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "Without --lang and --out, qwerq.toml defines what to generate. \
@@ -220,7 +222,7 @@ fn generate(args: &RunArgs) -> Result<(), Failure> {
         }
         (false, true) => emission.preview(),
         (false, false) if args.locked => emission.write_locked(),
-        (false, false) => emission.write(),
+        (false, false) => emission.write(Output::stdout()),
     }
 }
 

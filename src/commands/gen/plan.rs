@@ -48,7 +48,7 @@ impl Plan {
                 Some(dir) => Source::Folder {
                     dir: dir.clone(),
                     includes: args.includes.clone(),
-                    queues: Box::new(queues_of(dir)?),
+                    queues: Box::new(queues_of(dir)?.writing_to(out)),
                 },
                 None => Source::Broker,
             };
@@ -98,7 +98,7 @@ impl Plan {
                 let queues = if config.names_queues() {
                     config.clone()
                 } else {
-                    queues_of(&dir)?.excluding(config.excluded())
+                    queues_of(&dir)?.inside(config)
                 };
                 Source::Folder { dir, includes: config.includes(), queues: Box::new(queues) }
             }
@@ -183,13 +183,10 @@ impl Plan {
 
     /// The files besides qwerq.toml that the contracts are made from; `None`: they are a broker's.
     pub(super) fn proto_files(&self) -> Option<Vec<PathBuf>> {
-        let Source::Folder { dir, includes, .. } = &self.source else { return None };
-        // A folder that cannot be listed is an error of the run that follows, not of looking for
-        // changes.
-        let listed = std::iter::once(dir)
-            .chain(includes)
-            .filter_map(|dir| qwerq_codegen::folder::files(dir).ok());
-        Some(listed.flatten().chain([dir.join(CONFIG)]).collect())
+        let Source::Folder { dir, includes, queues, .. } = &self.source else { return None };
+        let mut files = qwerq_codegen::folder::watched(dir, includes, queues);
+        files.push(dir.join(CONFIG));
+        Some(files)
     }
 
     /// Returns the project's own queues that keep no records.

@@ -57,7 +57,7 @@ pub(super) fn run(args: &PushArgs) -> Result<(), Failure> {
             let number = registered.iter().find(|schema| schema.version.queue == contract.queue);
             contract.version = number.map_or(contract.version, |schema| schema.version.version);
         }
-        Emission::compile(&plan, &contracts)?.write()?;
+        Emission::compile(&plan, &contracts, false)?.write(Output::stdout())?;
     }
     Ok(())
 }

@@ -35,11 +35,8 @@ pub(crate) fn read(path: &Path) -> Result<Repository, Diagnostics> {
     let inner = config.from().map(|dir| dir.join(CONFIG));
     let inner =
         inner.filter(|inner| !config.names_queues() && plan::place(inner) != plan::place(path));
-    let inner = inner
-        .map(|inner| read(&inner))
-        .transpose()?
-        .flatten()
-        .map(|inner| inner.excluding(config.excluded()));
+    let inner =
+        inner.map(|inner| read(&inner)).transpose()?.flatten().map(|inner| inner.inside(&config));
     repository.files = std::iter::once(config).chain(inner).collect();
     Ok(repository)
 }
@@ -93,6 +90,7 @@ impl Repository {
         {
             self.contracts[table].push((candidate, contract.fingerprint));
         }
+        self.folders = folder::import_dirs(dir, includes, queues);
         Ok(())
     }
 }

@@ -14,7 +14,7 @@ use super::{RunArgs, paths, suffix, typescript_files};
 use crate::failure::Failure;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum Lang {
+pub(crate) enum Lang {
     Go,
     Python,
     Rust,

@@ -21,7 +21,8 @@ pub(super) fn resolve(config: &Config, output: &OutputConfig) -> BTreeMap<String
         let converted = paths::relative(&out, &from_config);
         let evidence = |folder: &Path, specifier: &str| {
             let folder = paths::absolute(folder);
-            let is_imported = client.contains(&format!("\"{}/", specifier.trim_end_matches('/')));
+            let specifier = specifier.trim_start_matches("./").trim_end_matches('/');
+            let is_imported = client.contains(&format!("\"./{specifier}/"));
             (folder.join(fixed_folder(key)).is_dir(), folder.is_dir(), is_imported)
         };
         // The code may not be generated yet. Then `../gen` is more likely to be beside the output

@@ -21,10 +21,35 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// The inputs of the last run.
 #[derive(Debug, PartialEq, Eq)]
 struct Seen {
-    /// With time and length, of those that are there.
-    files: Vec<(PathBuf, Option<(SystemTime, u64)>)>,
+    files: FileStamps,
     /// Queue, version, and whether the broker could be asked.
     contracts: Result<Vec<(String, u32)>, String>,
+}
+
+/// The modification time and length of each of a project's input files.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct FileStamps {
+    stamps: Vec<(PathBuf, Option<(SystemTime, u64)>)>,
+    /// Why the other files are unknown, if qwerq.toml is invalid.
+    error: Option<String>,
+    /// Whether the project also takes contracts from a broker.
+    asks_broker: bool,
+}
+
+impl FileStamps {
+    pub(crate) fn of(config: &Path) -> FileStamps {
+        let mut stamps = vec![(config.to_owned(), stamp(config))];
+        match plan::config(config).and_then(|config| Plan::of_config(&config, false)) {
+            Ok(plan) => {
+                let files = plan.proto_files().into_iter().flatten();
+                stamps.extend(files.map(|path| (path.clone(), stamp(&path))));
+                FileStamps { stamps, error: None, asks_broker: plan.asks_broker() }
+            }
+            Err(failure) => {
+                FileStamps { stamps, error: Some(failure.report()), asks_broker: false }
+            }
+        }
+    }
 }
 
 pub(super) fn run(args: &RunArgs) -> Result<(), Failure> {
@@ -51,17 +76,9 @@ pub(super) fn run(args: &RunArgs) -> Result<(), Failure> {
 }
 
 async fn look(args: &RunArgs, client: &mut Option<Client>) -> Seen {
-    let plan = plan::config(&args.config.config).and_then(|config| Plan::of_config(&config, false));
-    let mut files = vec![args.config.config.clone()];
-    let contracts = match plan.map(|plan| plan.proto_files()) {
-        Ok(Some(protos)) => {
-            files.extend(protos);
-            Ok(Vec::new())
-        }
-        Ok(None) => ask(args, client).await,
-        Err(failure) => Err(failure.report()),
-    };
-    Seen { files: files.into_iter().map(|path| (path.clone(), stamp(&path))).collect(), contracts }
+    let files = FileStamps::of(&args.config.config);
+    let contracts = if files.asks_broker { ask(args, client).await } else { Ok(Vec::new()) };
+    Seen { files, contracts }
 }
 
 /// The broker's active contracts; a connection that fails is made anew at the next look.

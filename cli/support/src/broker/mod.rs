@@ -12,6 +12,7 @@ pub mod suggestion;
 
 use std::future::Future;
 use std::io;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -48,6 +49,16 @@ pub struct BrokerArgs {
 }
 
 impl BrokerArgs {
+    /// Targets the broker in this process, whatever the environment variables name.
+    pub fn local(address: SocketAddr) -> BrokerArgs {
+        BrokerArgs {
+            broker: address.to_string(),
+            auth_token: None,
+            tls_ca: None,
+            tls_server_name: None,
+        }
+    }
+
     /// Returns a client builder configured from the flags, for callers that set further options.
     pub fn builder(&self) -> ClientBuilder {
         self.builder_for(&self.broker)

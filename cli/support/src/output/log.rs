@@ -165,10 +165,15 @@ impl Shared {
 /// Starts logging to stderr, filtered by `RUST_LOG`. The default is `info` and above, except for
 /// openraft, whose relevant events the cluster logs itself.
 pub fn to_stderr() -> Result<Log, Failure> {
+    to_stderr_with("info,openraft=off")
+}
+
+/// Like [`to_stderr`], with another default filter.
+pub fn to_stderr_with(default: &str) -> Result<Log, Failure> {
     let log =
         Log::begin().map_err(|error| Failure::failed(format!("cannot spawn a thread: {error}")))?;
     let filter = tracing_subscriber::EnvFilter::try_from_default_env()
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info,openraft=off"));
+        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(default));
     let lines = log.clone();
     let format = tracing_subscriber::fmt().fmt_fields(OneLine).with_ansi(super::colour_on_stderr());
     format.with_env_filter(filter).with_writer(move || lines.clone()).init();

@@ -29,12 +29,17 @@ use crate::failure::Failure;
 
 /// Buffered stdout; call [`Output::flush`] when what was written must be seen.
 pub struct Output {
-    out: io::BufWriter<io::Stdout>,
+    out: io::BufWriter<Box<dyn Write + Send + Sync>>,
 }
 
 impl Output {
     pub fn stdout() -> Output {
-        Output { out: io::BufWriter::with_capacity(64 * 1024, io::stdout()) }
+        Output { out: io::BufWriter::with_capacity(64 * 1024, Box::new(io::stdout())) }
+    }
+
+    /// Writes to stderr instead, for a command that shows another command's output as its log.
+    pub fn stderr() -> Output {
+        Output { out: io::BufWriter::new(Box::new(io::stderr())) }
     }
 
     /// Writes `object` as one line of JSON.

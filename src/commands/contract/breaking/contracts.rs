@@ -60,11 +60,8 @@ impl Source {
         };
         let Some(dir) = config.from() else { return Ok(Some(Source::Lock(folder))) };
         let includes = config.includes();
-        let queues = Box::new(if config.names_queues() {
-            config
-        } else {
-            queues_of(&dir)?.excluding(config.excluded())
-        });
+        let queues =
+            Box::new(if config.names_queues() { config } else { queues_of(&dir)?.inside(&config) });
         Ok(Some(Source::Files { folder, dir, includes, queues }))
     }
 
@@ -111,7 +108,7 @@ impl Source {
                     );
                 }
                 let types = read.contracts.is_empty().then_some(read.types);
-                let includes = std::iter::once(dir).chain(includes).cloned().collect();
+                let includes = folder::import_dirs(dir, includes, queues);
                 Ok(Some(Snapshot {
                     queues: read.contracts,
                     tables: read.tables,

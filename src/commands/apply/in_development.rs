@@ -1,0 +1,34 @@
+//! Applies qwerq.toml for `qwer-q dev`, like `apply --prune` with `--force` for every queue.
+
+use std::path::Path;
+
+use super::plan::{Compiled, Run};
+use super::registry::Registry;
+use super::report::Report;
+use crate::broker::{self, BrokerArgs};
+use crate::commands::r#gen::repository;
+use crate::failure::Failure;
+
+/// Makes the development broker match `config`. Breaking changes are accepted with a warning.
+pub(crate) fn run(config: &Path, broker: &BrokerArgs) -> Result<(), Failure> {
+    // A project that only uses the queues of others has nothing to apply.
+    let repository = repository::read(config);
+    if repository.is_ok_and(|it| it.files.iter().all(|file| file.queues().is_empty())) {
+        return Ok(());
+    }
+
+    let mut report = Report::in_development(config);
+    let queues = super::read(config, &mut report)?;
+    let forced: Vec<String> = queues.iter().map(|queue| queue.name.clone()).collect();
+    broker::block_on(async {
+        let client = broker.connect().await?;
+        let run = Run {
+            broker: Registry::Live(&client),
+            compiled: Compiled::default(),
+            forced: &forced,
+            is_dry: false,
+            prunes: true,
+        };
+        super::apply(&client, &run, &queues, &mut report).await
+    })
+}

@@ -1,0 +1,185 @@
+//! `qwer-q dev`: runs a local broker, and applies and regenerates the project on every save.
+//!
+//! It forces breaking changes, so it must never touch a real broker or its data. It therefore has
+//! no flags for an address or a data directory, and ignores their environment variables.
+
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::time::Duration;
+use std::{fs, thread};
+
+use clap::Args;
+use qwerq_broker::Addresses;
+use qwerq_cli_support::server::{chain, ready_line};
+use qwerq_codegen::config::CONFIG;
+use qwerq_proto::wire::SchemaRegister;
+use qwerq_proto::{BROKER_PORT, HTTP_PORT};
+use tokio::sync::oneshot;
+
+use super::apply::in_development;
+use super::r#gen::offline::Project;
+use super::r#gen::watch::FileStamps;
+use super::serve::SERVER;
+use crate::broker::{self, BrokerArgs};
+use crate::failure::Failure;
+use crate::input::interruption::Interruption;
+use crate::output::{self, Output};
+
+/// Text that `--help` prints after the flags.
+pub(super) const EXAMPLES: &str = "The broker listens on 127.0.0.1 and keeps its data in \
+    .qwerq/dev beside qwerq.toml. Breaking changes are accepted with a warning. Mistakes are \
+    reported, and the broker keeps running.
+
+Examples:
+  qwer-q dev
+  qwer-q dev --port 19876 --metrics-port 19877   # beside another broker";
+
+/// The data directory, relative to qwerq.toml.
+const DATA_DIR: &str = ".qwerq/dev";
+
+/// The time between checks for changed files.
+const POLL_INTERVAL: Duration = Duration::from_millis(150);
+
+/// How long files must stay unchanged before they are read. Editors save in several steps.
+const SETTLE_TIME: Duration = Duration::from_millis(30);
+
+#[derive(Debug, Args)]
+pub(crate) struct DevArgs {
+    /// File that declares the queues and outputs
+    #[arg(long, value_name = "FILE", default_value = CONFIG)]
+    config: PathBuf,
+    /// TCP port for clients; 0 picks a free port
+    #[arg(short, long, value_name = "PORT", default_value_t = BROKER_PORT)]
+    port: u16,
+    /// TCP port for HTTP: dashboard, REST, metrics, health; 0 picks a free port
+    #[arg(long, value_name = "PORT", default_value_t = HTTP_PORT)]
+    metrics_port: u16,
+    /// TCP port for the Amazon SQS-compatible API, such as 9324; 0 picks a free port
+    #[arg(long, value_name = "PORT", default_value = "off")]
+    sqs_port: String,
+}
+
+pub(crate) fn run(args: DevArgs) -> Result<(), Failure> {
+    if !args.config.is_file() {
+        let failure = Failure::usage(format!("there is no {}", args.config.display()));
+        return Err(failure.next_step("create a project with `qwer-q init`"));
+    }
+    let mut config = (SERVER.config)(&[
+        ("bind", "127.0.0.1"),
+        ("port", &args.port.to_string()),
+        ("metrics-port", &args.metrics_port.to_string()),
+        ("sqs-port", &args.sqs_port),
+    ])?;
+    config.data_dir = data_dir(&args.config)?;
+    config.log_lines_dropped = output::log::to_stderr_with("warn")?.dropped();
+    qwerq_broker::raise_file_limit();
+
+    let no_thread = |error| Failure::failed(format!("cannot spawn a thread: {error}"));
+    let interruption = Interruption::catch();
+    let (ready, addresses) = mpsc::channel();
+    let (stop, stopped) = mpsc::channel();
+    let (watching, watch_ended) = oneshot::channel::<()>();
+    let watcher = move || {
+        if let Ok(addresses) = addresses.recv() {
+            watch(&args.config, &addresses, &stopped);
+        }
+        drop(watching);
+    };
+    // The compiler needs as much stack as it has on the main thread.
+    let builder = thread::Builder::new().name("watch".to_owned()).stack_size(8 << 20);
+    let watcher = builder.spawn(watcher).map_err(no_thread)?;
+
+    let shutdown = async move {
+        tokio::select! {
+            () = interruption.happened() => drop(stop),
+            _ = watch_ended => {}
+        }
+    };
+    let front_ends = (SERVER.front_ends)(&config);
+    let on_ready = move |addresses| drop(ready.send(addresses));
+    let runtime = tokio::runtime::Runtime::new().map_err(no_thread)?;
+    let served = runtime.block_on(qwerq_broker::serve(config, front_ends, on_ready, shutdown));
+    runtime.shutdown_background();
+    served.map_err(|error| chain(&error))?;
+
+    // Wait for a run in progress, so that no output is left half written.
+    watcher.join().map_err(|_| Failure::failed("the file watcher has crashed"))
+}
+
+/// Returns the data directory, and makes Git ignore it.
+fn data_dir(config: &Path) -> Result<PathBuf, Failure> {
+    let dir = config.with_file_name(DATA_DIR);
+    if dir.is_symlink() {
+        let failure = Failure::failed(format!(
+            "{} is a symlink, and `qwer-q dev` only uses a data directory of its own",
+            dir.display()
+        ));
+        return Err(failure.next_step("remove the link"));
+    }
+
+    let parent = dir.parent().expect("the path has two components");
+    let ignore = parent.join(".gitignore");
+    if !ignore.exists() {
+        fs::create_dir_all(parent)
+            .and_then(|()| fs::write(&ignore, "/.gitignore\n/dev/\n"))
+            .map_err(|error| {
+                Failure::failed(format!("cannot write {}: {error}", ignore.display()))
+            })?;
+    }
+    Ok(dir)
+}
+
+/// Updates the broker and the outputs after each change, until the sender of `stopped` is dropped.
+fn watch(config: &Path, addresses: &Addresses, stopped: &Receiver<()>) {
+    let broker = BrokerArgs::local(addresses.broker);
+    let mut seen = FileStamps::of(config);
+    update(config, &broker);
+    announce(addresses);
+
+    while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+        let current = FileStamps::of(config);
+        if current == seen {
+            continue;
+        }
+        thread::sleep(SETTLE_TIME);
+        if current == FileStamps::of(config) {
+            seen = current;
+            output::note("");
+            update(config, &broker);
+        }
+    }
+}
+
+fn announce(addresses: &Addresses) {
+    // As with `serve`, this is the only line on stdout, and a closed pipe is not an error.
+    drop(output::say(ready_line(addresses)));
+    if addresses.broker.port() != BROKER_PORT || std::env::var_os("QWERQ_BROKER").is_some() {
+        output::note(format!("in other terminals: export QWERQ_BROKER={}", addresses.broker));
+    }
+    output::note("watching for changes; press Ctrl-C to stop");
+}
+
+/// Applies before it generates, so that a program that restarts on new code finds its contract.
+fn update(config: &Path, broker: &BrokerArgs) {
+    let outcome = Project::load(config, broker).and_then(|project| {
+        register(&project.foreign_contracts(), broker)?;
+        in_development::run(config, broker)?;
+        project.generate(Output::stderr())
+    });
+    if let Err(failure) = outcome {
+        output::note_lines(failure.report());
+    }
+}
+
+fn register(contracts: &[SchemaRegister], broker: &BrokerArgs) -> Result<(), Failure> {
+    if contracts.is_empty() {
+        return Ok(());
+    }
+    broker::block_on(async {
+        let client = broker.connect().await?;
+        for contract in contracts {
+            client.register_contract(&SchemaRegister { force: true, ..contract.clone() }).await?;
+        }
+        Ok(client.close().await?)
+    })
+}

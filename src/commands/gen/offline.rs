@@ -1,0 +1,45 @@
+//! Runs `gen` for `init` and `dev`: from the project's files and lock, without a remote broker.
+
+use std::path::Path;
+
+use qwerq_codegen::lock::LOCK;
+use qwerq_proto::wire::SchemaRegister;
+
+use super::contracts::Input;
+use super::emission::Emission;
+use super::plan::{self, Plan};
+use crate::broker::BrokerArgs;
+use crate::failure::Failure;
+use crate::output::Output;
+
+/// A project whose contracts are compiled.
+pub(crate) struct Project {
+    plan: Plan,
+    input: Input,
+}
+
+impl Project {
+    /// `local` is asked for contracts only if the project has neither .proto files nor a lock.
+    pub(crate) fn load(config: &Path, local: &BrokerArgs) -> Result<Project, Failure> {
+        let config = plan::config(config)?;
+        let is_offline = config.from().is_some() || config.folder().join(LOCK).exists();
+        let plan = Plan::of_config(&config, is_offline)?;
+        let input = plan.contracts(local)?;
+        Ok(Project { plan, input })
+    }
+
+    /// Returns the contracts of other projects' queues, which come from the lock.
+    pub(crate) fn foreign_contracts(&self) -> Vec<SchemaRegister> {
+        let mut contracts = self.input.candidates();
+        contracts.retain(|contract| !self.input.sources.contains_key(&contract.queue));
+        contracts
+    }
+
+    /// Writes the outputs and the lock, and reports the changes to `output`.
+    pub(crate) fn generate(&self, output: Output) -> Result<(), Failure> {
+        if self.plan.targets.is_empty() {
+            return Ok(());
+        }
+        Emission::compile(&self.plan, &self.input, false)?.write(output)
+    }
+}

@@ -1,0 +1,106 @@
+//! `qwer-q init`: creates a project, or adds QWER-Q to an existing one.
+//!
+//! `scaffold` lists the files and commands of each language. Their texts are in `templates/`.
+
+mod scaffold;
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use qwerq_broker::troubles::shell_word;
+use qwerq_codegen::config::CONFIG;
+
+use super::r#gen::Lang;
+use super::r#gen::offline::Project;
+use crate::broker::BrokerArgs;
+use crate::failure::Failure;
+use crate::output::{self, Output};
+use scaffold::Scaffold;
+
+/// Text that `--help` prints after the flags.
+pub(super) const EXAMPLES: &str = "Writes a contract, qwerq.toml, a publisher, a worker and a \
+    test, generates the client, and prints the commands that run them. Existing files are never \
+    overwritten.
+
+Examples:
+  qwer-q init shop --lang typescript
+  qwer-q init                          # in an existing project";
+
+#[derive(Debug, Args)]
+pub(crate) struct InitArgs {
+    /// Project directory, created if it does not exist
+    #[arg(value_name = "DIR", default_value = ".")]
+    dir: PathBuf,
+    /// Language of the project [default: detected from its files]
+    #[arg(long, value_enum)]
+    lang: Option<Lang>,
+}
+
+pub(crate) fn run(args: &InitArgs) -> Result<(), Failure> {
+    let dir = &args.dir;
+    let config = dir.join(CONFIG);
+    if config.exists() {
+        return output::say(format!(
+            "{} already exists, so nothing was written; start the project with `qwer-q dev`",
+            config.display()
+        ));
+    }
+
+    let lang = args.lang.map_or_else(|| detect(dir), Ok)?;
+    let scaffold = Scaffold::new(lang, dir);
+    for (name, text) in &scaffold.files {
+        let path = dir.join(name);
+        let is_new = create(&path, text).map_err(|error| {
+            Failure::failed(format!("cannot write {}: {error}", path.display()))
+        })?;
+        output::say(format!("{} {name}", if is_new { "created" } else { "kept existing" }))?;
+    }
+
+    // The project has its own contract, so no broker is contacted.
+    let no_broker = BrokerArgs::local(([127, 0, 0, 1], 0).into());
+    let generated =
+        Project::load(&config, &no_broker).and_then(|project| project.generate(Output::stdout()));
+    print_next_steps(dir, &scaffold)?;
+    generated
+}
+
+fn detect(dir: &Path) -> Result<Lang, Failure> {
+    let mut found = vec![Lang::TypeScript, Lang::Python, Lang::Go, Lang::Rust];
+    found.retain(|lang| scaffold::is_project(*lang, dir));
+    let problem = match found[..] {
+        [lang] => return Ok(lang),
+        [] => "there is no project here to detect the language from",
+        _ => "the project uses several languages",
+    };
+    Err(Failure::usage(problem).next_step("add --lang with typescript, python, go or rust"))
+}
+
+/// Writes a new file. Returns false if the path already exists.
+fn create(path: &Path, text: &str) -> io::Result<bool> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    match File::create_new(path) {
+        Ok(mut file) => file.write_all(text.as_bytes()).map(|()| true),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+fn print_next_steps(dir: &Path, scaffold: &Scaffold) -> Result<(), Failure> {
+    let mut output = Output::stdout();
+    output.lines("\nInstall the dependencies, and start the broker:")?;
+    if dir != Path::new(".") {
+        output.line(format!("  cd {}", shell_word(&dir.to_string_lossy())))?;
+    }
+    for command in &scaffold.install {
+        output.line(format!("  {command}"))?;
+    }
+    output.line("  qwer-q dev")?;
+
+    output.lines("\nIn another terminal, run the test, publish an order, and start the worker:")?;
+    for command in &scaffold.run {
+        output.line(format!("  {command}"))?;
+    }
+    output.flush()
+}
