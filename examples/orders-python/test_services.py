@@ -18,7 +18,7 @@ from queues.shop.v1.order_pb2 import Order
         (Order(id="o-1", customer="ada", total_cents=990), 1, "acked"),
         (Order(id="o-2", customer="ada", total_cents=1990), 1, "retried"),
         (Order(id="o-2", customer="ada", total_cents=1990), 2, "acked"),
-        (Order(id="o-3"), 1, "rejected"),
+        (Order(id="o-3", customer="", total_cents=990), 1, "rejected"),
     ],
 )
 def test_orders_are_billed(order: Order, attempt: int, settlement: str) -> None:

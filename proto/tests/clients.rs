@@ -18,8 +18,8 @@ const PYTHON_MESSAGES: &str = "Hello HelloAck Header Error Parts Part PublishIte
     Settled Fetch Unsubscribe SubscriptionEnded Done GoAway Call CallResponse Cancel QueueOptions \
     QueueCreate QueueName QueueInfo Searched Purged GroupRequest CommitOffset Peek CancelDelayed \
     DelayedCancelled DeadLetters Redrive Redriven ClusterMember ClusterStatusResponse \
-    MessageStatus MessageStatusResponse Progress PauseFor Control Pause Controlled Controls \
-    ScheduleSet ScheduleName ScheduleList ScheduleTime ScheduleRun ScheduleInfo \
+    MessageStatus MessageStatusResponse Progress PauseFor OptionChanges Control Pause Controlled \
+    Controls ScheduleSet ScheduleName ScheduleList ScheduleTime ScheduleRun ScheduleInfo \
     ScheduleListResponse";
 
 /// The last field that the Python client reads of these messages. It skips the others.
@@ -27,7 +27,7 @@ const PYTHON_LAST_FIELDS: [(&str, u32); 5] = [
     ("QueueInfo", 10),
     ("ClusterMember", 3),
     ("ClusterStatusResponse", 12),
-    ("Control", 5),
+    ("Control", 6),
     ("Controls", 2),
 ];
 

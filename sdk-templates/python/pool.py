@@ -35,7 +35,7 @@ _IGNORED = {
 def register(files: Iterable[bytes], needed: Iterable[FileDescriptor]) -> DescriptorPool:
     """Registers the files and returns their pool.
 
-    `files` must be in dependency order. `needed` lists the imports that ship with protobuf.
+    `files` must be in dependency order. `needed` lists the imports from outside this folder.
     """
     protos = [descriptor_pb2.FileDescriptorProto.FromString(file) for file in files]
     for proto in protos:
@@ -55,7 +55,8 @@ def register(files: Iterable[bytes], needed: Iterable[FileDescriptor]) -> Descri
     own = DescriptorPool()
     for descriptor in needed:
         _copy(own, descriptor)
-    _add(own, protos)
+    # Existing code brings its own imports, which this folder may have too.
+    _add(own, [proto for proto in protos if not _has_file(own, proto.name)])
     return own
 
 

@@ -78,7 +78,7 @@ pub struct MessageStub {
     pub fields: Vec<String>,
     /// `self`, unless a field has that name.
     pub receiver: &'static str,
-    /// The constructor parameters.
+    /// The constructor parameters, with their defaults.
     pub parameters: Vec<String>,
     /// Methods that take field names, such as `HasField`.
     pub methods: Vec<String>,
@@ -88,7 +88,7 @@ pub struct MessageStub {
 #[derive(Debug, Template)]
 #[template(path = "descriptors.py.jinja")]
 pub struct DescriptorsFile {
-    /// The modules of protobuf itself that are needed.
+    /// The imports of modules outside the output.
     pub imports: Vec<String>,
     /// The descriptors of the imported protobuf modules.
     pub needed: Vec<String>,
@@ -119,6 +119,10 @@ pub struct ClientsFile {
     pub imports: Vec<String>,
     /// The queue clients, sorted by queue name.
     pub queues: Vec<QueueView>,
+    /// Whether the contracts have strict types.
+    pub strict: bool,
+    /// The types of consumed subsets, in a strict output.
+    pub subsets: Vec<SubsetView>,
     /// Services whose rpcs are queues.
     pub groups: Vec<GroupView>,
     /// The constants of declared groups.
@@ -160,8 +164,23 @@ pub struct QueueView {
     pub constant: String,
     /// The contract as an expression.
     pub contract: String,
+    /// The type of the contract, in a strict output.
+    pub strict_type: Option<String>,
     /// `queue` or `service`.
     pub kind: &'static str,
+}
+
+/// A protocol class with the fields of a message that consumers read.
+#[derive(Debug)]
+pub struct SubsetView {
+    /// The class name.
+    pub name: String,
+    /// The full name of the message.
+    pub message: String,
+    /// The name and type of each field.
+    pub fields: Vec<(String, String)>,
+    /// Methods that take field names, such as `HasField`.
+    pub methods: Vec<String>,
 }
 
 /// The rpcs of one service.
@@ -230,6 +249,12 @@ include!(concat!(env!("OUT_DIR"), "/python_runtime.rs"));
 #[must_use]
 pub fn pool() -> String {
     copied(POOL)
+}
+
+/// The module that checks constructor arguments, as it is put into the output.
+#[must_use]
+pub fn values() -> String {
+    copied(include_str!("../python/values.py"))
 }
 
 /// The runtime's files as they are put into the output: the name and the text.

@@ -15,6 +15,8 @@ mod go_module;
 mod outbox;
 // Python: the generated client, and its types under mypy.
 mod python;
+// Python: strict types, checked values, mapped files and queue management.
+mod python_types;
 // Python: Django and FastAPI in their web servers.
 mod python_web;
 // TypeScript and Python: status, progress, results, unique keys and parts.

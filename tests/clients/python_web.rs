@@ -92,3 +92,17 @@ fn a_gevent_program_exits_cleanly_while_the_thread_of_its_client_is_active() {
         assert!(ended.status.success() && ended.stdout == b"published\n", "{scenario}: {ended:?}");
     }
 }
+
+#[test]
+fn django_handlers_recover_from_a_lost_database_connection() {
+    let Some(django) = installed(in_target("python/bin/django-admin")) else { return };
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let ended = Command::new(django.with_file_name("python"))
+        .arg("-B")
+        .arg(root.join("tests/data/python/django_worker.py"))
+        .env("PYTHONPATH", root.join("sdk-templates/python/runtime"))
+        .current_dir(folder.path())
+        .finish();
+    assert_eq!(ended.stdout, b"retried acked\n".repeat(4), "{ended:?}");
+}

@@ -14,6 +14,7 @@ from google.protobuf import descriptor_pb2
 # What the texts call the tools that they use; it says nothing about messages.
 TOOLS = {
     "_builder",
+    "_check_constructors",
     "_descriptor",
     "_descriptor_pool",
     "_getattr",

@@ -27,5 +27,6 @@ def test_the_answer_decides(
         base_url="http://provider", transport=httpx.MockTransport(lambda _: response)
     )
     monkeypatch.setattr(mailer, "provider", provider)
-    outcome = asyncio.run(testing.handle(mailer.send, Mail(to="ada@example.com")))
+    mail = Mail(order_id=1, tenant="acme", to="ada@example.com", subject="Your invoice")
+    outcome = asyncio.run(testing.handle(mailer.send, mail))
     assert (outcome.settlement, outcome.delay) == (settlement, delay)

@@ -5,34 +5,45 @@ use std::collections::BTreeMap;
 
 use heck::ToUpperCamelCase;
 use qwerq_sdk_templates::outbox::OutboxQueue;
-use qwerq_sdk_templates::python::{ClientsFile, GroupView, QueueView, RpcView, SyncFile};
+use qwerq_sdk_templates::python::{
+    ClientsFile, GroupView, QueueView, RpcView, SubsetView, SyncFile,
+};
 
 use super::{files::Files, names::identifier, types::Types};
 use crate::{
     contract::Runtime,
     ir::{
-        ClientModel, QueueContract,
+        ClientModel, Model, QueueContract,
         clients::{Member, Service, ServiceRpc, summary},
     },
+    settings::Settings,
 };
 
 /// A builder for the client views.
-struct Clients<'a> {
-    files: &'a Files,
-    types: &'a Types,
+pub(super) struct Clients<'a> {
+    pub(super) files: &'a Files,
+    pub(super) types: &'a Types,
+    settings: &'a Settings,
+    pub(super) subsets: Vec<SubsetView>,
     /// The modules of the messages: the alias, and the statement that imports it.
     modules: BTreeMap<String, String>,
 }
 
 /// The views of both files: for asyncio, and for programs without it.
 pub(super) fn views(
-    contracts: &[QueueContract],
+    schema: &Model,
     model: &ClientModel<'_>,
     files: &Files,
     types: &Types,
     runtime: Runtime,
 ) -> (ClientsFile, SyncFile) {
-    let mut clients = Clients { files, types, modules: BTreeMap::new() };
+    let mut clients = Clients {
+        files,
+        types,
+        settings: &schema.settings,
+        subsets: Vec::new(),
+        modules: BTreeMap::new(),
+    };
     let queues: Vec<QueueView> = model.members.iter().map(|member| clients.queue(member)).collect();
     let groups = model.services.iter().map(|service| clients.group(model, service)).collect();
     let constants =
@@ -66,13 +77,15 @@ pub(super) fn views(
         |words| identifier(&words.to_upper_camel_case()),
         constant,
     );
-    let (contracts, outbox_class) = (summary(contracts), "QueueOutbox");
+    let (contracts, outbox_class) = (summary(&schema.contracts), "QueueOutbox");
     (
         ClientsFile {
             contracts,
             runtime: interface(),
             runtime_import,
             imports,
+            strict: schema.settings.strict,
+            subsets: clients.subsets,
             queues,
             groups,
             declared,
@@ -124,6 +137,10 @@ impl Clients<'_> {
                 ("service", "CallContract", vec![self.class(message_type), self.class(reply)], doc)
             }
         };
+        let strict_type = (self.settings.strict && contract.reply_type.is_none()).then(|| {
+            let strict = self.strict_parameters(contract, words);
+            format!("qwerq.Base{class}[{}, {strict}]", arguments.join(", "))
+        });
         arguments.push(format!("version={}", contract.version));
         arguments
             .push(format!("fingerprint=\"{}\"", contract.fingerprint_hex().unwrap_or_default()));
@@ -132,7 +149,38 @@ impl Clients<'_> {
             arguments.push(format!("reads=({})", fields.trim_end()));
         }
         let contract = format!("qwerq.{class}(\"{queue}\", {})", arguments.join(", "));
-        QueueView { doc, name: identifier(words), constant: constant(words), contract, kind }
+        QueueView {
+            doc,
+            name: identifier(words),
+            constant: constant(words),
+            contract,
+            strict_type,
+            kind,
+        }
+    }
+
+    /// Returns a contract's type arguments for its groups, its consumed type and its records.
+    fn strict_parameters(&mut self, contract: &QueueContract, words: &str) -> String {
+        let groups = self.settings.groups.get(&contract.queue).into_iter().flatten();
+        let groups: Vec<String> = groups.map(|group| format!("{group:?}")).collect();
+        let group = match groups.is_empty() {
+            true => "str".to_owned(),
+            false => format!("_typing.Literal[{}]", groups.join(", ")),
+        };
+
+        let body = match &contract.reads {
+            Some(reads) => {
+                let name = identifier(&format!("{}Subset", words.to_upper_camel_case()));
+                let paths: Vec<&str> = reads.iter().map(String::as_str).collect();
+                self.subset(&name, &contract.message_type, &paths);
+                name
+            }
+            None => self.class(&contract.message_type),
+        };
+
+        let lacks_records = self.settings.without_records.contains(&contract.queue);
+        let records = if lacks_records { "no keep_finished" } else { "keep_finished" };
+        format!("{group}, {body}, _typing.Literal[\"{records}\"]")
     }
 
     fn group(&mut self, model: &ClientModel<'_>, service: &Service<'_>) -> GroupView {
@@ -154,8 +202,8 @@ impl Clients<'_> {
         }
     }
 
-    /// The class of a message.
-    fn class(&mut self, full_name: &str) -> String {
+    /// The class of a message or an enum.
+    pub(super) fn class(&mut self, full_name: &str) -> String {
         let of = self
             .types
             .get(full_name)

@@ -12,11 +12,23 @@ use super::{descriptor, names, names::Module};
 use crate::{
     compile::BUILT_IN,
     diagnostic::{Diagnostic, Diagnostics},
+    file_map,
     ir::{
         linked::{self, Linked},
         qualified, whole,
     },
 };
+
+/// Where a file's Python module comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// This output.
+    Generated,
+    /// The protobuf library.
+    BuiltIn,
+    /// Existing code that the output's `files` table names.
+    Mapped,
+}
 
 /// A .proto file.
 pub(super) struct File {
@@ -24,9 +36,9 @@ pub(super) struct File {
     pub(super) proto: FileDescriptorProto,
     /// The file's name in the descriptor pool.
     pub(super) registered: String,
-    /// The encoded descriptor to register. Empty for built-in files.
+    /// The encoded descriptor to register. Empty unless the file is generated.
     pub(super) descriptor: Vec<u8>,
-    pub(super) built_in: bool,
+    pub(super) origin: Origin,
     pub(super) module: Module,
     /// The imported files, as indices into [`Files::all`].
     pub(super) imports: Vec<usize>,
@@ -41,11 +53,15 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// Collects and deduplicates the linked files.
+    /// Collects and deduplicates the linked files. `mapping` is the output's `files` table.
     ///
     /// # Errors
     /// Returns `None` after reporting an error to `diagnostics`.
-    pub(super) fn new(linked: &Linked, diagnostics: &mut Diagnostics) -> Option<Files> {
+    pub(super) fn new(
+        linked: &Linked,
+        mapping: &BTreeMap<String, String>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Files> {
         let mut wholes = Vec::with_capacity(linked.files.len());
         for file in &linked.files {
             let whole = whole::read(&file.raw, diagnostics)?;
@@ -57,12 +73,18 @@ impl Files {
         let stands_for =
             definitions(&wholes.iter().map(|whole| &whole.proto).collect::<Vec<_>>(), diagnostics)?;
         let kept: Vec<usize> = (0..wholes.len()).filter(|at| stands_for[*at] == *at).collect();
-        let registered: Vec<String> =
-            linked.files.iter().map(|file| registered_name(&file.name, &file.path)).collect();
+        let mapping = usable_mapping(mapping, linked, diagnostics);
+        let registered: Vec<String> = linked
+            .files
+            .iter()
+            .map(|file| match file_map::lookup(&mapping, &file.name) {
+                Some(_) => file.name.clone(),
+                None => registered_name(&file.name, &file.path),
+            })
+            .collect();
         let (mut all, mut taken) = (Vec::with_capacity(kept.len()), BTreeSet::new());
         for at in &kept {
             let (file, proto) = (&linked.files[*at], wholes[*at].proto.clone());
-            let built_in = BUILT_IN.contains(&file.name.as_str());
             let mut imports: Vec<usize> = Vec::new();
             for import in
                 file.imports.iter().map(|import| stands_for[*import]).filter(|import| import != at)
@@ -90,12 +112,17 @@ impl Files {
                     .filter_map(|public| imports.iter().position(|import| import == public))
                     .collect(),
             };
-            let bytes = if built_in {
-                Vec::new()
+            let (origin, module) = if BUILT_IN.contains(&file.name.as_str()) {
+                (Origin::BuiltIn, Module::of(&file.path, true))
+            } else if let Some((_, root)) = file_map::lookup(&mapping, &file.name) {
+                (Origin::Mapped, Module::mapped(root, &file.name))
             } else {
-                descriptor::registered(&wholes[*at].descriptor, &names)
+                (Origin::Generated, free_module(&file.path, &mut taken))
             };
-            let module = free_module(&file.path, built_in, &mut taken);
+            let bytes = match origin {
+                Origin::Generated => descriptor::registered(&wholes[*at].descriptor, &names),
+                Origin::BuiltIn | Origin::Mapped => Vec::new(),
+            };
             let place = |of: Vec<usize>| {
                 of.into_iter().filter_map(|at| kept.binary_search(&at).ok()).collect()
             };
@@ -103,7 +130,7 @@ impl Files {
                 proto,
                 registered: registered[*at].clone(),
                 descriptor: bytes,
-                built_in,
+                origin,
                 module,
                 imports: place(imports),
                 public: place(public),
@@ -131,6 +158,32 @@ impl Files {
     }
 }
 
+/// Returns the entries of `files` that can be applied, and warns about the others.
+///
+/// They are not errors, because releases before 0.1.2 ignored the table for Python.
+fn usable_mapping(
+    mapping: &BTreeMap<String, String>,
+    linked: &Linked,
+    diagnostics: &mut Diagnostics,
+) -> BTreeMap<String, String> {
+    let mut usable = BTreeMap::new();
+    for (key, root) in mapping {
+        if !names::is_package(root) {
+            let message = format!("`files` maps {key:?} to {root:?}, which is no Python package");
+            let help = "name the root package of the existing `_pb2` modules, such as \
+                \"acme.protos\", or \"\" for the top level";
+            diagnostics.push(Diagnostic::warning(message).help(help));
+        } else if linked.files.iter().any(|file| file_map::covers(key, &file.name)) {
+            usable.insert(key.clone(), root.clone());
+        } else {
+            let message = format!("`files` has the key {key:?}, which matches no .proto file");
+            let help = "use an import path, a pattern with `*`, or a prefix that ends in `/`";
+            diagnostics.push(Diagnostic::warning(message).help(help));
+        }
+    }
+    usable
+}
+
 /// The file's own name, unless another package has a file of that name.
 fn registered_name(name: &str, path: &str) -> String {
     if name.strip_suffix(".proto").unwrap_or(name) == path {
@@ -141,11 +194,8 @@ fn registered_name(name: &str, path: &str) -> String {
 }
 
 /// A module that no other file has, also where a file system ignores case.
-fn free_module(path: &str, built_in: bool, taken: &mut BTreeSet<String>) -> Module {
-    let module = Module::of(path, built_in);
-    if built_in {
-        return module;
-    }
+fn free_module(path: &str, taken: &mut BTreeSet<String>) -> Module {
+    let module = Module::of(path, false);
     let mut wishes =
         std::iter::once(module.clone()).chain((2..).map(|number| module.numbered(number)));
     wishes.find(|wish| taken.insert(wish.path().to_lowercase())).expect("the counter is endless")

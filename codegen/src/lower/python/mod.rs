@@ -9,9 +9,11 @@
 mod clients;
 mod descriptor;
 mod docs;
+mod fields;
 mod files;
 mod names;
 mod stub;
+mod subset;
 mod types;
 
 use std::{
@@ -27,7 +29,7 @@ use crate::{
     ir::{ClientModel, Model, Reserved, linked::Linked},
     output::OutputFile,
 };
-use files::Files;
+use files::{Files, Origin};
 use types::Types;
 
 /// The built-in members of `Queues`.
@@ -43,21 +45,28 @@ pub(crate) fn lower(
     diagnostics: &mut Diagnostics,
 ) -> Vec<OutputFile> {
     let Some(linked) = Linked::resolve(request, schema, diagnostics) else { return Vec::new() };
-    let Some(files) = Files::new(&linked, diagnostics) else { return Vec::new() };
+    let Some(files) = Files::new(&linked, &schema.settings.files, diagnostics) else {
+        return Vec::new();
+    };
     let types = Types::new(&files);
     let mut output = Output::default();
-    for (at, file) in files.all.iter().enumerate().filter(|(_, file)| !file.built_in) {
+    for (at, file) in
+        files.all.iter().enumerate().filter(|(_, file)| file.origin == Origin::Generated)
+    {
         output.put(format!("{}.py", file.module.path()), messages(&files, &types, at).text());
-        output.put(format!("{}.pyi", file.module.path()), stub::view(&files, &types, at).text());
+        output.put(
+            format!("{}.pyi", file.module.path()),
+            stub::view(&files, &types, at, schema.settings.strict).text(),
+        );
         output.folders.extend(file.module.folders());
     }
     if !output.files.is_empty() {
         output.put("_descriptors.py", descriptors(&files).text());
         output.put("_pool.py", python::pool());
+        output.put("_values.py", python::values());
     }
     if schema.has_client {
-        let (asynchronous, blocking) =
-            clients::views(&schema.contracts, clients, &files, &types, runtime);
+        let (asynchronous, blocking) = clients::views(schema, clients, &files, &types, runtime);
         output.put("__init__.py", asynchronous.text());
         output.put("sync.py", blocking.text());
         if runtime == Runtime::Copy {
@@ -131,7 +140,7 @@ fn descriptors(files: &Files) -> DescriptorsFile {
     let order = files.imports_first();
     let (mut imports, mut needed, mut own) = (Vec::new(), Vec::new(), Vec::new());
     for file in order.into_iter().map(|at| &files.all[at]) {
-        if file.built_in {
+        if file.origin != Origin::Generated {
             let alias = file.module.alias();
             imports.push(file.module.import_as("", &alias));
             needed.push(format!("{alias}.DESCRIPTOR"));

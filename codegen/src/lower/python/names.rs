@@ -31,24 +31,36 @@ pub(super) fn is_protobuf_name(name: &str) -> bool {
         && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
+/// Returns whether `name` is a dotted package name, or empty for the top level.
+pub(super) fn is_package(name: &str) -> bool {
+    name.is_empty() || name.split('.').all(|part| is_protobuf_name(part) && !is_keyword(part))
+}
+
 /// The module of a .proto file.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Module {
     /// Its folders and its name: `shop`, `v1`, `order_pb2`.
     parts: Vec<String>,
-    /// Whether the protobuf library provides this module.
-    built_in: bool,
+    /// Whether the module is outside the output, so that its imports are absolute.
+    is_external: bool,
 }
 
 impl Module {
     /// Returns protoc's module name for a file, adjusted to be importable. `path` omits `.proto`.
-    pub(super) fn of(path: &str, built_in: bool) -> Module {
+    pub(super) fn of(path: &str, is_external: bool) -> Module {
         let mut parts: Vec<String> = format!("{path}_pb2").split(['/', '.']).map(part).collect();
-        let is_taken = parts.len() > 1 && TAKEN_FOLDERS.contains(&parts[0].as_str());
+        let is_taken =
+            !is_external && parts.len() > 1 && TAKEN_FOLDERS.contains(&parts[0].as_str());
         if is_taken {
             parts[0].push('_');
         }
-        Module { parts, built_in }
+        Module { parts, is_external }
+    }
+
+    /// Returns the existing module of a .proto file below the package `root`, which may be empty.
+    pub(super) fn mapped(root: &str, file: &str) -> Module {
+        let path = format!("{root}/{}", file.strip_suffix(".proto").unwrap_or(file));
+        Module::of(path.trim_start_matches('/'), true)
     }
 
     /// Adds a numeric suffix to resolve a module name collision.
@@ -84,6 +96,9 @@ impl Module {
     /// prefix for the output root.
     pub(super) fn import_as(&self, to_root: &str, alias: &str) -> String {
         let (name, folders) = self.parts.split_last().expect("a module has a name");
+        if self.is_external && folders.is_empty() {
+            return format!("import {name} as {alias}");
+        }
         format!("from {} import {name} as {alias}", self.package(to_root, folders))
     }
 
@@ -98,7 +113,7 @@ impl Module {
     }
 
     fn package(&self, to_root: &str, parts: &[String]) -> String {
-        let dots = if self.built_in { "" } else { to_root };
+        let dots = if self.is_external { "" } else { to_root };
         format!("{dots}{}", parts.join("."))
     }
 }

@@ -14,6 +14,7 @@ use qwerq_sdk_templates::python::{EnumStub, MessageStub, StubFile, ValueStub};
 
 use super::{
     docs::Comments,
+    fields::{field_methods, is_map_entry, is_message, is_required, map_entry, scalar},
     files::{self, File, Files},
     names::is_keyword,
     types::{MESSAGE_MEMBERS, Type, Types},
@@ -28,9 +29,6 @@ const FILE_SYNTAX: i32 = 12;
 /// The built-in attributes of an enum class.
 const ENUM_MEMBERS: [&str; 8] =
     ["DESCRIPTOR", "Name", "Value", "ValueType", "items", "keys", "mro", "values"];
-
-/// The maximum number of oneofs that get their own overload. Type checkers give up on more.
-const OVERLOADS_MAX: usize = 16;
 
 /// Import statements, each with the text whose presence in the stub requires it.
 const IMPORTS: [(&str, &str); 9] = [
@@ -53,6 +51,8 @@ struct Stub<'a> {
     files: &'a Files,
     types: &'a Types,
     at: usize,
+    /// Whether constructors require the fields that are not optional.
+    strict: bool,
     comments: Comments<'a>,
     /// All names declared in the file.
     names: HashSet<&'a str>,
@@ -76,12 +76,13 @@ struct Scope<'p> {
 }
 
 /// The stub of a file.
-pub(super) fn view(files: &Files, types: &Types, at: usize) -> StubFile {
+pub(super) fn view(files: &Files, types: &Types, at: usize, strict: bool) -> StubFile {
     let proto = &files.all[at].proto;
     let mut stub = Stub {
         files,
         types,
         at,
+        strict,
         comments: Comments::of(proto),
         names: names(&files.all[at], true),
         members: names(&files.all[at], false),
@@ -291,7 +292,13 @@ impl<'a> Stub<'a> {
         {
             let types = self.field_types(message, field);
             let name = field.name();
-            parameters.push(format!("{name}: {} | None", types.given));
+            let suffix = match self.strict && is_required(&self.file().proto, field) {
+                // A recursive message has to end somewhere.
+                true if is_message(field) => " | None",
+                true => "",
+                false => " | None = ...",
+            };
+            parameters.push(format!("{name}: {}{suffix}", types.given));
             if MESSAGE_MEMBERS.contains(&name) {
                 continue;
             }
@@ -330,78 +337,14 @@ impl<'a> Stub<'a> {
                 "self"
             },
             parameters,
-            methods: self.methods(message),
+            methods: field_methods(
+                &self.file().proto,
+                message,
+                &message.field,
+                &self.builtin("bool"),
+            ),
         }
         .text()
-    }
-
-    /// The methods that take names of fields, for those names only.
-    fn methods(&self, message: &DescriptorProto) -> Vec<String> {
-        let literal = |names: &[&str]| {
-            let names: Vec<String> = names.iter().map(|name| format!("\"{name}\"")).collect();
-            format!("_typing.Literal[{}]", names.join(", "))
-        };
-        let fields_of = |at: usize| -> Vec<&str> {
-            // Skip the synthetic oneofs of optional fields.
-            let is_in = |field: &&FieldDescriptorProto| {
-                !field.proto3_optional() && field.oneof_index == Some(locations::index(at))
-            };
-            message.field.iter().filter(is_in).map(|field| field.name()).collect()
-        };
-        let oneofs =
-            message.oneof_decl.iter().enumerate().map(|(at, oneof)| (oneof.name(), fields_of(at)));
-        let oneofs: Vec<(&str, Vec<&str>)> =
-            oneofs.filter(|(_, fields)| !fields.is_empty()).collect();
-        let groups = || oneofs.iter().map(|(name, _)| *name);
-        let present: Vec<&str> = message
-            .field
-            .iter()
-            .filter(|field| self.has_presence(field))
-            .map(|field| field.name())
-            .chain(groups())
-            .collect();
-        let all: Vec<&str> =
-            message.field.iter().map(|field| field.name()).chain(groups()).collect();
-        let (boolean, mut methods) = (self.builtin("bool"), Vec::new());
-        if !present.is_empty() {
-            methods.push(format!(
-                "    def HasField(self, field_name: {}) -> {boolean}: ...",
-                literal(&present)
-            ));
-        }
-        if !all.is_empty() {
-            methods.push(format!(
-                "    def ClearField(self, field_name: {}) -> None: ...",
-                literal(&all)
-            ));
-        }
-        if oneofs.len() > OVERLOADS_MAX {
-            let (names, fields): (Vec<&str>, Vec<&[&str]>) =
-                oneofs.iter().map(|(name, fields)| (*name, fields.as_slice())).unzip();
-            let (names, fields) = (literal(&names), literal(&fields.concat()));
-            methods.push(format!(
-                "    def WhichOneof(self, oneof_group: {names}) -> {fields} | None: ..."
-            ));
-            return methods;
-        }
-        for (name, fields) in &oneofs {
-            if oneofs.len() > 1 {
-                methods.push("    @_typing.overload".to_owned());
-            }
-            methods.push(format!(
-                "    def WhichOneof(self, oneof_group: {}) -> {} | None: ...",
-                literal(&[name]),
-                literal(fields)
-            ));
-        }
-        methods
-    }
-
-    fn has_presence(&self, field: &FieldDescriptorProto) -> bool {
-        let is_message = matches!(field.r#type(), Kind::Message | Kind::Group);
-        let is_proto3 = self.file().proto.syntax() == "proto3";
-        field.label() != Label::Repeated
-            && (is_message || field.oneof_index.is_some() || field.proto3_optional() || !is_proto3)
     }
 
     /// Renders the extension handles and their field number constants.
@@ -438,57 +381,57 @@ impl<'a> Stub<'a> {
         message: &DescriptorProto,
         field: &FieldDescriptorProto,
     ) -> FieldTypes {
-        if let Some(entry) = map_entry(message, field) {
-            let part = |number: i32| entry.field.iter().find(|field| field.number() == number);
-            if let (Some(key), Some(value)) = (part(1), part(2)) {
-                let map = if is_message(value) { "MessageMap" } else { "ScalarMap" };
-                let (key, value) = (self.element(key), self.element(value));
-                let (held, given) = (
-                    format!("_containers.{map}[{key}, {value}]"),
-                    format!("_abc.Mapping[{key}, {value}]"),
-                );
-                return FieldTypes { held, given, can_be_set: false, plain: None };
-            }
+        if let Some((key, value)) = map_entry(message, field) {
+            let map = if is_message(value) { "MessageMap" } else { "ScalarMap" };
+            let key = self.element(key);
+            let held = format!("_containers.{map}[{key}, {}]", self.element(value));
+            let given = format!("_abc.Mapping[{key}, {}]", self.accepted(value));
+            return FieldTypes { held, given, can_be_set: false, plain: None };
         }
         let element = self.element(field);
+        let given = self.accepted(field);
         if field.label() == Label::Repeated {
             let container = if is_message(field) {
                 "RepeatedCompositeFieldContainer"
             } else {
                 "RepeatedScalarFieldContainer"
             };
-            let (held, given) = (
-                format!("_containers.{container}[{element}]"),
-                format!("_abc.Iterable[{element}]"),
-            );
+            let (held, given) =
+                (format!("_containers.{container}[{element}]"), format!("_abc.Iterable[{given}]"));
             return FieldTypes { held, given, can_be_set: false, plain: None };
         }
-        let plain = match field.type_name() {
-            ".google.protobuf.Timestamp" => Some("_datetime.datetime"),
-            ".google.protobuf.Duration" => Some("_datetime.timedelta"),
-            _ => None,
-        };
-        let given = plain.map_or_else(|| element.clone(), |plain| format!("{element} | {plain}"));
+        let plain = time_type(field);
         FieldTypes { held: element, given, can_be_set: !is_message(field), plain }
+    }
+
+    /// The types that a constructor accepts for one value, including Python's own.
+    fn accepted(&mut self, field: &FieldDescriptorProto) -> String {
+        let [text, number, list] = ["str", "float", "list"].map(|name| self.builtin(name));
+        let object = format!("_abc.Mapping[{text}, _typing.Any]");
+        let array = format!("{list}[_typing.Any]");
+        let native = match field.type_name() {
+            ".google.protobuf.Struct" => Some(object),
+            ".google.protobuf.ListValue" => Some(array),
+            ".google.protobuf.Value" => Some(format!("{object} | {array} | {text} | {number}")),
+            _ => time_type(field).map(str::to_owned),
+        };
+        let element = self.element(field);
+        native.map_or_else(|| element.clone(), |native| format!("{element} | {native}"))
     }
 
     /// The type of one value.
     fn element(&mut self, field: &FieldDescriptorProto) -> String {
-        let builtin = match field.r#type() {
-            Kind::Message | Kind::Group | Kind::Enum => {
-                let Some(of) = self.types.get(field.type_name()) else {
-                    return "_typing.Any".to_owned();
-                };
-                let suffix = if field.r#type() == Kind::Enum { ".ValueType" } else { "" };
-                return self.reference(of) + suffix;
+        if !is_message(field) && field.r#type() != Kind::Enum {
+            return self.builtin(scalar(field));
+        }
+        match self.types.get(field.type_name()) {
+            Some(of) if is_message(field) => self.reference(of),
+            // The stubs of protoc and of mypy-protobuf disagree about the type of an enum value.
+            Some(of) if !self.types.is_mapped(self.files, field.type_name()) => {
+                self.reference(of) + ".ValueType"
             }
-            Kind::Double | Kind::Float => "float",
-            Kind::Bool => "bool",
-            Kind::String => "str",
-            Kind::Bytes => "bytes",
-            _ => "int",
-        };
-        self.builtin(builtin)
+            _ => "_typing.Any".to_owned(),
+        }
     }
 }
 
@@ -502,25 +445,13 @@ struct FieldTypes {
     plain: Option<&'static str>,
 }
 
-fn is_message(field: &FieldDescriptorProto) -> bool {
-    matches!(field.r#type(), Kind::Message | Kind::Group)
-}
-
-fn is_map_entry(message: &DescriptorProto) -> bool {
-    message.options.as_ref().is_some_and(|options| options.map_entry())
-}
-
-/// The message of a map's entries, if the field is a map.
-fn map_entry<'m>(
-    message: &'m DescriptorProto,
-    field: &FieldDescriptorProto,
-) -> Option<&'m DescriptorProto> {
-    let name = field.type_name().rsplit('.').next().unwrap_or_default();
-    let is_repeated_message = field.label() == Label::Repeated && field.r#type() == Kind::Message;
-    message
-        .nested_type
-        .iter()
-        .find(|nested| is_repeated_message && is_map_entry(nested) && nested.name() == name)
+/// Returns Python's own type for a Timestamp or a Duration.
+fn time_type(field: &FieldDescriptorProto) -> Option<&'static str> {
+    match field.type_name() {
+        ".google.protobuf.Timestamp" => Some("_datetime.datetime"),
+        ".google.protobuf.Duration" => Some("_datetime.timedelta"),
+        _ => None,
+    }
 }
 
 fn indented(text: &str) -> String {

@@ -2,9 +2,12 @@
 
 use std::collections::HashMap;
 
-use prost_types::{DescriptorProto, EnumDescriptorProto};
+use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto};
 
-use super::{files::Files, names::is_keyword};
+use super::{
+    files::{Files, Origin},
+    names::is_keyword,
+};
 use crate::ir::qualified;
 
 /// Built-in message attributes, which nested types must not shadow.
@@ -61,6 +64,27 @@ impl Types {
     /// Looks up a type by full name, ignoring a leading dot.
     pub(super) fn get(&self, full_name: &str) -> Option<&Type> {
         self.0.get(full_name.trim_start_matches('.'))
+    }
+
+    /// Returns whether a type comes from existing code, through `files`.
+    pub(super) fn is_mapped(&self, files: &Files, full_name: &str) -> bool {
+        self.get(full_name).is_some_and(|of| files.all[of.file].origin == Origin::Mapped)
+    }
+
+    /// Returns the descriptors of a message and of its file.
+    pub(super) fn message<'f>(
+        &self,
+        files: &'f Files,
+        full_name: &str,
+    ) -> Option<(&'f FileDescriptorProto, &'f DescriptorProto)> {
+        let file = &files.all[self.get(full_name)?.file].proto;
+        let path = full_name.trim_start_matches('.').strip_prefix(file.package())?;
+        let mut found: Option<&DescriptorProto> = None;
+        for name in path.trim_start_matches('.').split('.') {
+            let scope = found.map_or(&file.message_type, |outer| &outer.nested_type);
+            found = Some(scope.iter().find(|message| message.name() == name)?);
+        }
+        Some((file, found?))
     }
 
     /// Returns a file's renamed types and their lookup expressions, outermost first.

@@ -13,7 +13,8 @@ from . import copies as copies  # first, since it may bring the others
 from .admin import Admin, QueueInfo
 from .backoff import Reconnect
 from .client import Client, Connecting, ConnectOptions, connect
-from .contract import CallContract, Contract, ResultContract
+from .contract import BaseContract, BaseResultContract, CallContract, Contract, ResultContract
+from .controls import QueueCounts
 from .dead_letters import DeadLetter, DeadLetterFilter, Redriven
 from .delivery import Message, StoredMessage
 from .errors import (
@@ -32,21 +33,33 @@ from .errors import (
     UnconfirmedError,
 )
 from .failure import Reject, Retry, Snooze
-from .handling import Handling
+from .handling import HandlerOptions, Handling
 from .hooks import Attempt, Hooks, Publishing
 from .message_id import MessageId
 from .outbox import QueueOutbox, SyncQueueOutbox
 from .parts import Part, PartCounts, Parts
+from .process_pool import ProcessPool
 from .progress import Progress
 from .publish import Published, PublishedParts, PublishOptions
 from .publish_batch import Receipt
-from .queue import Queue, ResultQueue
+from .queue import BaseQueue, BaseResultQueue, Queue, ResultQueue
 from .queues import Queues
 from .responder import Request, Responder
+from .schedules import Schedule, ScheduleOptions
 from .service import Service
+from .shared_limit import SharedLimit
 from .status import Status
 from .subscription import ConsumeOptions, Offset, Subscription
-from .sync import SyncAdmin, SyncClient, SyncQueue, SyncQueues, SyncResultQueue, SyncService
+from .sync import (
+    BaseSyncQueue,
+    BaseSyncResultQueue,
+    SyncAdmin,
+    SyncClient,
+    SyncQueue,
+    SyncQueues,
+    SyncResultQueue,
+    SyncService,
+)
 from .value_rules import check_value_rules
 from .version import VERSION as __version__
 from .version import require_runtime
@@ -55,6 +68,12 @@ from .worker import CallHandler, CallHandlers, Worker, call_handler
 __all__ = [
     "Admin",
     "Attempt",
+    "BaseContract",
+    "BaseQueue",
+    "BaseResultContract",
+    "BaseResultQueue",
+    "BaseSyncQueue",
+    "BaseSyncResultQueue",
     "BatchError",
     "BrokenRule",
     "CallContract",
@@ -73,6 +92,7 @@ __all__ = [
     "DecodeError",
     "DisconnectedError",
     "FaultError",
+    "HandlerOptions",
     "Handling",
     "Hooks",
     "Message",
@@ -81,6 +101,7 @@ __all__ = [
     "Part",
     "PartCounts",
     "Parts",
+    "ProcessPool",
     "Progress",
     "ProtocolError",
     "PublishOptions",
@@ -88,6 +109,7 @@ __all__ = [
     "PublishedParts",
     "Publishing",
     "Queue",
+    "QueueCounts",
     "QueueInfo",
     "QueueOutbox",
     "Queues",
@@ -102,7 +124,10 @@ __all__ = [
     "ResultContract",
     "ResultQueue",
     "Retry",
+    "Schedule",
+    "ScheduleOptions",
     "Service",
+    "SharedLimit",
     "Snooze",
     "Status",
     "StoredMessage",

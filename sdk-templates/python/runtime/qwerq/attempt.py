@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import sys
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, TypeVar
 
 from .delivery import Message
+from .django_connections import ORM, AsyncConnections, with_fresh_connections
 from .errors import DecodeError
 from .event_loop import running_loop
 from .failure import say_of, verdict_of
@@ -28,8 +30,10 @@ __all__ = [
     "describe",
     "ends_task",
     "fields",
+    "is_async",
     "log_failure",
     "raise_if_fatal",
+    "unwrapped",
 ]
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -48,24 +52,30 @@ def checked_handler(function: F) -> F:
     return function
 
 
+def is_async(function: Callable[..., Any]) -> bool:
+    """Whether a handler is an `async def`, or an object whose `__call__` is one."""
+    return any(map(inspect.iscoroutinefunction, (function, type(function).__call__)))
+
+
 def awaited(
     function: Callable[[Any], Any], threads: Threads | None = None
 ) -> Callable[[Any], Awaitable[Any]]:
     """A handler that can be awaited. A plain function runs in a thread, so that it may block."""
     checked_handler(function)
-    is_async = inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(
-        type(function).__call__
-    )
+    blocking = None if is_async(function) else partial(with_fresh_connections, function)
+    connections = AsyncConnections()
 
     async def call(argument: Any) -> Any:
+        if blocking is None and ORM in sys.modules:
+            await connections.close_broken()
         calls = Calls()
         token = current_calls.set(calls)
         try:
             result = await (
-                function(argument) if is_async else in_thread(threads, function, argument)
+                function(argument) if blocking is None else in_thread(threads, blocking, argument)
             )
             if result is not None:
-                result = await _unwrapped(result)
+                result = await unwrapped(result)
         except Exception as error:
             if calls.made is not None and verdict_of(error) is not None:
                 calls.check()
@@ -83,7 +93,7 @@ def awaited(
     return call
 
 
-async def _unwrapped(result: Any) -> Any:
+async def unwrapped(result: Any) -> Any:
     """Awaits the result of a coroutine function hidden by a decorator or `functools.partial`."""
     if inspect.isawaitable(result):
         result = await result
@@ -118,7 +128,7 @@ async def attempt(
             not isinstance(error, asyncio.CancelledError)
             or any(message.is_held for message in messages)
         ):
-            say = say._replace(stack=stack_of_error(error))
+            say = say._replace(stack=say.stack or stack_of_error(error))
             # Deliberate verdicts such as `Reject` are logged without a stack trace.
             log_failure(
                 group,

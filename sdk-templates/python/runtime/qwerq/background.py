@@ -187,6 +187,11 @@ class Borrowed(Background):
         # The application also uses this connection, so its socket is never lent.
         self._lender = None
 
+    @property
+    def is_busy(self) -> bool:
+        """Closing never waits, because the client stays open."""
+        return False
+
     def run(self, act: Callable[[Client], Awaitable[T]], timeout: Duration | None = None) -> T:
         """See `Background`."""
         if self.client is None or self.client.state == "closed":

@@ -14,7 +14,15 @@ from .admin import Admin
 from .backoff import Reconnect
 from .connect import Greeting
 from .connection import Connection
-from .contract import CallContract, Contract, MessageType, ResultContract
+from .contract import (
+    AnyContract,
+    BaseContract,
+    BaseResultContract,
+    CallContract,
+    Contract,
+    MessageType,
+    ResultContract,
+)
 from .durations import Duration, seconds
 from .errors import ClosedError, QwerqError
 from .event_loop import call_soon
@@ -24,11 +32,12 @@ from .identity import presentable, program, token_of_environment
 from .lease import ACK, RELEASE, Say
 from .publish_window import Window
 from .publisher import Publisher
-from .queue import Queue, ResultQueue
+from .queue import BaseQueue, BaseResultQueue, Queue, ResultQueue
 from .request import Work
 from .service import Service
 from .signals import stop_on_signals
 from .tls import Tls
+from .type_parameters import Body, Group, Records
 from .unawaited import watched
 from .version import VERSION
 
@@ -185,7 +194,15 @@ class Client:
     def queue(self, queue: ResultContract[M, R]) -> ResultQueue[M, R]: ...
     @overload
     def queue(self, queue: Contract[M]) -> Queue[M]: ...
-    def queue(self, queue: str | Contract[Any]) -> Queue[Any]:
+    @overload
+    def queue(
+        self, queue: BaseResultContract[M, R, Group, Body, Records]
+    ) -> BaseResultQueue[M, R, Group, Body, Records]: ...
+    @overload
+    def queue(
+        self, queue: BaseContract[M, Group, Body, Records]
+    ) -> BaseQueue[M, Group, Body, Records]: ...
+    def queue(self, queue: str | AnyContract) -> BaseQueue[Any, Any, Any, Any]:
         """Returns a handle for publishing to and consuming from a queue.
 
         Pass a generated contract for typed messages, or a queue name for raw bytes. This does not

@@ -7,13 +7,20 @@ depend on a protobuf library.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
+from types import WrapperDescriptorType
 from typing import Any, Generic, Protocol, TypeVar, cast
 
 from .errors import invalid
 from .reads import cut, parts_of
+from .subset_mark import INCOMPLETE, hide_from_equality
+from .type_parameters import Body, Group, KeepsRecords, Records
 from .value_rules import check_message
 
 __all__ = [
+    "AnyContract",
+    "BaseContract",
+    "BaseResultContract",
     "CallContract",
     "Contract",
     "MessageType",
@@ -40,8 +47,8 @@ M = TypeVar("M", bound=MessageType)
 R = TypeVar("R", bound=MessageType)
 
 
-class Contract(Generic[M]):
-    """Binds a queue name to its message type `M`. `qwer-q gen` generates one per queue."""
+class BaseContract(Generic[M, Group, Body, Records]):
+    """A `Contract` with the further type parameters of a strict output; see `BaseQueue`."""
 
     def __init__(
         self,
@@ -73,6 +80,13 @@ class Contract(Generic[M]):
         )
 
 
+AnyContract = BaseContract[Any, Any, Any, Any]
+
+
+class Contract(BaseContract[M, str, M, KeepsRecords]):
+    """Binds a queue name to its message type `M`. `qwer-q gen` generates one per queue."""
+
+
 class CallContract(Contract[M], Generic[M, R]):
     """The contract of a request/reply queue, with request type `M` and reply type `R`."""
 
@@ -90,8 +104,10 @@ class CallContract(Contract[M], Generic[M, R]):
         """The reply class."""
 
 
-class ResultContract(Contract[M], Generic[M, R]):
-    """The contract of a queue with message type `M`, whose handlers return results of type `R`."""
+class BaseResultContract(
+    BaseContract[M, Group, Body, Records], Generic[M, R, Group, Body, Records]
+):
+    """A `ResultContract` with the further type parameters of a strict output."""
 
     def __init__(
         self,
@@ -106,6 +122,10 @@ class ResultContract(Contract[M], Generic[M, R]):
         super().__init__(queue, message, version=version, fingerprint=fingerprint, reads=reads)
         self.result = result
         """The result class."""
+
+
+class ResultContract(BaseResultContract[M, R, str, M, KeepsRecords], Contract[M]):
+    """The contract of a queue with message type `M`, whose handlers return results of type `R`."""
 
 
 def type_name(message: type[Any]) -> str:
@@ -125,18 +145,31 @@ def encode_message(
     check_message(message)
     try:
         payload: bytes = message.SerializeToString()
-        return payload
     except Exception as error:
         raise invalid(f"the {type_name(kind)} cannot be encoded: {error}") from error
+    if INCOMPLETE in payload:
+        raise invalid(
+            f"the {type_name(kind)} is or contains a message that was consumed as a subset, so its "
+            "other fields would be lost; forward `message.payload`, or build a new message"
+        )
+    return payload
 
 
 def decoder(kind: type[M], reads: Sequence[str] | None = None) -> Callable[[bytes], M]:
     """Turns payloads into messages, with the fields that `reads` names or with all."""
-    parts = None if reads is None else parts_of(getattr(kind, "DESCRIPTOR", None), reads)
+    descriptor = getattr(kind, "DESCRIPTOR", None)
+    parts = None if reads is None else parts_of(descriptor, reads)
+    if parts is not None:
+        hide_from_equality(descriptor, parts)
+
+    # Generated classes wrap their constructor to check its arguments. With a native protobuf
+    # backend, an empty message needs no constructor.
+    is_native = isinstance(getattr(kind.__init__, "__wrapped__", None), WrapperDescriptorType)
+    empty: Callable[[], M] = partial(kind.__new__, kind) if is_native else kind
 
     def decode(payload: bytes) -> M:
-        message = kind()
-        message.ParseFromString(payload if parts is None else cut(payload, parts))
+        message = empty()
+        message.ParseFromString(payload if parts is None else cut(payload, parts, INCOMPLETE))
         return message
 
     return decode

@@ -53,6 +53,11 @@ class StoredMessage(Generic[T]):
     """The message's sequence number in the queue, or its offset in the stream."""
     attempt: int = 0
     """The number of this delivery attempt within the consumer group, starting at 1."""
+    is_last_attempt: bool = False
+    """Whether the message will not be retried if this attempt fails.
+
+    Always False if the queue retries forever, or if the broker is older than 0.1.2.
+    """
     skipped: int = 0
     """In a stream, how many preceding messages retention deleted before the group read them."""
     schema_version: int = 0

@@ -139,6 +139,9 @@ def read_message(message: StoredMessage[Any], data: bytes, at: int, end: int) ->
             at += size
         elif tag == 0x20:
             message.skipped, at = varint.read(data, at)
+        elif tag == 0x80 and data[at] == 0x01:  # field 16 has a two-byte tag
+            is_last, at = varint.read(data, at + 1)
+            message.is_last_attempt = is_last != 0
         else:
             tag, at = varint.read(data, at - 1)
             at = skip(data, at, tag)

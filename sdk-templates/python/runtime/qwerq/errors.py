@@ -25,6 +25,7 @@ __all__ = [
     "DecodeError",
     "DisconnectedError",
     "FaultError",
+    "IgnoreRefusal",
     "ProtocolError",
     "QwerqError",
     "RefusedError",
@@ -299,6 +300,19 @@ def from_wire(error: WireError) -> QwerqError:
 def invalid(message: str) -> RefusedError:
     """Returns an `invalid-argument` error."""
     return RefusedError("invalid-argument", message)
+
+
+class IgnoreRefusal:
+    """A context manager that suppresses a `RefusedError` with the given code."""
+
+    def __init__(self, code: str) -> None:
+        self._code = code
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> bool:
+        return isinstance(error, RefusedError) and error.code == self._code
 
 
 def checked_count(count: int, what: str) -> int:

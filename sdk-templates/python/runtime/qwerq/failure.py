@@ -15,9 +15,11 @@ from .wire import Error
 __all__ = [
     "CANCELLED",
     "INTERNAL",
+    "ChildTraceback",
     "Reject",
     "Retry",
     "Snooze",
+    "Verdict",
     "cause_of",
     "limited",
     "members_of",
@@ -85,6 +87,14 @@ class Snooze(Exception):
 Verdict = Reject | Retry | Snooze
 
 
+class ChildTraceback(Exception):
+    """The cause of an exception from a process pool: its original traceback and its settlement."""
+
+    def __init__(self, trace: str, say: Say) -> None:
+        super().__init__(f"\n{trace}")
+        self.say = say
+
+
 def verdict_of(error: BaseException | None, depth: int = 0) -> Verdict | None:
     """Finds a `Reject`, `Retry` or `Snooze` in an error, its group or its explicit causes."""
     for _ in range(CAUSES_MAX):
@@ -119,6 +129,8 @@ def say_of(error: BaseException | None) -> Say:
     """Returns the settlement for a handler's exception. Never raises."""
     if error is None:
         return ACK
+    if isinstance(error.__cause__, ChildTraceback):
+        return error.__cause__.say
     verdict = verdict_of(error)
     if isinstance(verdict, Snooze):
         return snoozed(_delay_of(verdict) or 0)
@@ -167,7 +179,7 @@ def reason_of(error: BaseException, *, with_types: bool = False) -> str:
 def _chain(error: BaseException) -> Iterator[BaseException]:
     cause: BaseException | None = error
     for _ in range(CAUSES_MAX):
-        if cause is None:
+        if cause is None or isinstance(cause, ChildTraceback):
             return
         yield cause
         cause = cause_of(cause)

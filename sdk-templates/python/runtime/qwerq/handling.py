@@ -9,8 +9,10 @@ from __future__ import annotations
 import asyncio
 import sys
 from asyncio import Future, Task
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Generator, Sequence
+from contextlib import contextmanager
 from contextvars import copy_context
+from functools import partial
 from math import inf
 from time import monotonic
 from typing import TYPE_CHECKING, Any, cast
@@ -18,7 +20,7 @@ from weakref import getweakrefcount
 
 from . import opcode
 from .abandoned import STUCK_AFTER, Abandoned
-from .attempt import attempt, attempt_batch, awaited, describe, log_failure
+from .attempt import attempt, attempt_batch, awaited, describe, is_async, log_failure
 from .delivery import Message
 from .errors import ClosedError
 from .failure import CANCELLED, limited
@@ -26,15 +28,17 @@ from .hooks import Hooks
 from .lease import MAX_LEASE_OVER, SETTLED, Say
 from .report import warn
 from .results import Around
+from .shared_limit import SharedLimit
 from .stack import stack_of_task
-from .subscription import Opened, Subscription
+from .subscription import Opened, Subscription, SubscriptionOptions
 from .threads import Threads
 from .unawaited import watched
 
 if TYPE_CHECKING:
     from .connection import Connection
+    from .process_pool import PooledHandler, ProcessPool
 
-__all__ = ["Batching", "Handling"]
+__all__ = ["Batching", "HandlerOptions", "Handling"]
 
 THREADS_MAX = 1024
 
@@ -44,7 +48,22 @@ ABANDONED_SPARE = 64
 WATCH_PAUSE = 0.01
 """The shortest time between two checks of all running handlers, in seconds."""
 
+OVERLAP_SNOOZE = 1.0
+"""Seconds for which a message is snoozed while its previous attempt still runs in a thread."""
+
 _strong_references: Callable[[object], int] = getattr(sys, "getrefcount", lambda _: 0)
+
+
+class HandlerOptions(SubscriptionOptions, total=False):
+    """The keyword options that handlers take in addition to `ConsumeOptions`."""
+
+    limit: SharedLimit | None
+    """A concurrency limit shared with other handlers. It replaces the worker's `concurrency`.
+
+    The handler's own `concurrency` defaults to its size, or to 1 for batches, and cannot exceed it.
+    """
+    pool: ProcessPool | None
+    """Runs the handler in child processes instead of the event loop or threads."""
 
 
 class Batching:
@@ -70,6 +89,8 @@ class Handling:
         batching: Batching | None = None,
         timeout: float | None = None,
         around: Around | None = None,
+        limit: SharedLimit | None = None,
+        pooled: PooledHandler | None = None,
     ) -> None:
         """Internal; use `Queue.handle`. `around` wraps the handler to process its return value."""
         self._connection = connection
@@ -83,6 +104,10 @@ class Handling:
             are_daemons=timeout is not None,
         )
         call = awaited(handler, self._threads)
+        self._pooled = pooled
+        if pooled is not None:
+            pooled.open()
+            call = partial(self._call_in_child, pooled)
         self._call: Callable[[Any], Awaitable[Any]] = call if around is None else around(call)
         self._hooks = [hook for hook in hooks if type(hook).handle is not Hooks.handle]
         self._batching = batching
@@ -98,6 +123,13 @@ class Handling:
         # How many of them wait for messages.
         self._waiting = 0
         self._abandoned = Abandoned(subscription.queue)
+        # The abandoned threads, by the ID and sequence number of each of their messages.
+        self._overdue: dict[tuple[bytes, int], Future[Any]] = {}
+        self._runs_in_loop = pooled is None and is_async(handler)
+        self._limit = limit
+        # Only one task waits for a slot, so that the queues of a limit take turns.
+        self._in_line = asyncio.Lock()
+        self._slot_holders: set[Task[None]] = set()
         self._watch: asyncio.TimerHandle | None = None
         self._watch_at = inf
         self._ended = asyncio.Event()
@@ -119,6 +151,8 @@ class Handling:
         except asyncio.CancelledError:
             self._cut()
             raise
+        if self._pooled is not None:
+            await self._pooled.wait_closed()
         if self._error is not None:
             raise self._error
 
@@ -177,6 +211,8 @@ class Handling:
             if self._watch is not None:
                 self._watch.cancel()
             self._threads.close()
+            if self._pooled is not None:
+                self._pooled.close()
             self._connection.work.cancellers.discard(self._cancel_taken)
             self._ended.set()
 
@@ -196,9 +232,12 @@ class Handling:
         while True:
             self._waiting += 1
             try:
-                if batching is None:
+                messages: Sequence[Message[Any]]
+                if self._limit is not None:
+                    messages = await self._take_slot(task, self._limit)
+                elif batching is None:
                     message = subscription.take_in_turn() or await subscription.next()
-                    messages: Sequence[Message[Any]] = () if message is None else (message,)
+                    messages = () if message is None else (message,)
                     del message
                 else:
                     messages = await self._batch(batching)
@@ -206,6 +245,9 @@ class Handling:
                 self._waiting -= 1
             if not messages:
                 break
+            if self._overdue and not (messages := self._snooze_overdue(messages)):
+                self._free_slot(task)
+                continue
             if self._waiting == 0 and len(tasks) < self._concurrency:
                 self._begin()
             now, lease = monotonic(), messages[0]._lease
@@ -216,10 +258,16 @@ class Handling:
                 self._watch_until(
                     min(now + self._timeout, inf if lease is None else lease.grant.renewed_until)
                 )
-            if batching is None:
-                await attempt(self._hooks, subscription.group, messages, self._call, messages[0])
-            else:
-                await attempt_batch(self._hooks, subscription.group, messages, self._call)
+            try:
+                if batching is None:
+                    await attempt(
+                        self._hooks, subscription.group, messages, self._call, messages[0]
+                    )
+                else:
+                    await attempt_batch(self._hooks, subscription.group, messages, self._call)
+            finally:
+                if self._slot_holders:
+                    self._free_slot(task, messages)
             # Drop the references before waiting for more messages.
             del messages
             if (
@@ -287,6 +335,58 @@ class Handling:
                     message.release()
         return [message for message in messages if not message.is_stale] if is_open else []
 
+    # Shared limits.
+
+    async def _take_slot(self, task: Task[None], limit: SharedLimit) -> list[Message[Any]]:
+        """Returns the messages of the next call once it has a slot, or an empty list at the end."""
+        batching = self._batching
+        count, wait = (1, 0.0) if batching is None else (batching.size, batching.wait)
+        async with self._in_line:
+            messages = await self._subscription._take_with_slot(limit, count, wait)
+        if messages:
+            self._slot_holders.add(task)
+        return messages
+
+    def _free_slot(self, task: Task[None], messages: Sequence[Message[Any]] = ()) -> None:
+        """Frees the task's slot, if it has one, as soon as no thread works on `messages`."""
+        limit = self._limit
+        if limit is None or task not in self._slot_holders:
+            return
+        self._slot_holders.remove(task)
+        for message in messages:
+            if (thread := self._overdue.get(_identity(message))) is not None:
+                thread.add_done_callback(lambda _: limit._release())
+                return
+        limit._release()
+
+    # Process pools.
+
+    async def _call_in_child(self, pooled: PooledHandler, argument: Any) -> Any:
+        is_batch = self._batching is not None
+        messages = argument if is_batch else [argument]
+        return await pooled.call(
+            messages,
+            is_batch,
+            lambda: self._subscription.is_over or self._subscription._is_halted,
+            self._untimed(messages[0]),
+        )
+
+    @contextmanager
+    def _untimed(self, message: Message[Any]) -> Generator[None]:
+        """Suspends the timeout of the message's attempt, and restarts it afterwards."""
+        self._set_start(message, inf)
+        try:
+            yield
+        finally:
+            self._set_start(message, monotonic())
+
+    def _set_start(self, message: Message[Any], start: float) -> None:
+        for task, work in self._tasks.items():
+            if work is not None and message in work[0]:
+                self._tasks[task] = work[0], start
+                if start + self._timeout < self._watch_at:
+                    self._watch_until(start + self._timeout)
+
     # Cancelling: time limits, and operators.
 
     def _cancel_taken(self) -> None:
@@ -346,10 +446,36 @@ class Handling:
         for message in messages:
             message._settle(say)
         task.cancel(reason)
+        if self._runs_in_loop:
+            self._free_slot(task)
         self._abandoned.add(task, describe(messages))
         self._replace(task)
 
     def _abandon_thread(self, call: Future[Any], argument: Any) -> None:
-        self._abandoned.add(call, describe(argument if self._batching else (argument,)))
+        messages = argument if self._batching else (argument,)
+        self._abandoned.add(call, describe(messages))
+        for key in map(_identity, messages):
+            self._overdue[key] = call
+            call.add_done_callback(partial(self._overdue.pop, key))
         if not self._ended.is_set():
             self._threads.replace()
+
+    def _snooze_overdue(self, messages: Sequence[Message[Any]]) -> list[Message[Any]]:
+        """Snoozes the messages whose previous attempt still runs, and returns the others."""
+        others: list[Message[Any]] = []
+        for message in messages:
+            if _identity(message) not in self._overdue:
+                others.append(message)
+                continue
+            message.snooze(OVERLAP_SNOOZE)
+            warn(
+                f"{describe([message])}: snoozed, because its previous attempt still runs. A "
+                "thread cannot be killed; use `pool=qwerq.ProcessPool()` to enforce the timeout",
+                queue=message.queue,
+            )
+        return others
+
+
+def _identity(message: Message[Any]) -> tuple[bytes, int]:
+    """Identifies a message across its deliveries."""
+    return message._id, message.seq

@@ -20,7 +20,7 @@ from .durations import milliseconds
 from .errors import DisconnectedError, QwerqError, stale_lease
 from .flow_control import unsupported
 from .progress import Progress, Throttle
-from .report import warn
+from .report import BLOCKED_ADVICE, warn
 from .shutdown import Running
 from .unawaited import watched
 from .varint import write
@@ -158,10 +158,7 @@ class Lease:
             return self.lost_because
         if self.ends_at >= self.grant.renewed_until:
             return MAX_LEASE_OVER
-        return (
-            "its lease had run out, because the event loop was blocked. Make a handler that "
-            "blocks a plain `def`: it runs in a thread"
-        )
+        return f"its lease had run out, because the event loop was blocked. {BLOCKED_ADVICE}"
 
 
 class Note:

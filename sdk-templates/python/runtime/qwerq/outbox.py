@@ -9,9 +9,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from .contract import Contract, MessageType, encode_message
+from .contract import (
+    BaseContract,
+    MessageType,
+    encode_message,
+)
 from .errors import QwerqError
 from .message_id import MessageId
 from .outbox_row import row_of
@@ -38,7 +42,7 @@ class QueueOutbox(Generic[M]):
     and the text for its `$1`.
     """
 
-    def __init__(self, contract: Contract[M]) -> None:
+    def __init__(self, contract: BaseContract[M, Any, Any, Any]) -> None:
         """Creates the outbox for a contract. Called by generated code."""
         self._contract = contract
 
@@ -74,7 +78,7 @@ class SyncQueueOutbox(Generic[M]):
     text for its `$1`.
     """
 
-    def __init__(self, contract: Contract[M]) -> None:
+    def __init__(self, contract: BaseContract[M, Any, Any, Any]) -> None:
         """Creates the outbox for a contract. Called by generated code."""
         self._contract = contract
 
@@ -103,7 +107,9 @@ class SyncQueueOutbox(Generic[M]):
 
 
 def _rows(
-    contract: Contract[M], messages: Iterable[BatchItem[M]], shared: PublishOptions
+    contract: BaseContract[M, Any, Any, Any],
+    messages: Iterable[BatchItem[M]],
+    shared: PublishOptions,
 ) -> tuple[str, list[MessageId]]:
     """The statement's parameter, and the ids of its messages."""
     rows: list[dict[str, object]] = []

@@ -10,14 +10,21 @@ from uuid import UUID
 from . import opcode
 from .attempt import checked_handler
 from .codec import encode
-from .contract import Contract, decoder, encode_message, type_name
+from .contract import (
+    AnyContract,
+    BaseContract,
+    decoder,
+    encode_message,
+    type_name,
+)
+from .controls import QueueCounts, control, counts
 from .dead_letters import DeadLetter, DeadLetterFilter, Redriven, dead_letters, redrive
 from .delivery import Message, Source, raw
 from .delivery_decoder import decode_fetched, read_message
 from .durations import Duration, milliseconds, seconds
 from .errors import DecodeError, QwerqError, checked_count, invalid
 from .flow_control import DELAY_KEY_BYTES_MAX, checked_text
-from .handling import Batching, Handling
+from .handling import Batching, HandlerOptions, Handling
 from .message_id import MessageId
 from .parts import Part, Parts
 from .publish import NO_OPTIONS, Published, PublishedParts, PublishOptions
@@ -25,15 +32,27 @@ from .publish_batch import Receipt
 from .publisher import Outgoing, all_of, with_places
 from .request import Request
 from .results import Around, ResultWriter, ignoring, returning
+from .schedules import Schedule, ScheduleOptions, delete_schedule, list_schedules, upsert_schedule
+from .shared_limit import SharedLimit
 from .status import Status, finished, status_of
-from .subscription import ConsumeOptions, StartAt, Subscription, wire_start_at
+from .subscription import (
+    ConsumeOptions,
+    StartAt,
+    Subscription,
+    SubscriptionOptions,
+    checked,
+    wire_start_at,
+)
+from .type_parameters import Body, Group, KeepsRecords, Records
 from .unawaited import watched
 from .wire import (
     CancelDelayed,
+    Control,
     DelayedCancelled,
     Fetch,
     MessageStatus,
     MessageStatusResponse,
+    PauseFor,
     Reads,
 )
 
@@ -42,7 +61,15 @@ if TYPE_CHECKING:
 
     from .client import Client
 
-__all__ = ["BatchItem", "Queue", "ResultQueue", "payload_of", "result_writer"]
+__all__ = [
+    "BaseQueue",
+    "BaseResultQueue",
+    "BatchItem",
+    "Queue",
+    "ResultQueue",
+    "payload_of",
+    "result_writer",
+]
 
 T = TypeVar("T")
 F = TypeVar("F")
@@ -64,18 +91,22 @@ def payload_of(message: Any) -> bytes:
     )
 
 
-class Queue(Generic[T]):
-    """A handle for publishing and consuming messages of type `T`. See `Client.queue`."""
+class BaseQueue(Generic[T, Group, Body, Records]):
+    """A `Queue` with the further type parameters of a strict output.
 
-    def __init__(self, client: Client, queue: str | Contract[Any]) -> None:
+    They are the names of its groups, the type of consumed messages, and whether it keeps records.
+    Annotate a parameter with `BaseQueue[Order, Any, Any, Any]` to accept any queue of orders.
+    """
+
+    def __init__(self, client: Client, queue: str | AnyContract) -> None:
         """Internal; use `Client.queue`."""
         self._client = client
         self._encode: Callable[[T], bytes]
-        if isinstance(queue, Contract):
+        if isinstance(queue, BaseContract):
             kind = queue.message
             self.name = queue.queue
             """The queue's name."""
-            self.contract: Contract[Any] | None = queue
+            self.contract: AnyContract | None = queue
             """The generated contract, or None for a queue of raw bytes."""
             self._fingerprint = queue.fingerprint
             self._encode = lambda message: encode_message(kind, cast(Any, message))
@@ -168,11 +199,11 @@ class Queue(Generic[T]):
     async def publish_parts(
         self,
         messages: Iterable[BatchItem[T]],
-        queue: Queue[F],
+        queue: BaseQueue[F, Any, Any, Any],
         message: F,
         *,
         deadline: Duration,
-        group: str | None = None,
+        group: Group | None = None,
         require_success: bool = False,
         timeout: Duration | None = None,
         **options: Unpack[PublishOptions],
@@ -288,7 +319,7 @@ class Queue(Generic[T]):
 
     @watched
     async def status(
-        self, id: MessageId | UUID | str, *, group: str | None = None
+        self, id: MessageId | UUID | str, *, group: Group | None = None
     ) -> Status[object]:
         """Returns the status of the newest message with this ID.
 
@@ -299,7 +330,11 @@ class Queue(Generic[T]):
 
     @watched
     async def wait(
-        self, id: MessageId | UUID | str, timeout: Duration, *, group: str | None = None
+        self: BaseQueue[T, Group, Body, KeepsRecords],
+        id: MessageId | UUID | str,
+        timeout: Duration,
+        *,
+        group: Group | None = None,
     ) -> object:
         """Waits until the message is acknowledged, and returns its result or None.
 
@@ -337,7 +372,9 @@ class Queue(Generic[T]):
         except Exception as error:
             raise DecodeError(f"the result (queue {self.name})", type_name(kind), error) from error
 
-    def consume(self, **options: Unpack[ConsumeOptions]) -> Subscription[T]:
+    def consume(
+        self, *, group: Group | None = None, **options: Unpack[SubscriptionOptions]
+    ) -> Subscription[Body]:
         """Opens a subscription to iterate with `async for`.
 
         Settle each message yourself. Subscription errors are raised during iteration. See
@@ -352,11 +389,16 @@ class Queue(Generic[T]):
                 print(message.body)
                 message.ack()
         """
-        return self._subscribe(options, adaptive=False)
+        return self._subscribe({**options, "group": group}, adaptive=False)
 
     def _subscribe(
-        self, options: ConsumeOptions, *, adaptive: bool, needs_0_1_1: str = ""
-    ) -> Subscription[T]:
+        self,
+        options: ConsumeOptions,
+        *,
+        adaptive: bool,
+        needs_0_1_1: str = "",
+        shared_limit: tuple[int, int] = (0, 0),
+    ) -> Subscription[Body]:
         options = self._with_reads(options)
         source = self._source(options.get("reads"))
         number = self._client._next_number()
@@ -368,29 +410,32 @@ class Queue(Generic[T]):
             options,
             adaptive=adaptive,
             needs_0_1_1=needs_0_1_1,
+            shared_limit=shared_limit,
         )
 
     def handle(
         self,
-        handler: Callable[[Message[T]], Any],
+        handler: Callable[[Message[Body]], Any],
         *,
         timeout: Duration | None = None,
-        **options: Unpack[ConsumeOptions],
+        group: Group | None = None,
+        **options: Unpack[HandlerOptions],
     ) -> Handling:
         """Starts calling `handler` for each message in the background.
 
         Messages are settled as described in `Worker.handler`. Use the returned `Handling` to stop.
         """
-        return self._handle(handler, options, None, timeout)
+        return self._handle(handler, group, options, None, timeout)
 
     def handle_batches(
         self,
-        handler: Callable[[list[Message[T]]], Any],
+        handler: Callable[[list[Message[Body]]], Any],
         *,
         size: int = 100,
         wait: Duration = 1.0,
         timeout: Duration | None = None,
-        **options: Unpack[ConsumeOptions],
+        group: Group | None = None,
+        **options: Unpack[HandlerOptions],
     ) -> Handling:
         """Like `handle`, but passes lists of up to `size` messages.
 
@@ -399,21 +444,34 @@ class Queue(Generic[T]):
         if size < 1:
             raise invalid(f"a batch cannot have {size} messages")
         options.setdefault("prefetch", min(65_536, 2 * size * (options.get("concurrency") or 1)))
-        return self._handle(handler, options, Batching(size, seconds(wait)), timeout)
+        return self._handle(handler, group, options, Batching(size, seconds(wait)), timeout)
 
     def _handle(
         self,
         handler: Callable[[Any], Any],
-        options: ConsumeOptions,
+        group: str | None,
+        options: HandlerOptions,
         batching: Batching | None,
         timeout: Duration | None,
         results: ResultWriter | None = None,
     ) -> Handling:
         checked_handler(handler)
-        limit = None if timeout is None else seconds(timeout)
-        if limit == 0:
+        time_limit = None if timeout is None else seconds(timeout)
+        if time_limit == 0:
             raise invalid("the timeout of a handler cannot be 0; None sets no limit")
-        concurrency = options.get("concurrency") or 1
+
+        limit, pool = options.pop("limit", None), options.pop("pool", None)
+        pooled = None if pool is None else pool._bind(self._client, handler)
+        consuming = checked(cast(ConsumeOptions, {**options, "group": group}))
+        shared_limit = 0, 0
+        if limit is not None:
+            if not isinstance(limit, SharedLimit):
+                raise TypeError(f"`limit` must be a SharedLimit, not {type(limit).__name__}")
+            # The broker counts messages, so it cannot apply the limit to batches.
+            slots = limit.size if batching is None else 0
+            shared_limit = limit._id, slots
+            consuming["concurrency"] = min(options.get("concurrency") or slots or 1, limit.size)
+
         around: Around | None = None
         if results is not None:
             around = partial(returning, writer=results)
@@ -422,19 +480,22 @@ class Queue(Generic[T]):
         # An older broker would take the ack and drop the result.
         needs = "" if results is None else "results"
         subscription = self._subscribe(
-            options,
+            consuming,
             adaptive=batching is None and options.get("prefetch") is None,
             needs_0_1_1=needs,
+            shared_limit=shared_limit,
         )
         return Handling(
             self._client._connection,
             subscription,
             handler,
             self._client._hooks,
-            concurrency,
+            consuming.get("concurrency") or 1,
             batching,
-            limit,
+            time_limit,
             around,
+            limit,
+            pooled,
         )
 
     @watched
@@ -443,12 +504,12 @@ class Queue(Generic[T]):
         limit: int = 1,
         *,
         wait: Duration = 0,
-        group: str | None = None,
+        group: Group | None = None,
         visibility_timeout: Duration | None = None,
         detached: bool = False,
         start_at: StartAt | None = None,
         reads: Sequence[str] | None = None,
-    ) -> list[Message[T]]:
+    ) -> list[Message[Body]]:
         """Pulls up to `limit` messages, waiting up to `wait` for the first.
 
         Returns an empty list if there are none. Settle each message yourself.
@@ -471,9 +532,9 @@ class Queue(Generic[T]):
         request = Request(opcode.FETCH, encode(message), opcode.FETCHED, may_wait=True)
         payload, session = await self._client._connection.request(request)
         source = self._source(reads)
-        messages: list[Message[T]] = []
+        messages: list[Message[Body]] = []
         for at, end in decode_fetched(payload).messages:
-            fetched: Message[T] = Message(source)
+            fetched: Message[Body] = Message(source)
             read_message(fetched, payload, at, end)
             messages.append(fetched)
         if messages and messages[0]._lease_id:
@@ -500,6 +561,58 @@ class Queue(Generic[T]):
         """Requeues matching dead letters for their original groups and resets their attempts."""
         return await redrive(self._client.admin, self.name, chosen)
 
+    @watched
+    async def pause(
+        self,
+        *,
+        group: Group | None = None,
+        lane: str | None = None,
+        duration: Duration | None = None,
+    ) -> None:
+        """Stops deliveries from the queue, or from one group or lane, until `resume`.
+
+        With `duration`, the pause ends by itself. Publishes and running handlers continue.
+        """
+        pause = PauseFor(None if duration is None else milliseconds(duration))
+        await control(self._client.admin, Control(self.name, group or "", lane, pause=pause))
+
+    @watched
+    async def resume(self, *, group: Group | None = None, lane: str | None = None) -> None:
+        """Ends the pause that has the same `group` and `lane`, if there is one."""
+        await control(self._client.admin, Control(self.name, group or "", lane, resume=True))
+
+    @watched
+    async def counts(self) -> QueueCounts:
+        """Returns the number of messages in each state, and whether the queue is paused."""
+        return await counts(self._client.admin, self.name)
+
+    @watched
+    async def upsert_schedule(
+        self, name: str, body: T, **options: Unpack[ScheduleOptions]
+    ) -> Schedule[T]:
+        """Creates or replaces a schedule that publishes `body`. See `ScheduleOptions`.
+
+        A pause is kept, and so is the next run unless the times change, so it is safe to call this
+        at every startup. Omitted options return to their defaults, and `apply --prune` keeps the
+        schedule; both need broker 0.1.2 or later.
+
+        Example::
+
+            await client.queue("reports").upsert_schedule("acme", b"acme", cron="0 3 * * *")
+        """
+        payload = self._encode(body)
+        return await upsert_schedule(self._client.admin, self.name, name, body, payload, options)
+
+    @watched
+    async def schedules(self) -> list[Schedule[T]]:
+        """Returns the queue's schedules, ordered by name. This takes one request for each."""
+        return await list_schedules(self._client.admin, self._source(None))
+
+    @watched
+    async def delete_schedule(self, name: str) -> bool:
+        """Deletes a schedule, and returns whether it existed."""
+        return await delete_schedule(self._client.admin, self.name, name)
+
     def _with_reads(self, options: ConsumeOptions) -> ConsumeOptions:
         if self.contract is not None and self.contract.reads is not None:
             options.setdefault("reads", self.contract.reads)
@@ -513,39 +626,52 @@ class Queue(Generic[T]):
         return f"<Queue {self.name!r} of {self._message_type}>"
 
 
-class ResultQueue(Queue[T], Generic[T, R]):
-    """A queue whose handlers return results of type `R`. Without a contract they are bytes."""
+class Queue(BaseQueue[T, str, T, KeepsRecords]):
+    """A handle for publishing and consuming messages of type `T`. See `Client.queue`."""
+
+
+class BaseResultQueue(BaseQueue[T, Group, Body, Records], Generic[T, R, Group, Body, Records]):
+    """A `ResultQueue` with the further type parameters of a strict output."""
 
     if TYPE_CHECKING:
 
         async def status(
-            self, id: MessageId | UUID | str, *, group: str | None = None
+            self, id: MessageId | UUID | str, *, group: Group | None = None
         ) -> Status[R]:
             """Like `Queue.status`, with a typed result."""
             ...
 
         async def wait(
-            self, id: MessageId | UUID | str, timeout: Duration, *, group: str | None = None
+            self: BaseResultQueue[T, R, Group, Body, KeepsRecords],
+            id: MessageId | UUID | str,
+            timeout: Duration,
+            *,
+            group: Group | None = None,
         ) -> R | None:
             """Like `Queue.wait`, with a typed result."""
             ...
 
     def process(
         self,
-        handler: Callable[[Message[T]], R | Awaitable[R | None] | None],
+        handler: Callable[[Message[Body]], R | Awaitable[R | None] | None],
         *,
         timeout: Duration | None = None,
-        **options: Unpack[ConsumeOptions],
+        group: Group | None = None,
+        **options: Unpack[HandlerOptions],
     ) -> Handling:
         """Like `handle`, but stores the return value as the result; see `Worker.process`."""
-        return self._handle(handler, options, None, timeout, result_writer(self.contract))
+        return self._handle(handler, group, options, None, timeout, result_writer(self.contract))
 
 
-def _result_type(contract: Contract[Any] | None) -> type[Any] | None:
+class ResultQueue(BaseResultQueue[T, R, str, T, KeepsRecords], Queue[T]):
+    """A queue whose handlers return results of type `R`. Without a contract they are bytes."""
+
+
+def _result_type(contract: AnyContract | None) -> type[Any] | None:
     return getattr(contract, "result", None)
 
 
-def result_writer(contract: Contract[Any] | None) -> ResultWriter:
+def result_writer(contract: AnyContract | None) -> ResultWriter:
     """How the results of a queue are written. Raises TypeError if its contract has none."""
     if contract is None:
         return ResultWriter(payload_of)

@@ -63,9 +63,13 @@ def _add_field(read: Parts, field: Any, below: Sequence[str]) -> bool:
     return inside is None or _add(inside, target, below)
 
 
-def cut(payload: bytes, parts: Parts) -> bytes:
-    """Returns the payload with only the selected fields."""
+def cut(payload: bytes, parts: Parts, mark: bytes = b"") -> bytes:
+    """Returns the payload with only the selected fields.
+
+    Appends `mark` to each message, nested or not, that loses a field.
+    """
     kept: list[bytes] = []
+    suffix = b""
     at = 0
     while at < len(payload):
         begin = at
@@ -74,15 +78,16 @@ def cut(payload: bytes, parts: Parts) -> bytes:
         value = at
         at = _end_of_group(payload, at, number) if kind == 3 else skip(payload, at, tag)
         if number not in parts:
+            suffix = mark
             continue
         below = parts[number]
         if below is None or kind != 2:
             kept.append(payload[begin:at])
         else:
             size, value = varint.read(payload, value)
-            inside = cut(payload[value : value + size], below)
+            inside = cut(payload[value : value + size], below, mark)
             kept.append(varint.write(tag) + varint.write(len(inside)) + inside)
-    return b"".join(kept)
+    return b"".join(kept) + suffix
 
 
 def _end_of_group(payload: bytes, at: int, number: int) -> int:

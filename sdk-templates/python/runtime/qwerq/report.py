@@ -17,7 +17,7 @@ from weakref import WeakKeyDictionary
 
 from .event_loop import running_loop
 
-__all__ = ["flush", "log", "printable", "warn", "warn_of_contract"]
+__all__ = ["BLOCKED_ADVICE", "flush", "log", "printable", "warn", "warn_of_contract"]
 
 FOLD_INTERVAL = 10.0
 """Seconds during which repeats of a line are counted instead of logged."""
@@ -28,6 +28,11 @@ FOLDED_MAX = 256
 STACK_LINE_MAX = 4096
 STACK_LINES_MAX = 400
 """Limits on the line length and line count of a logged trace, whose error text is unbounded."""
+
+BLOCKED_ADVICE = (
+    "Make a handler that blocks a plain `def`: it runs in a thread. If it already is one, native "
+    "code may hold the GIL: run it in a process with `pool=qwerq.ProcessPool()`"
+)
 
 log = logging.getLogger("qwerq")
 

@@ -30,7 +30,7 @@ from .publish_sent import (
     without_0_1_2,
     without_flow_control,
 )
-from .report import warn, warn_of_contract
+from .report import BLOCKED_ADVICE, warn, warn_of_contract
 from .request import Receiver, Request, Sent, Work, expect
 from .responder import give_back
 from .time_limit import within
@@ -704,8 +704,7 @@ class Session(asyncio.Protocol):
             warn(
                 f"the event loop was blocked, and no heartbeat left for {quiet:.1f} s. After "
                 f"{self.agreed.silence:g} s the broker closes the "
-                "connection and delivers its messages again. Make a handler that blocks a plain "
-                "`def`: it runs in a thread"
+                f"connection and delivers its messages again. {BLOCKED_ADVICE}"
             )
 
     def _say_what_is_due(self, now: float) -> None:

@@ -142,6 +142,7 @@ class StandIn:
         message: Any,
         *,
         attempt: int = 1,
+        is_last_attempt: bool = False,
         headers: Mapping[str, str] | None = None,
         lane: str = "",
         priority: int = PRIORITY_DEFAULT,
@@ -170,7 +171,7 @@ class StandIn:
             (
                 _field(1, lease)
                 + b"\x10"
-                + write(len(self._lent))
+                + write(len(self._lent) if kept is None else kept.seq)
                 + b"\x18"
                 + write(attempt)
                 + b"\x28"
@@ -185,6 +186,7 @@ class StandIn:
                 + write(priority)
                 + _field(13, delay_key.encode()),
                 _field(15, payload),
+                write(16 << 3) + write(is_last_attempt),
             )
         )
         lent = self._lent[lease] = _Lent(asyncio.get_running_loop().create_future(), kept, [])

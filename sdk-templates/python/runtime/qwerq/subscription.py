@@ -11,7 +11,7 @@ from collections import OrderedDict, deque
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from itertools import groupby
+from itertools import groupby, islice
 from operator import attrgetter
 from time import monotonic
 from types import TracebackType
@@ -23,6 +23,7 @@ from .durations import Duration, epoch_milliseconds, milliseconds
 from .errors import ClosedError, QwerqError, invalid
 from .flow_control import PRIORITY_MAX
 from .lease import HELD, Lease
+from .shared_limit import SharedLimit
 from .unawaited import watched
 from .wire import ROLE_CONSUME, ROLE_TAIL, Call, Consume, ConsumeAck, Reads
 from .wire import StartAt as WireStartAt
@@ -38,6 +39,7 @@ __all__ = [
     "Opened",
     "StartAt",
     "Subscription",
+    "SubscriptionOptions",
     "checked",
     "wire_start_at",
 ]
@@ -71,17 +73,15 @@ StartAt = Literal["beginning", "end"] | Offset | datetime
 """A start position: the oldest message, the next one published, an offset or a time."""
 
 
-class ConsumeOptions(TypedDict, total=False):
-    """Keyword options of `Queue.consume`, `Queue.handle` and the `Worker` decorators."""
+class SubscriptionOptions(TypedDict, total=False):
+    """The consumer options other than `group`, whose type depends on the queue."""
 
-    group: str | None
-    """The consumer group.
-
-    Defaults to `default` on a queue. On a stream, the default is to read independently, without a
-    group.
-    """
     prefetch: int | None
-    """The maximum number of unsettled messages. Defaults to `max(32, 2 * concurrency)`."""
+    """The maximum number of unsettled messages.
+
+    Defaults to `max(32, 2 * concurrency)`, of which the broker sends a slow handler only as many as
+    it can start.
+    """
     prefetch_bytes: int | None
     """The maximum total payload size of unsettled messages. Defaults to 16 MiB."""
     concurrency: int | None
@@ -100,6 +100,17 @@ class ConsumeOptions(TypedDict, total=False):
 
     A path includes its subfields; all other fields are unset in decoded messages. The broker uses
     the paths to report which consumers a contract change affects. Defaults to all fields.
+    """
+
+
+class ConsumeOptions(SubscriptionOptions, total=False):
+    """Keyword options of `Queue.consume`, `Queue.handle` and the `Worker` decorators."""
+
+    group: str | None
+    """The consumer group.
+
+    Defaults to `default` on a queue. On a stream, the default is to read independently, without a
+    group.
     """
 
 
@@ -161,10 +172,12 @@ class Subscription(Generic[T]):
         *,
         adaptive: bool = False,
         needs_0_1_1: str = "",
+        shared_limit: tuple[int, int] = (0, 0),
     ) -> None:
         """Internal; use `Queue.consume`.
 
-        With `adaptive`, the broker may hold back messages until a handler is ready.
+        With `adaptive`, the broker may hold back messages until a handler is ready. `shared_limit`
+        is the ID and size of the handler's shared limit.
         """
         self.number = number
         self.was_open = False
@@ -175,6 +188,7 @@ class Subscription(Generic[T]):
         self._source = source
         self._contract = contract
         self._is_adaptive = adaptive
+        self._shared_limit = shared_limit
         self._options = checked(options)
         self._concurrency = min(options.get("concurrency") or 0, PREFETCH_MAX)
         prefetch, size = options.get("prefetch"), options.get("prefetch_bytes")
@@ -188,6 +202,7 @@ class Subscription(Generic[T]):
         self._items: deque[Message[T]] = deque()
         self._takers: OrderedDict[Future[None], None] = OrderedDict()
         self._is_over = False
+        self._over: Future[None] = asyncio.get_running_loop().create_future()
         self._error: QwerqError | None = None
         self._ready: Future[Opened] = asyncio.get_running_loop().create_future()
         # Whoever iterates gets the error there.
@@ -237,15 +252,7 @@ class Subscription(Generic[T]):
         If an error ended it, that error is raised once.
         """
         if self._items and monotonic() >= self._turn_due:
-            if not self._has_turned:
-                # Yield twice: socket and timer callbacks are queued behind this task, so they run
-                # during the second yield.
-                await asyncio.sleep(0)
-                await asyncio.sleep(0)
-            self._begin_turn()
-            # A handler that waits gives the event loop its turn by itself.
-            self._has_turned = False
-            asyncio.get_running_loop().call_soon(setattr, self, "_has_turned", True)
+            await self._pass_turn()
         while (message := self.take()) is None:
             if self._is_over:
                 self._items.clear()
@@ -264,6 +271,51 @@ class Subscription(Generic[T]):
                 raise
             self._begin_turn()
         return message
+
+    async def _pass_turn(self) -> None:
+        """Lets the event loop do its I/O, and starts a new turn."""
+        if not self._has_turned:
+            # Yield twice: socket and timer callbacks are queued behind this task, so they run
+            # during the second yield.
+            await asyncio.sleep(0)
+            await asyncio.sleep(0)
+        self._begin_turn()
+        # A handler that waits gives the event loop its turn by itself.
+        self._has_turned = False
+        asyncio.get_running_loop().call_soon(setattr, self, "_has_turned", True)
+
+    async def _take_with_slot(
+        self, limit: SharedLimit, count: int, wait: float
+    ) -> list[Message[T]]:
+        """Acquires a slot of `limit`, and takes up to `count` messages.
+
+        The messages stay buffered until then, so that the broker can recall them. Once the
+        subscription has ended, this raises its error or returns an empty list, and holds no slot.
+        """
+        while await self._buffered(count, wait) and await limit._acquire(self._over):
+            messages: list[Message[T]] = []
+            try:
+                if monotonic() >= self._turn_due:
+                    await self._pass_turn()
+                messages.extend(islice(iter(self.take, None), count))
+            finally:
+                if not messages:
+                    limit._release()
+            if messages:
+                return messages
+
+        self._items.clear()
+        await self.next()
+        return []
+
+    async def _buffered(self, count: int, wait: float) -> bool:
+        """Waits for a message, then up to `wait` seconds for `count`. Returns False at the end."""
+        while (self._is_halted or not self._items) and not self._is_over:
+            await self._arrival(None)
+        until = monotonic() + wait
+        while len(self._items) < count and not self._is_over and monotonic() < until:
+            await self._arrival(until - monotonic())
+        return not self._is_over
 
     def _begin_turn(self) -> None:
         """Other handlers may have blocked the event loop since this task became ready."""
@@ -316,12 +368,16 @@ class Subscription(Generic[T]):
     async def more(self, limit: float) -> bool:
         """Waits up to `limit` seconds for messages. Returns False if the subscription ended."""
         if (self._is_halted or not self._items) and not self._is_over:
-            taker = self._new_taker()
-            try:
-                await asyncio.wait([taker], timeout=limit)
-            finally:
-                self._takers.pop(taker, None)
+            await self._arrival(limit)
         return not self._is_over
+
+    async def _arrival(self, limit: float | None) -> None:
+        """Waits up to `limit` seconds for a delivery or the end of the subscription."""
+        taker = self._new_taker()
+        try:
+            await asyncio.wait([taker], timeout=limit)
+        finally:
+            self._takers.pop(taker, None)
 
     def _new_taker(self) -> Future[None]:
         self._grant_more(about_to_wait=True)
@@ -422,6 +478,8 @@ class Subscription(Generic[T]):
             reads=None if reads is None else Reads(list(reads)),
             follows_controls=not options.get("tail"),
             returns_results=self.needs_0_1_1 == "results",
+            shared_limit_id=self._shared_limit[0],
+            shared_limit=min(self._shared_limit[1], PREFETCH_MAX),
         )
 
     def opened(self, ack: ConsumeAck) -> None:
@@ -517,6 +575,7 @@ class Subscription(Generic[T]):
         if self._is_over:
             return
         self._is_over = True
+        self._over.set_result(None)
         self._error = error
         if not self._ready.done():
             self._ready.set_exception(error or ClosedError())

@@ -26,24 +26,45 @@ from uuid import UUID
 from .admin import Admin
 from .background import Background, Borrowed
 from .client import Client, ConnectOptions
-from .contract import CallContract, Contract, MessageType, ResultContract
+from .contract import (
+    AnyContract,
+    BaseContract,
+    BaseResultContract,
+    CallContract,
+    Contract,
+    MessageType,
+    ResultContract,
+)
+from .controls import QueueCounts
 from .dead_letters import DeadLetter, DeadLetterFilter, Redriven
 from .delivery import Message
 from .durations import Duration
 from .errors import ClosedError, QwerqError
 from .event_loop import call_soon
+from .handling import HandlerOptions
 from .message_id import MessageId
 from .publish import Published, PublishedParts, PublishOptions
 from .queue import BatchItem, Queue, ResultQueue
+from .schedules import Schedule, ScheduleOptions
 from .service import CALL_TIMEOUT, Service
 from .signals import is_in_signal_handler, stop_on_signals
 from .status import Status
-from .subscription import ConsumeOptions, StartAt
+from .subscription import StartAt, SubscriptionOptions
+from .type_parameters import Body, Group, KeepsRecords, Records
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-__all__ = ["SyncAdmin", "SyncClient", "SyncQueue", "SyncQueues", "SyncResultQueue", "SyncService"]
+__all__ = [
+    "BaseSyncQueue",
+    "BaseSyncResultQueue",
+    "SyncAdmin",
+    "SyncClient",
+    "SyncQueue",
+    "SyncQueues",
+    "SyncResultQueue",
+    "SyncService",
+]
 
 M = TypeVar("M", bound=MessageType)
 R = TypeVar("R", bound=MessageType)
@@ -138,7 +159,15 @@ class SyncClient:
     def queue(self, queue: ResultContract[M, R]) -> SyncResultQueue[M, R]: ...
     @overload
     def queue(self, queue: Contract[M]) -> SyncQueue[M]: ...
-    def queue(self, queue: str | Contract[Any]) -> SyncQueue[Any]:
+    @overload
+    def queue(
+        self, queue: BaseResultContract[M, R, Group, Body, Records]
+    ) -> BaseSyncResultQueue[M, R, Group, Body, Records]: ...
+    @overload
+    def queue(
+        self, queue: BaseContract[M, Group, Body, Records]
+    ) -> BaseSyncQueue[M, Group, Body, Records]: ...
+    def queue(self, queue: str | AnyContract) -> BaseSyncQueue[Any, Any, Any, Any]:
         """Returns a blocking queue handle; see `Client.queue`."""
         has_results = issubclass(type(queue), (str, ResultContract))
         return (
@@ -227,15 +256,15 @@ class SyncAdmin:
     peek = _blocking(Admin.peek)
 
 
-class SyncQueue(Generic[T]):
-    """The blocking version of `Queue`, with the same options and errors."""
+class BaseSyncQueue(Generic[T, Group, Body, Records]):
+    """The blocking version of `BaseQueue`."""
 
-    def __init__(self, client: SyncClient, queue: str | Contract[Any]) -> None:
+    def __init__(self, client: SyncClient, queue: str | AnyContract) -> None:
         """Internal; use `SyncClient.queue`."""
         self._client = client
         self._queue = queue
 
-    def _on(self, client: Client) -> Queue[T]:
+    def _on(self, client: Client) -> Queue[Any]:
         return Queue(client, self._queue)
 
     def publish(
@@ -293,11 +322,11 @@ class SyncQueue(Generic[T]):
     def publish_parts(
         self,
         messages: Iterable[BatchItem[T]],
-        queue: SyncQueue[F],
+        queue: BaseSyncQueue[F, Any, Any, Any],
         message: F,
         *,
         deadline: Duration,
-        group: str | None = None,
+        group: Group | None = None,
         require_success: bool = False,
         timeout: Duration | None = None,
         **options: Unpack[PublishOptions],
@@ -318,12 +347,16 @@ class SyncQueue(Generic[T]):
             timeout,
         )
 
-    def status(self, id: MessageId | UUID | str, *, group: str | None = None) -> Status[object]:
+    def status(self, id: MessageId | UUID | str, *, group: Group | None = None) -> Status[object]:
         """Returns the status of the newest message with this ID; see `Queue.status`."""
         return self._client.run(lambda client: self._on(client).status(id, group=group))
 
     def wait(
-        self, id: MessageId | UUID | str, timeout: Duration, *, group: str | None = None
+        self: BaseSyncQueue[T, Group, Body, KeepsRecords],
+        id: MessageId | UUID | str,
+        timeout: Duration,
+        *,
+        group: Group | None = None,
     ) -> object:
         """Waits until the message is acknowledged, and returns its result if it has one."""
         return self._client._background().run(
@@ -338,15 +371,17 @@ class SyncQueue(Generic[T]):
         """Cancels the delayed message that has this ID, and returns whether it existed."""
         return self._client.run(lambda client: self._on(client).cancel_by_id(id))
 
-    def consume(self, **options: Unpack[ConsumeOptions]) -> Iterator[Message[T]]:
+    def consume(
+        self, *, group: Group | None = None, **options: Unpack[SubscriptionOptions]
+    ) -> Iterator[Message[Body]]:
         """Yields messages until the client is closed.
 
         Settle each with `ack`, `nack`, `reject` or `release`. `ack_confirmed`, `reject_confirmed`
         and `extend` block until the broker replies.
         """
 
-        async def begin(client: Client) -> AsyncIterator[Message[T]]:
-            return aiter_of(self._on(client).consume(**options))
+        async def begin(client: Client) -> AsyncIterator[Message[Body]]:
+            return aiter_of(self._on(client).consume(group=group, **options))
 
         # Hold the only reference in a list, so that the iterator is finalized in the event loop's
         # thread.
@@ -367,11 +402,11 @@ class SyncQueue(Generic[T]):
         limit: int = 1,
         *,
         wait: Duration = 0,
-        group: str | None = None,
+        group: Group | None = None,
         visibility_timeout: Duration | None = None,
         start_at: StartAt | None = None,
         reads: Sequence[str] | None = None,
-    ) -> list[Message[T]]:
+    ) -> list[Message[Body]]:
         """Pulls up to `limit` messages, waiting up to `wait` for the first."""
         return self._client.run(
             lambda client: self._on(client).fetch(
@@ -396,28 +431,75 @@ class SyncQueue(Generic[T]):
         """Requeues matching dead letters for their original groups and resets their attempts."""
         return self._client.run(lambda client: self._on(client).redrive(**chosen))
 
+    def pause(
+        self,
+        *,
+        group: Group | None = None,
+        lane: str | None = None,
+        duration: Duration | None = None,
+    ) -> None:
+        """Stops deliveries from the queue, or from one group or lane; see `Queue.pause`."""
+        self._client.run(
+            lambda client: self._on(client).pause(group=group, lane=lane, duration=duration)
+        )
 
-class SyncResultQueue(SyncQueue[T], Generic[T, O]):
-    """A queue whose handlers return results of type `O`. See `ResultQueue`."""
+    def resume(self, *, group: Group | None = None, lane: str | None = None) -> None:
+        """Ends the pause that has the same `group` and `lane`, if there is one."""
+        self._client.run(lambda client: self._on(client).resume(group=group, lane=lane))
+
+    def counts(self) -> QueueCounts:
+        """Returns the number of messages in each state, and whether the queue is paused."""
+        return self._client.run(lambda client: self._on(client).counts())
+
+    def upsert_schedule(
+        self, name: str, body: T, **options: Unpack[ScheduleOptions]
+    ) -> Schedule[T]:
+        """Creates or replaces a schedule that publishes `body`; see `Queue.upsert_schedule`."""
+        return self._client.run(
+            lambda client: self._on(client).upsert_schedule(name, body, **options)
+        )
+
+    def schedules(self) -> list[Schedule[T]]:
+        """Returns the queue's schedules, ordered by name."""
+        return self._client.run(lambda client: self._on(client).schedules())
+
+    def delete_schedule(self, name: str) -> bool:
+        """Deletes a schedule, and returns whether it existed."""
+        return self._client.run(lambda client: self._on(client).delete_schedule(name))
+
+
+class SyncQueue(BaseSyncQueue[T, str, T, KeepsRecords]):
+    """The blocking version of `Queue`, with the same options and errors."""
+
+
+class BaseSyncResultQueue(
+    BaseSyncQueue[T, Group, Body, Records], Generic[T, O, Group, Body, Records]
+):
+    """A `SyncResultQueue` with the further type parameters of a strict output."""
 
     if TYPE_CHECKING:
 
-        def status(self, id: MessageId | UUID | str, *, group: str | None = None) -> Status[O]:
+        def status(self, id: MessageId | UUID | str, *, group: Group | None = None) -> Status[O]:
             """Like `Queue.status`, with a typed result."""
             ...
 
         def wait(
-            self, id: MessageId | UUID | str, timeout: Duration, *, group: str | None = None
+            self: BaseSyncResultQueue[T, O, Group, Body, KeepsRecords],
+            id: MessageId | UUID | str,
+            timeout: Duration,
+            *,
+            group: Group | None = None,
         ) -> O | None:
             """Like `Queue.wait`, with a typed result."""
             ...
 
     def process(
         self,
-        handler: Callable[[Message[T]], O | None],
+        handler: Callable[[Message[Body]], O | None],
         *,
         timeout: Duration | None = None,
-        **options: Unpack[ConsumeOptions],
+        group: Group | None = None,
+        **options: Unpack[HandlerOptions],
     ) -> None:
         """Runs `handler` for each message in a thread pool, blocking until the client is closed.
 
@@ -426,13 +508,17 @@ class SyncResultQueue(SyncQueue[T], Generic[T, O]):
         try:
             self._client.run(
                 lambda client: (
-                    ResultQueue[T, O](client, self._queue)
-                    .process(handler, timeout=timeout, **options)
+                    ResultQueue[Body, O](client, self._queue)
+                    .process(handler, group=group, timeout=timeout, **options)
                     .wait()
                 )
             )
         except ClosedError:
             pass  # that is how it ends
+
+
+class SyncResultQueue(BaseSyncResultQueue[T, O, str, T, KeepsRecords], SyncQueue[T]):
+    """A queue whose handlers return results of type `O`. See `ResultQueue`."""
 
 
 def aiter_of(iterable: Any) -> AsyncIterator[Any]:

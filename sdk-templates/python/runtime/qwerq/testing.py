@@ -29,7 +29,11 @@ from . import opcode, varint
 from .attempt import attempt as run_attempt
 from .attempt import attempt_batch, awaited
 from .codec import utf8
-from .contract import ResultContract, decoder, type_name
+from .contract import (
+    BaseResultContract,
+    decoder,
+    type_name,
+)
 from .delivery import Message, Source, raw
 from .flow_control import PRIORITY_DEFAULT
 from .hooks import Hooks
@@ -54,6 +58,7 @@ def message(
     *,
     queue: str = "test",
     attempt: int = 1,
+    is_last_attempt: bool = False,
     headers: Mapping[str, str] | None = None,
     ordering_key: str = "",
     lane: str = "",
@@ -78,6 +83,7 @@ def message(
         Source(queue, decode, "message" if kind is None else type_name(kind))
     )
     made.payload = payload
+    made.is_last_attempt = is_last_attempt
     made.seq, made.attempt, made.ordering_key = seq, attempt, ordering_key
     made.lane, made.priority, made.delay_key = lane, priority, delay_key
     made._id = os.urandom(16)
@@ -111,7 +117,7 @@ async def handle(
 async def process(
     handler: Callable[[Message[T]], Any],
     body: T | Message[T] | bytes,
-    contract: ResultContract[Any, Any] | None = None,
+    contract: BaseResultContract[Any, Any, Any, Any, Any] | None = None,
     *,
     hooks: Sequence[Hooks] = (),
     **about: Any,

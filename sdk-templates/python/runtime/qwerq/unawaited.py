@@ -87,6 +87,9 @@ def check_calls() -> None:
 def watched(method: F) -> F:
     """Decorates a public async method to detect handlers that forget to await it."""
 
+    # Errors name the class that users know: `Queue`, which inherits from `BaseQueue`.
+    method.__qualname__ = method.__qualname__.removeprefix("Base")
+
     @wraps(method)
     def call(*arguments: Any, **named: Any) -> Any:
         coroutine: Any = method(*arguments, **named)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from .errors import RefusedError
 
 if TYPE_CHECKING:
-    from .contract import Contract
+    from .contract import AnyContract
 
 __all__ = ["check_message", "check_payload", "check_value_rules"]
 
@@ -28,7 +28,7 @@ _KINDS: dict[str, list[type[Any]]] = {}
 
 
 def check_value_rules(
-    contract: Contract[Any], collect_violations: Callable[[Any], Sequence[Any]]
+    contract: AnyContract, collect_violations: Callable[[Any], Sequence[Any]]
 ) -> None:
     """Enables client-side value rule checks for a contract. Called by generated code."""
     _CHECKS[contract.message] = collect_violations

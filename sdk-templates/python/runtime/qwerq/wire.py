@@ -36,6 +36,7 @@ __all__ = [
     "HelloAck",
     "MessageStatus",
     "MessageStatusResponse",
+    "OptionChanges",
     "Part",
     "Parts",
     "Pause",
@@ -539,12 +540,20 @@ class PauseFor:
 
 
 @dataclass
+class OptionChanges:
+    set: QueueOptions | None = None
+    inherit: list[str] = field(default_factory=list[str])
+    filter: str | None = None
+
+
+@dataclass
 class Control:
     queue: str = ""
     group: str = ""
     lane: str | None = None
     pause: PauseFor | None = None
     resume: bool | None = None
+    update: OptionChanges | None = None
 
 
 @dataclass

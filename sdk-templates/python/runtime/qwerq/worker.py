@@ -13,16 +13,25 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar, overload
 
 from .attempt import checked_handler
 from .client import Client, ConnectOptions, connect
-from .contract import CallContract, Contract, MessageType, ResultContract
+from .contract import (
+    AnyContract,
+    BaseContract,
+    BaseResultContract,
+    CallContract,
+    MessageType,
+)
 from .delivery import Message
 from .durations import Duration
 from .event_loop import call_soon
-from .handling import Handling
+from .handling import HandlerOptions, Handling
+from .process_pool import check_main_guard
+from .process_proxies import Parent
 from .queue import result_writer
 from .report import warn
 from .responder import Request, Responder
+from .shared_limit import SharedLimit
 from .signals import stop_on_signals
-from .subscription import ConsumeOptions
+from .type_parameters import Body, Group
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -117,11 +126,15 @@ class Worker:
         self,
         address: str | Iterable[str] | Client = "localhost:9876",
         *,
+        concurrency: int | None = None,
         lifespan: Callable[[Client], AbstractAsyncContextManager[Any]] | None = None,
         on_ready: Callable[[], object] | None = None,
         **options: Unpack[ConnectOptions],
     ) -> None:
         """Configures the worker, which connects when `run` or `serve` is called.
+
+        `concurrency` limits how many message handlers run at once across all queues; see
+        `SharedLimit`. It does not apply to call handlers. By default there is no such limit.
 
         `lifespan` returns an async context manager that stays entered while handlers run, for
         resources such as a database pool. `on_ready` is called once every subscription is open. A
@@ -130,6 +143,7 @@ class Worker:
         """
         self._address = address
         self._options: ConnectOptions = {"wait": WAIT, **options}
+        self._limit = None if concurrency is None else SharedLimit(concurrency)
         self._lifespan = lifespan
         self._on_ready = on_ready
         self._begins: list[Callable[[Client], Handling | Responder]] = []
@@ -146,6 +160,8 @@ class Worker:
         A non-async handler must wrap it: `sync.connect(worker.client)`. Raises `RuntimeError`
         unless the worker is running or the handler runs under `qwerq.testing`.
         """
+        if Parent.current is not None:
+            return Parent.current.client
         client = self._client or client_in_test.get()
         if client is None:
             raise RuntimeError(
@@ -156,31 +172,47 @@ class Worker:
     @property
     def is_stopping(self) -> bool:
         """Whether shutdown has begun. A long-running handler can check this to finish early."""
+        if Parent.current is not None:
+            return bool(Parent.current.call("is_stopping").result())
         return self._is_stopping
+
+    def _limited(self, options: HandlerOptions) -> HandlerOptions:
+        """Applies the worker's limit to a handler that has no limit of its own."""
+        limit = options.get("limit")
+        return {**options, "limit": self._limit if limit is None else limit}
 
     @overload
     def handler(
-        self, queue: str, *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]
+        self,
+        queue: str,
+        *,
+        timeout: Duration | None = None,
+        group: str | None = None,
+        **options: Unpack[HandlerOptions],
     ) -> Callable[[Callable[[Message[bytes]], T]], Callable[[Message[bytes]], T]]: ...
     @overload
     def handler(
         self,
-        queue: Contract[M],
+        queue: BaseContract[Any, Group, Body, Any],
         *,
         timeout: Duration | None = None,
-        **options: Unpack[ConsumeOptions],
-    ) -> Callable[[Callable[[Message[M]], T]], Callable[[Message[M]], T]]: ...
+        group: Group | None = None,
+        **options: Unpack[HandlerOptions],
+    ) -> Callable[[Callable[[Message[Body]], T]], Callable[[Message[Body]], T]]: ...
     def handler(
         self,
-        queue: str | Contract[Any],
+        queue: str | AnyContract,
         *,
         timeout: Duration | None = None,
-        **options: Unpack[ConsumeOptions],
+        group: str | None = None,
+        **options: Unpack[HandlerOptions],
     ) -> Callable[[Any], Any]:
         """Returns a decorator that registers a function to handle a queue's messages.
 
-        `concurrency` defaults to 1, and there is no `timeout` by default. See `ConsumeOptions` for
-        the other options. Messages are settled automatically:
+        `concurrency` defaults to the worker's, or else to 1. There is no `timeout` by default. See
+        `ConsumeOptions` and `HandlerOptions` for the other options.
+
+        Messages are settled automatically:
 
         | the handler | the message |
         |---|---|
@@ -200,7 +232,9 @@ class Worker:
         def register(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
             checked_handler(function)
             self._begins.append(
-                lambda client: client.queue(queue).handle(function, timeout=timeout, **options)
+                lambda client: client.queue(queue).handle(
+                    function, timeout=timeout, group=group, **self._limited(options)
+                )
             )
             return function
 
@@ -208,22 +242,29 @@ class Worker:
 
     @overload
     def process(
-        self, queue: str, *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]
+        self,
+        queue: str,
+        *,
+        timeout: Duration | None = None,
+        group: str | None = None,
+        **options: Unpack[HandlerOptions],
     ) -> _Processing[bytes, bytes]: ...
     @overload
     def process(
         self,
-        queue: ResultContract[M, R],
+        queue: BaseResultContract[Any, R, Group, Body, Any],
         *,
         timeout: Duration | None = None,
-        **options: Unpack[ConsumeOptions],
-    ) -> _Processing[M, R]: ...
+        group: Group | None = None,
+        **options: Unpack[HandlerOptions],
+    ) -> _Processing[Body, R]: ...
     def process(
         self,
-        queue: str | ResultContract[Any, Any],
+        queue: str | BaseResultContract[Any, Any, Any, Any, Any],
         *,
         timeout: Duration | None = None,
-        **options: Unpack[ConsumeOptions],
+        group: str | None = None,
+        **options: Unpack[HandlerOptions],
     ) -> Any:
         """Like `handler`, but stores the return value for `Queue.wait` and `Queue.status`.
 
@@ -236,7 +277,9 @@ class Worker:
         def register(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
             checked_handler(function)
             self._begins.append(
-                lambda client: client.queue(queue).process(function, timeout=timeout, **options)
+                lambda client: client.queue(queue).process(
+                    function, timeout=timeout, group=group, **self._limited(options)
+                )
             )
             return function
 
@@ -250,26 +293,29 @@ class Worker:
         size: int = 100,
         wait: Duration = 1.0,
         timeout: Duration | None = None,
-        **options: Unpack[ConsumeOptions],
+        group: str | None = None,
+        **options: Unpack[HandlerOptions],
     ) -> Callable[[Callable[[list[Message[bytes]]], T]], Callable[[list[Message[bytes]]], T]]: ...
     @overload
     def batch_handler(
         self,
-        queue: Contract[M],
+        queue: BaseContract[Any, Group, Body, Any],
         *,
         size: int = 100,
         wait: Duration = 1.0,
         timeout: Duration | None = None,
-        **options: Unpack[ConsumeOptions],
-    ) -> Callable[[Callable[[list[Message[M]]], T]], Callable[[list[Message[M]]], T]]: ...
+        group: Group | None = None,
+        **options: Unpack[HandlerOptions],
+    ) -> Callable[[Callable[[list[Message[Body]]], T]], Callable[[list[Message[Body]]], T]]: ...
     def batch_handler(
         self,
-        queue: str | Contract[Any],
+        queue: str | AnyContract,
         *,
         size: int = 100,
         wait: Duration = 1.0,
         timeout: Duration | None = None,
-        **options: Unpack[ConsumeOptions],
+        group: str | None = None,
+        **options: Unpack[HandlerOptions],
     ) -> Callable[[Any], Any]:
         """Like `handler`, but passes lists of up to `size` messages.
 
@@ -281,7 +327,12 @@ class Worker:
             checked_handler(function)
             self._begins.append(
                 lambda client: client.queue(queue).handle_batches(
-                    function, size=size, wait=wait, timeout=timeout, **options
+                    function,
+                    size=size,
+                    wait=wait,
+                    timeout=timeout,
+                    group=group,
+                    **self._limited(options),
                 )
             )
             return function
@@ -354,6 +405,7 @@ class Worker:
         Installs no signal handlers, and can be called again after it returns. Raises `RuntimeError`
         if the worker has no handlers or is already running.
         """
+        check_main_guard()
         if not self._begins:
             raise RuntimeError("the worker has no handlers")
         if self._run is not None:

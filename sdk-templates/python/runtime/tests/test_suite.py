@@ -118,6 +118,7 @@ class Player:
         self.address = address
         self.loops: dict[str, Subscription[bytes]] = {}
         self.messages: dict[str, qwerq.Message[bytes]] = {}
+        self.limits: dict[str, qwerq.SharedLimit] = {}
         self.started: dict[str, asyncio.Task[Any]] = {}
         self.stops: dict[str, Callable[[], Awaitable[None]]] = {}
         self.begun: defaultdict[str, asyncio.Event] = defaultdict(asyncio.Event)
@@ -147,6 +148,9 @@ class Player:
         assert self.client is not None
         return self.client
 
+    def queue(self, name: str) -> qwerq.Queue[bytes]:
+        return self.connected().queue(name)
+
     async def do_connect(self, o: dict[str, Any], _: dict[str, Any]) -> None:
         self.client = await qwerq.connect(
             self.address,
@@ -159,15 +163,13 @@ class Player:
 
     async def do_publish(self, o: dict[str, Any], _: dict[str, Any]) -> str:
         timeout = o["timeout_ms"] / 1000 if "timeout_ms" in o else None
-        published = (
-            await self.connected()
-            .queue(o["queue"])
-            .publish(o["payload"].encode(), timeout=timeout, **publishing(o))
+        published = await self.queue(o["queue"]).publish(
+            o["payload"].encode(), timeout=timeout, **publishing(o)
         )
         return "replaced" if published.replaced else "published"
 
     async def do_cancel(self, o: dict[str, Any], _: dict[str, Any]) -> str:
-        queue = self.connected().queue(o["queue"])
+        queue = self.queue(o["queue"])
         removed = await (
             queue.cancel_by_id(qwerq.MessageId(o["id"].encode()))
             if "id" in o
@@ -178,6 +180,34 @@ class Player:
     async def do_create_queue(self, o: dict[str, Any], _: dict[str, Any]) -> None:
         await self.connected().admin.create_queue(o["queue"], rate=o.get("rate"))
 
+    async def do_limit(self, size: int, step: dict[str, Any]) -> None:
+        self.limits[step["as"]] = qwerq.SharedLimit(size)
+
+    async def do_pause(self, o: dict[str, Any], _: dict[str, Any]) -> None:
+        duration = o["for_ms"] / 1000 if "for_ms" in o else None
+        await self.queue(o["queue"]).pause(group=o.get("group"), duration=duration)
+
+    async def do_resume(self, o: dict[str, Any], _: dict[str, Any]) -> None:
+        await self.queue(o["queue"]).resume(group=o.get("group"))
+
+    async def do_counts(self, o: dict[str, Any], _: dict[str, Any]) -> str:
+        counts = await self.queue(o["queue"]).counts()
+        return " ".join(f"{name}={json.dumps(value)}" for name, value in vars(counts).items())
+
+    async def do_upsert_schedule(self, o: dict[str, Any], _: dict[str, Any]) -> None:
+        every = o["every_ms"] / 1000 if "every_ms" in o else None
+        queue = self.queue(o["queue"])
+        await queue.upsert_schedule(
+            o["name"], o["payload"].encode(), cron=o.get("cron"), every=every, tz=o.get("tz")
+        )
+
+    async def do_schedules(self, o: dict[str, Any], _: dict[str, Any]) -> list[str]:
+        return [schedule.name for schedule in await self.queue(o["queue"]).schedules()]
+
+    async def do_delete_schedule(self, o: dict[str, Any], _: dict[str, Any]) -> str:
+        removed = await self.queue(o["queue"]).delete_schedule(o["name"])
+        return "removed" if removed else "absent"
+
     async def do_look(self, name: str, _: dict[str, Any]) -> str:
         message = self.messages[name]
         return f"lane={message.lane} priority={message.priority} delay_key={message.delay_key}"
@@ -186,22 +216,18 @@ class Player:
         return [(one["payload"].encode(), publishing(one)) for one in o["messages"]]
 
     async def do_publish_all(self, o: dict[str, Any], _: dict[str, Any]) -> None:
-        await self.connected().queue(o["queue"]).publish_all(self.batch(o), **publishing(o))
+        await self.queue(o["queue"]).publish_all(self.batch(o), **publishing(o))
 
     async def do_publish_batch(self, o: dict[str, Any], _: dict[str, Any]) -> list[str]:
-        results = (
-            await self.connected().queue(o["queue"]).publish_batch(self.batch(o), **publishing(o))
-        )
+        results = await self.queue(o["queue"]).publish_batch(self.batch(o), **publishing(o))
         return [
             name_of(result) if isinstance(result, qwerq.QwerqError) else "published"
             for result in results
         ]
 
     async def do_consume(self, o: dict[str, Any], step: dict[str, Any]) -> None:
-        subscription = (
-            self.connected()
-            .queue(o["queue"])
-            .consume(concurrency=o.get("concurrency"), prefetch=o.get("prefetch"))
+        subscription = self.queue(o["queue"]).consume(
+            concurrency=o.get("concurrency"), prefetch=o.get("prefetch")
         )
         await subscription.ready()
         self.loops[step["as"]] = subscription
@@ -235,13 +261,11 @@ class Player:
 
     async def do_abandon_fetch(self, o: dict[str, Any], _: dict[str, Any]) -> None:
         with pytest.raises(asyncio.TimeoutError):
-            await asyncio.wait_for(
-                self.connected().queue(o["queue"]).fetch(wait=60), o["after_ms"] / 1000
-            )
+            await asyncio.wait_for(self.queue(o["queue"]).fetch(wait=60), o["after_ms"] / 1000)
 
     async def do_broken_rules(self, o: dict[str, Any], _: dict[str, Any]) -> list[str]:
         with pytest.raises(qwerq.RefusedError) as refused:
-            await self.connected().queue(o["queue"]).publish(o["payload"].encode())
+            await self.queue(o["queue"]).publish(o["payload"].encode())
         return [
             f"{broken.field} {broken.rule} {broken.message}"
             for broken in refused.value.broken_rules
@@ -253,17 +277,16 @@ class Player:
     async def do_handle(self, o: dict[str, Any], step: dict[str, Any]) -> None:
         async def handler(message: qwerq.Message[bytes]) -> None:
             await self.handle(message.payload.decode())
+            if message.payload.startswith(b"final") and not message.is_last_attempt:
+                raise RuntimeError("not the last attempt")
 
         timeout = o["timeout_ms"] / 1000 if "timeout_ms" in o else None
-        handling = (
-            self.connected()
-            .queue(o["queue"])
-            .handle(
-                handler,
-                concurrency=o.get("concurrency"),
-                prefetch=o.get("prefetch"),
-                timeout=timeout,
-            )
+        handling = self.queue(o["queue"]).handle(
+            handler,
+            concurrency=o.get("concurrency"),
+            prefetch=o.get("prefetch"),
+            timeout=timeout,
+            limit=self.limits[o["shared"]] if "shared" in o else None,
         )
         self.stops[step["as"]] = handling.stop
 

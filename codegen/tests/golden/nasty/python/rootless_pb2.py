@@ -14,8 +14,10 @@ from google.protobuf import descriptor_pb2 as google_dot_protobuf_dot_descriptor
 
 from ._descriptors import POOL as _POOL
 from ._pool import find_file as _find_file
+from ._values import check_constructors as _check_constructors
 
 DESCRIPTOR = _find_file(_POOL, "rootless.proto")
 
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, globals())
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, __name__, globals())
+_check_constructors(_find_file(_POOL, "rootless.proto"), __name__)

@@ -8,6 +8,7 @@ from google.protobuf.internal import builder as _builder
 
 from ._descriptors import POOL as _POOL
 from ._pool import find_file as _find_file
+from ._values import check_constructors as _check_constructors
 
 DESCRIPTOR = _find_file(_POOL, "types.proto")
 # Save these builtins, because a message with the same name would shadow them.
@@ -15,4 +16,5 @@ _globals, _getattr = globals(), getattr
 
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, globals())
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, __name__, globals())
+_check_constructors(_find_file(_POOL, "types.proto"), __name__)
 None_ = _globals["None"]

@@ -9,8 +9,10 @@ from google.protobuf import empty_pb2 as google_dot_protobuf_dot_empty__pb2
 
 from ._descriptors import POOL as _POOL
 from ._pool import find_file as _find_file
+from ._values import check_constructors as _check_constructors
 
 DESCRIPTOR = _find_file(_POOL, "pricing.proto")
 
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, globals())
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, __name__, globals())
+_check_constructors(_find_file(_POOL, "pricing.proto"), __name__)

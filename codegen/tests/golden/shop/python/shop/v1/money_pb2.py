@@ -8,8 +8,10 @@ from google.protobuf.internal import builder as _builder
 
 from ..._descriptors import POOL as _POOL
 from ..._pool import find_file as _find_file
+from ..._values import check_constructors as _check_constructors
 
 DESCRIPTOR = _find_file(_POOL, "shop/v1/money.proto")
 
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, globals())
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, __name__, globals())
+_check_constructors(_find_file(_POOL, "shop/v1/money.proto"), __name__)

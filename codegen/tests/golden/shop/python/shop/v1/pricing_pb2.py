@@ -10,8 +10,10 @@ from ...shop.v1 import order_pb2 as shop_dot_v1_dot_order__pb2
 
 from ..._descriptors import POOL as _POOL
 from ..._pool import find_file as _find_file
+from ..._values import check_constructors as _check_constructors
 
 DESCRIPTOR = _find_file(_POOL, "shop/v1/pricing.proto")
 
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, globals())
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, __name__, globals())
+_check_constructors(_find_file(_POOL, "shop/v1/pricing.proto"), __name__)

@@ -1,0 +1,73 @@
+"""Performs, in the worker, the operations that a handler in a child process requests."""
+
+from __future__ import annotations
+
+import itertools
+import pickle
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from contextvars import copy_context
+from inspect import isawaitable
+from typing import Any
+
+from .client import Client
+from .delivery import Message, Source
+from .errors import QwerqError
+from .process_protocol import Report
+from .request import Request
+
+__all__ = ["Host"]
+
+_keys = itertools.count()
+
+
+class Host:
+    """The worker's side of one job. `process_proxies` has the callers of its async methods."""
+
+    def __init__(
+        self, client: Client, messages: Sequence[Message[Any]], is_stopping: Callable[[], bool]
+    ) -> None:
+        self._client = client
+        self._messages = {next(_keys): message for message in messages}
+        self._is_stopping = is_stopping
+        # Publish hooks see the context variables of the attempt, such as its tracing span.
+        self.context = copy_context()
+
+    def pickled_messages(self) -> bytes:
+        """Returns the messages for `Job`, with their decoded bodies and without their leases."""
+        return pickle.dumps(
+            {
+                key: vars(one) | {"_body": one.body, "_source": Source(one.queue), "_lease": None}
+                for key, one in self._messages.items()
+            }
+        )
+
+    def report(self, report: Report) -> None:
+        """Passes on a progress report, from any thread."""
+        # The message may belong to an earlier job. Errors were raised by its first report.
+        with suppress(KeyError, QwerqError):
+            self._messages[report.key].progress(*report.progress)
+
+    async def message(self, key: int, member: str, *arguments: Any) -> Any:
+        """Reads a property or calls a method of a message. Returns None if its job has ended."""
+        if key not in self._messages:
+            return None
+        value = getattr(self._messages[key], member)
+        result = value(*arguments) if callable(value) else value
+        return await result if isawaitable(result) else result
+
+    async def publisher(self, method: str, *arguments: Any) -> Any:
+        """Calls a method of the client's publisher."""
+        return await getattr(self._client._publisher, method)(*arguments)
+
+    async def request(self, fields: dict[str, Any]) -> bytes:
+        """Sends a request to the broker, and returns the payload of its reply."""
+        return await self._client.admin.send(Request(**fields))
+
+    async def state(self) -> str:
+        """Returns the connection state."""
+        return self._client.state
+
+    async def is_stopping(self) -> bool:
+        """Returns whether shutdown has begun."""
+        return self._is_stopping()

@@ -1,0 +1,102 @@
+"""The messages that a worker and a child process of its pool exchange, pickled, over a pipe.
+
+The child sends an `Outcome` after startup and after each `Job`. In between it may send `Call` and
+`Report`. The worker answers each call with a `Reply`, and sends None to make the child exit.
+"""
+
+from __future__ import annotations
+
+import pickle
+import traceback
+from typing import Any, NamedTuple
+
+from .failure import ChildTraceback, say_of, verdict_of
+from .lease import Say
+from .progress import Progress
+from .stack import stack_of_error
+
+__all__ = ["Call", "Failure", "Job", "Outcome", "Reply", "Report"]
+
+
+class Failure(NamedTuple):
+    """An exception, in a form that can always be sent to the other process."""
+
+    error: bytes
+    verdict: bytes
+    """The pickled verdict among the error's causes, which pickling the error drops."""
+    say: Say
+    trace: str
+
+    @classmethod
+    def of(cls, error: BaseException) -> Failure:
+        """Captures an exception with its settlement and stack."""
+        say = say_of(error)
+        if not say.snooze:
+            say = say._replace(stack=stack_of_error(error))
+        trace = "".join(traceback.format_exception(error)).rstrip()
+        return cls(_pickled(error), _pickled(verdict_of(error)), say, trace)
+
+    def exception(self) -> Exception:
+        """Returns a copy of the exception, or a `RuntimeError` if it cannot be copied."""
+        return _unpickled(self.error) or RuntimeError(self.say.reason)
+
+    def cause(self) -> ChildTraceback:
+        """Returns the cause from which the worker raises a handler's exception."""
+        cause = ChildTraceback(self.trace, self.say)
+        cause.__cause__ = _unpickled(self.verdict)
+        return cause
+
+
+def _pickled(error: BaseException | None) -> bytes:
+    try:
+        return pickle.dumps(error)
+    except Exception:
+        return b""
+
+
+def _unpickled(data: bytes) -> Exception | None:
+    try:
+        error = pickle.loads(data)
+    except Exception:
+        return None
+    # A child's `SystemExit` must not end the worker, and a future cannot hold `StopIteration`.
+    return error if isinstance(error, Exception) and not isinstance(error, StopIteration) else None
+
+
+class Job(NamedTuple):
+    """One handler call. It is pickled in parts, so that an import error fails only the job."""
+
+    handler: bytes
+    messages: bytes
+    """The attributes of each message, by a key that is unique within the worker."""
+    is_batch: bool
+
+
+class Outcome(NamedTuple):
+    """The end of a job or of the child's startup."""
+
+    result: bytes = pickle.dumps(None)
+    failure: Failure | None = None
+
+
+class Call(NamedTuple):
+    """Asks the worker to run a method of `process_host.Host`."""
+
+    number: int
+    method: str
+    arguments: tuple[Any, ...]
+
+
+class Reply(NamedTuple):
+    """The result of the `Call` with the same number."""
+
+    number: int
+    value: Any = None
+    failure: Failure | None = None
+
+
+class Report(NamedTuple):
+    """The progress of the message with this key. It gets no reply."""
+
+    key: int
+    progress: Progress

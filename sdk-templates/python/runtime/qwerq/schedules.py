@@ -1,0 +1,179 @@
+"""Creates, lists and deletes a queue's schedules, from which the broker publishes messages."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Generic, Literal, TypedDict, TypeVar
+
+from . import opcode, wire
+from .admin import Admin
+from .delivery import Source
+from .durations import Duration, date, milliseconds
+from .errors import DecodeError, IgnoreRefusal, invalid
+from .flow_control import checked_priority
+from .responder import headers_of
+
+__all__ = ["Schedule", "ScheduleOptions", "delete_schedule", "list_schedules", "upsert_schedule"]
+
+T = TypeVar("T")
+
+
+class ScheduleOptions(TypedDict, total=False):
+    """Keyword options of `Queue.upsert_schedule`. Set exactly one of `cron` and `every`."""
+
+    cron: str | None
+    """A cron expression with five fields, or a name such as `@daily`."""
+    every: Duration | None
+    """An interval of at least one second."""
+    tz: str | None
+    """The time zone of `cron`, such as `Europe/Berlin`. Defaults to UTC."""
+    missed: Literal["last", "all"] | None
+    """Which missed runs are published later. Defaults to `last`."""
+    jitter: Duration | None
+    """The upper bound of a fixed delay, which spreads out schedules that have the same times."""
+    headers: Mapping[str, str] | None
+    """The headers of each message."""
+    ordering_key: str | None
+    """The ordering key of each message. Defaults to the schedule's name; empty means no key."""
+    lane: str | None
+    """The lane of each message."""
+    priority: int | None
+    """The priority of each message, from 0 to 9. Defaults to 4."""
+    ttl: Duration | None
+    """How long after its scheduled time a message expires. Defaults to the queue's setting."""
+
+
+@dataclass(frozen=True)
+class Schedule(Generic[T]):
+    """A schedule that publishes messages of type `T`."""
+
+    name: str
+    body: T
+    """The message that each run publishes."""
+    cron: str | None
+    """The cron expression, or None for an interval."""
+    every: float | None
+    """The interval in seconds, or None for a cron expression."""
+    tz: str
+    paused: bool
+    next_run: datetime | None
+    """The time of the next run in UTC, or None while the schedule is paused."""
+    last_run: datetime | None
+    """The scheduled time of the latest run in UTC, or None before the first."""
+    from_code: bool
+    """Whether a client has upserted the schedule, so that `apply --prune` keeps it."""
+
+
+async def upsert_schedule(
+    admin: Admin, queue: str, name: str, body: T, payload: bytes, options: ScheduleOptions
+) -> Schedule[T]:
+    """Implements `Queue.upsert_schedule`. `payload` is the encoded `body`."""
+    if unknown := options.keys() - ScheduleOptions.__annotations__.keys():
+        raise TypeError(f"unknown schedule option: {', '.join(sorted(unknown))}")
+    if (options.get("cron") is None) == (options.get("every") is None):
+        raise invalid("a schedule needs exactly one of `cron` and `every`")
+
+    priority = options.get("priority")
+    request = wire.ScheduleSet(
+        queue=queue,
+        name=name,
+        cron=options.get("cron"),
+        every_ms=_optional_ms(options.get("every")),
+        tz=options.get("tz"),
+        missed=options.get("missed"),
+        payload=payload,
+        headers=headers_of(options.get("headers")),
+        replaces_headers=True,
+        ordering_key=options.get("ordering_key"),
+        lane=options.get("lane"),
+        priority=None if priority is None else checked_priority(priority),
+        ttl_ms=_optional_ms(options.get("ttl")),
+        jitter_ms=_optional_ms(options.get("jitter")),
+        from_code=True,
+    )
+    needs = "the jitter of a schedule" if request.jitter_ms else ""
+
+    # A broker before 0.1.2 does not replace an existing schedule.
+    with IgnoreRefusal("schedule-exists"):
+        return _schedule(await _ask(admin, opcode.SCHEDULE_CREATE, request, needs), body)
+    return _schedule(await _ask(admin, opcode.SCHEDULE_UPDATE, request, needs), body)
+
+
+async def list_schedules(admin: Admin, source: Source) -> list[Schedule[Any]]:
+    """Implements `Queue.schedules`. The broker's list has no bodies, so each is fetched."""
+    schedules: list[Schedule[Any]] = []
+    for name in await _names(admin, source.queue):
+        with IgnoreRefusal("schedule-not-found"):
+            info = await _ask(admin, opcode.SCHEDULE_INFO, wire.ScheduleName(source.queue, name))
+            schedules.append(_schedule(info, _body(info, source)))
+    return schedules
+
+
+async def delete_schedule(admin: Admin, queue: str, name: str) -> bool:
+    """Implements `Queue.delete_schedule`."""
+    with IgnoreRefusal("schedule-not-found"):
+        request = wire.ScheduleName(queue, name)
+        await admin.ask(
+            opcode.SCHEDULE_DELETE, request, opcode.DONE, wire.Done, flow_control="schedules"
+        )
+        return True
+    return False
+
+
+async def _names(admin: Admin, queue: str) -> list[str]:
+    names: list[str] = []
+    after = ""
+    while True:
+        page = await admin.ask(
+            opcode.SCHEDULE_LIST,
+            wire.ScheduleList(queue, after),
+            opcode.SCHEDULE_LIST_RESPONSE,
+            wire.ScheduleListResponse,
+            repeats=True,
+            flow_control="schedules",
+        )
+        names.extend(info.name for info in page.schedules)
+        if not page.next:
+            return names
+        after = page.next
+
+
+async def _ask(admin: Admin, code: int, request: object, needs: str = "") -> wire.ScheduleInfo:
+    return await admin.ask(
+        code,
+        request,
+        opcode.SCHEDULE_INFO_RESPONSE,
+        wire.ScheduleInfo,
+        repeats=True,
+        flow_control="schedules",
+        needs_0_1_1=needs,
+    )
+
+
+def _body(info: wire.ScheduleInfo, source: Source) -> Any:
+    try:
+        return source.decode(b"" if info.message is None else info.message.payload)
+    except Exception as error:
+        what = f"the body of schedule {info.name} (queue {source.queue})"
+        raise DecodeError(what, source.message_type, error) from error
+
+
+def _schedule(info: wire.ScheduleInfo, body: T) -> Schedule[T]:
+    last = None if info.last_run is None else info.last_run.scheduled_for
+    return Schedule(
+        name=info.name,
+        body=body,
+        cron=info.cron or None,
+        every=info.every_ms / 1000 or None,
+        tz=info.tz,
+        paused=info.paused,
+        next_run=date(info.next[0].at_ms) if info.next else None,
+        last_run=None if last is None else date(last.at_ms),
+        from_code=info.from_code,
+    )
+
+
+def _optional_ms(duration: Duration | None) -> int | None:
+    return None if duration is None else milliseconds(duration)

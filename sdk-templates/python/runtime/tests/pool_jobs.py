@@ -1,0 +1,89 @@
+"""Handlers for the process pool tests. Child processes import this module."""
+
+from __future__ import annotations
+
+import asyncio
+import ctypes
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+
+import qwerq
+
+worker = qwerq.Worker()
+
+
+class UnpicklableError(Exception):
+    def __init__(self, text: str) -> None:
+        super().__init__(text)
+        self.lock = threading.Lock()
+
+
+def obey(message: qwerq.Message[bytes]) -> bytes:
+    """Does what the payload says, and returns the process ID."""
+    match message.body:
+        case b"crash":
+            os.kill(os.getpid(), signal.SIGKILL)
+        case b"crash after fork":
+            if os.fork() == 0:
+                time.sleep(600)
+            os._exit(3)
+        case b"exit":
+            sys.exit(0)
+        case b"terminate":
+            os.kill(os.getpid(), signal.SIGTERM)
+        case b"unpicklable":
+            raise UnpicklableError("no scanner")
+        case b"reject":
+            raise ValueError("no text") from qwerq.Reject("blank page")
+        case b"retry":
+            raise qwerq.Retry("busy", after=60)
+        case b"snooze":
+            raise qwerq.Snooze(5)
+        case b"forget":
+            id(worker.client.queue("pages").publish(b"lost"))
+        case b"publish":
+            for percent in range(101):
+                message.progress(percent)
+            with qwerq.SyncClient(worker.client) as client:
+                assert client.queue("pages").publish(b"one", lane="acme").durability == "fsync"
+                client.queue("pages").publish_all([b"two", b"three"])
+        case b"hang":
+            helper = subprocess.Popen(["sleep", "600"])
+            message.progress(1, f"{os.getpid()} {helper.pid}")
+            print(os.getpid(), helper.pid, flush=True)
+            ctypes.PyDLL(None).sleep(600)  # keeps the GIL
+        case b"wait for stop":
+            qwerq.SyncClient(worker.client).queue("pages").publish(b"begun")
+            while not worker.is_stopping:
+                assert message.is_held
+        case _:
+            pass
+    return str(os.getpid()).encode()
+
+
+async def fan_out(message: qwerq.Message[bytes]) -> bytes:
+    pages = worker.client.queue("pages")
+    await asyncio.gather(pages.publish(b"one"), pages.publish(b"two"))
+    await (await pages.submit(b"three"))
+    try:
+        await worker.client.queue("closed").publish(b"four")
+    except qwerq.RefusedError as error:
+        return await worker.client.service("shout")(error.code.encode())
+    return b""
+
+
+def reject_first(messages: list[qwerq.Message[bytes]]) -> object:
+    messages[0].reject(f"one of {len(messages)}")
+    return threading.Lock()
+
+
+def load_slowly() -> None:
+    time.sleep(1.5)
+
+
+def fail_to_load() -> None:
+    raise FileNotFoundError("model.bin")

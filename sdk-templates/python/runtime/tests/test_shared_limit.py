@@ -1,0 +1,106 @@
+"""Concurrency limits across handlers, and threads that outlast their timeout."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+import pytest
+from support import until
+
+import qwerq
+from qwerq import testing
+
+Run = Callable[[Coroutine[Any, Any, Any]], Any]
+
+
+@pytest.mark.parametrize("size", [1, 3])
+def test_a_workers_limit_covers_single_and_batch_handlers(run: Run, size: int) -> None:
+    running: list[object] = []
+    peaks: list[int] = []
+
+    async def handler(argument: object) -> None:
+        running.append(argument)
+        peaks.append(len(running))
+        await until("the limit is reached", lambda: size in peaks)
+        await asyncio.sleep(0.002)
+        running.remove(argument)
+
+    async def main() -> None:
+        async with testing.StandIn() as broker:
+            worker = qwerq.Worker(broker.client, concurrency=size)
+            worker.handler("a")(handler)
+            worker.process("b", concurrency=8)(handler)
+            worker.batch_handler("c", size=5, wait=60)(handler)
+            serving = asyncio.ensure_future(worker.serve())
+            outcomes = await asyncio.gather(*(broker.deliver(queue, b"") for queue in "abc" * 10))
+            assert all(outcome.acked for outcome in outcomes)
+            worker.stop()
+            await serving
+
+    run(main())
+    assert (max(peaks), len(peaks)) == (size, 22)
+
+
+@pytest.mark.parametrize("size", [0, -1, 1.5])
+def test_a_limit_needs_a_positive_size(size: Any) -> None:
+    with pytest.raises(qwerq.RefusedError, match="use 1 or more"):
+        qwerq.Worker(concurrency=size)
+
+
+def test_a_timed_out_thread_keeps_its_slot(run: Run) -> None:
+    free = threading.Event()
+
+    async def other(_: qwerq.Message[bytes]) -> None:
+        assert free.is_set()
+
+    async def main() -> None:
+        limit = qwerq.SharedLimit(1)
+        async with testing.StandIn() as broker:
+            broker.client.queue("slow").handle(lambda _: free.wait(), timeout=0.3, limit=limit)
+            broker.client.queue("other").handle(other, limit=limit)
+            assert (await broker.deliver("slow", b"")).retried
+            asyncio.get_running_loop().call_later(0.05, free.set)
+            assert (await broker.deliver("other", b"")).acked
+
+    run(main())
+
+
+def test_a_timed_out_job_does_not_start_beside_itself(run: Run) -> None:
+    free = threading.Event()
+
+    def handler(message: qwerq.Message[bytes]) -> None:
+        if message.body == b"slow":
+            free.wait()
+
+    async def main() -> None:
+        async with testing.StandIn() as broker:
+            broker.client.queue("scans").handle(handler, timeout=0.5)
+            await broker.client.queue("scans").publish(b"slow")
+            [slow] = broker.published
+            assert (await broker.deliver("scans", slow)).retried
+            assert (await broker.deliver("scans", slow)).snoozed
+            assert (await broker.deliver("scans", b"other")).acked
+
+            free.set()
+            while (outcome := await broker.deliver("scans", slow)).snoozed:
+                pass
+            assert outcome.acked
+
+    run(main())
+
+
+@pytest.mark.parametrize("is_last", [False, True])
+def test_a_test_can_make_an_attempt_the_last(run: Run, is_last: bool) -> None:
+    def handler(message: qwerq.Message[bytes]) -> None:
+        assert message.is_last_attempt is is_last
+
+    async def main() -> None:
+        assert (await testing.handle(handler, b"", is_last_attempt=is_last)).acked
+        async with testing.StandIn() as broker:
+            broker.client.queue("scans").handle(handler)
+            assert (await broker.deliver("scans", b"", is_last_attempt=is_last)).acked
+
+    run(main())

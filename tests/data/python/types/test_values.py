@@ -1,0 +1,76 @@
+"""Each value is refused with its field's name, or is encoded as it was given."""
+
+import random
+import time
+from collections.abc import Mapping, Sequence
+from datetime import date, datetime, timedelta, timezone
+from typing import Any
+
+import pytest
+from google.protobuf import json_format
+from google.protobuf.duration_pb2 import Duration
+from google.protobuf.message import Message
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from queues.shop_pb2 import Order, Values
+
+NOON = datetime(2026, 3, 1, 12, 0, 0, 5, timezone(timedelta(hours=9)))
+NUMBERS: list[object] = [0, -7, 0.5, 2**24 + 1, 2**53 + 1, 2**64, 1e300]
+OTHERS: list[object] = ["false", "12", NOON, date(2026, 3, 1), timedelta(seconds=-1.5), object()]
+
+
+def arbitrary(chance: random.Random, depth: int = 0) -> object:
+    shape = chance.randrange(4) if depth < 2 else 0
+    if shape < 2:
+        return chance.choice(NUMBERS + OTHERS)
+    items = [arbitrary(chance, depth + 1) for _ in range(chance.randint(1, 2))]
+    return items if shape == 2 else dict(zip(["fields", "other"], items))
+
+
+def native(value: object) -> object:
+    if isinstance(value, Timestamp):
+        return value.ToDatetime(timezone.utc)
+    if isinstance(value, Duration):
+        return value.ToTimedelta()
+    if isinstance(value, Message):
+        return json_format.MessageToDict(value)
+    if isinstance(value, Mapping):
+        return {key: native(item) for key, item in value.items()}
+    if isinstance(value, Sequence) and not isinstance(value, str):
+        return [native(item) for item in value]
+    return value
+
+
+@pytest.mark.parametrize("field", sorted(set(Values.DESCRIPTOR.fields_by_name) - {"order"}))
+def test_a_value_is_refused_or_arrives_unchanged(field: str) -> None:
+    chance = random.Random(field)
+    accepted = 0
+    for _ in range(2000):
+        given: Any = arbitrary(chance)
+        try:
+            payload = Values(**{field: given}).SerializeToString()
+        except (TypeError, ValueError) as error:
+            assert str(error).startswith(f"Values.{field}")
+            continue
+        accepted += 1
+        arrived = native(getattr(Values.FromString(payload), field))
+        # A repeated field takes any iterable, and a dict iterates over its keys.
+        is_iterated = isinstance(given, dict) and isinstance(arrived, list)
+        assert arrived == (list(given) if is_iterated else given)
+    assert accepted
+
+
+def test_errors_name_the_path() -> None:
+    with pytest.raises(ValueError, match=r"Values.object\['ids'\]\[1\]: a double cannot hold"):
+        Values(object={"ids": [1, 2**53 + 1]}, deadlines={"pay": NOON}, value="text")
+    with pytest.raises(ValueError, match="card and cash are in one oneof"):
+        Order(id="o-1", total=None, card="visa", cash=1)
+
+
+def test_a_naive_datetime_is_logged_once_outside_utc(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(time, "timezone", -3600)
+    for _ in range(2):
+        assert Values(at=datetime(1970, 1, 2)).at.seconds == 86_400
+    assert caplog.text.count("shop.Values.at: a datetime without a time zone") == 1
