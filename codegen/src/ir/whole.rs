@@ -15,7 +15,7 @@ use prost::{Message, bytes::Bytes};
 use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorProto};
 use qwerq_proto::printable;
 
-use super::{Model, comments, editions, qualified, retention};
+use super::{Model, comments, editions, linked, qualified, retention};
 use crate::{
     compile::is_built_in,
     contract::Request,
@@ -53,6 +53,7 @@ pub(crate) fn files(
     for (name, raws) in chosen(schema, diagnostics) {
         files.extend(raws.first().and_then(|raw| read(raw, diagnostics)).map(|file| (name, file)));
     }
+    remove_copies(&mut files);
     let mut defines: HashMap<String, &str> = HashMap::new();
     // If several files define a type, prefer the file chosen by `merge`.
     let (chosen, others): (Vec<_>, Vec<_>) =
@@ -101,6 +102,21 @@ pub(crate) fn files(
         }
     }
     files.into_values().collect()
+}
+
+/// Removes each file whose types another file also defines, such as an older copy at another path.
+fn remove_copies(files: &mut BTreeMap<String, WholeFile>) {
+    for name in Vec::from_iter(files.keys().cloned()) {
+        let file = &files[&name].proto;
+        let replaces = |other: &WholeFile| {
+            other.proto.package() == file.package()
+                && other.proto.name() != name
+                && linked::holds(&other.proto, file)
+        };
+        if files.values().any(replaces) {
+            files.remove(&name);
+        }
+    }
 }
 
 /// The files that declare predefined rules, or pass such a file on by a public import.

@@ -91,3 +91,20 @@ fn verify_follows_subsets_and_retirement_with_a_consumers_token() {
     done(&broker, &["contract", "retire", "orders", "--version", "1"]);
     contains_all(&run(5, &reads_id, &["verify"]), &["is retired"]);
 }
+
+#[test]
+fn versions_of_a_shared_file_may_have_different_paths() {
+    let (broker, consumer) = (Broker::start(&[]), Project::new(&all_outputs()));
+    for (name, path, added) in
+        [("a", "money.proto", ""), ("b", "lib/money.proto", "int32 nanos = 2;")]
+    {
+        let owner = team(name);
+        let types = format!("enum Unit {{ EUR = 0; }} message Money {{ Unit unit = 1; {added} }}");
+        owner.write(path, &format!("syntax = 'proto3'; package common; {types}"));
+        owner.edit("events.proto", "message", &format!("import '{path}'; message"));
+        owner.edit("events.proto", "string", "common.Money");
+        apply(&broker, &owner, &[]);
+    }
+    consumer.ends(0, &broker.broker(), &[]);
+    contains_all(&consumer.read("go/common/money.pb.go"), &["Nanos", "Unit_EUR"]);
+}

@@ -229,7 +229,7 @@ pub fn is_break(finding: &wire::SchemaFinding) -> bool {
 /// Turns the breaks that only undo an addition into warnings, for a version that was active before.
 /// That version could not reserve what was added later, and it can read the newer messages.
 pub fn allow_rollback(findings: &mut [wire::SchemaFinding]) {
-    const UNDONE_ADDITIONS: [Rule; 11] = [
+    const UNDONE_ADDITIONS: [Rule; 9] = [
         Rule::FieldNumberNotReserved,
         Rule::FieldNameNotReserved,
         Rule::FieldRemoved,
@@ -239,8 +239,6 @@ pub fn allow_rollback(findings: &mut [wire::SchemaFinding]) {
         Rule::ReservedNumberReleased,
         Rule::ReservedNameReleased,
         Rule::ExtensionRangeRemoved,
-        Rule::ReplyTypeRemoved,
-        Rule::ResultTypeRemoved,
     ];
     for finding in &mut *findings {
         if UNDONE_ADDITIONS.iter().any(|rule| rule.id() == finding.rule) {

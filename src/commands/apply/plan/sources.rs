@@ -67,10 +67,16 @@ fn is_current(stored: &Stored, new: &SchemaRegister) -> bool {
         || proto_text::print(&stored.descriptor_set).is_ok_and(|printed| has_all(&printed))
 }
 
-/// Ignores line endings, and a directory that `export` has added to the paths.
+/// Ignores formatting, and a directory that `export` has added to the paths.
 fn is_same_text(old: &SourceFile, new: &SourceFile) -> bool {
     let added = new.path.strip_suffix(&old.path).filter(|it| it.is_empty() || it.ends_with('/'));
     added.is_some_and(|added| {
-        old.text.replace(added, "").lines().eq(new.text.replace(added, "").lines())
+        unformatted(&old.text.replace(added, "")) == unformatted(&new.text.replace(added, ""))
     })
+}
+
+/// Returns each line's code without whitespace, and its comment.
+fn unformatted(text: &str) -> Vec<(String, &str)> {
+    let lines = text.lines().map(|line| line.split_once("//").unwrap_or((line, "")));
+    lines.map(|(code, comment)| (code.split_whitespace().collect(), comment)).collect()
 }
