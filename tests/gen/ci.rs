@@ -144,3 +144,17 @@ fn both_jobs_pin_and_cache_this_version() {
         contains_all(&job.text, &[pinned, "actions/cache", "--tag \"v$GENERATOR_VERSION\""]);
     }
 }
+
+#[test]
+fn the_earlier_revision_may_import_dependencies_that_git_ignores() {
+    let repository = Repository::new(&[
+        (".gitignore", ".deps\n"),
+        (".deps/money.proto", "syntax = 'proto3'; message Money {}"),
+        ("qwerq.toml", &format!("include = ['.deps']\n{RUST_FROM_PROTO}mode = 'stream'\n")),
+        ("proto/order.proto", &ORDER.replace("message", "import 'money.proto'; message")),
+    ]);
+    repository.edit("qwerq.toml", "'stream'", "'queue'");
+    let check = "qwer-q contract breaking --against main --annotations github";
+    let refused = shell(repository.path(), &Broker::start(&[]), check);
+    contains_all(&stdout(&refused), &["cannot become a queue"]);
+}

@@ -67,9 +67,14 @@ fn is_current(stored: &Stored, new: &SchemaRegister) -> bool {
         || proto_text::print(&stored.descriptor_set).is_ok_and(|printed| has_all(&printed))
 }
 
-/// Ignores formatting, and a directory that `export` has added to the paths.
+/// Ignores formatting and a different import root, as after `export`. A new root alone is no reason
+/// to change the import paths of other teams' generated code.
 fn is_same_text(old: &SourceFile, new: &SourceFile) -> bool {
-    let added = new.path.strip_suffix(&old.path).filter(|it| it.is_empty() || it.ends_with('/'));
+    let added = new
+        .path
+        .strip_suffix(&old.path)
+        .or_else(|| old.path.strip_suffix(&new.path))
+        .filter(|it| it.is_empty() || it.ends_with('/'));
     added.is_some_and(|added| {
         unformatted(&old.text.replace(added, "")) == unformatted(&new.text.replace(added, ""))
     })

@@ -255,10 +255,7 @@ fn read(
     project: Project<'_>,
 ) -> Result<Option<Snapshot>, Failure> {
     let Source::Files { folder, dir, includes, queues } = source else { return source.read() };
-    let includes = includes
-        .iter()
-        .map(|dir| checkout.resolved(dir).unwrap_or_else(|outside| outside))
-        .collect();
+    let includes = includes.iter().map(|dir| checkout.import_dir(dir)).collect();
     let failure = match checkout.resolved(dir) {
         Ok(dir) => {
             match (Source::Files { folder: folder.clone(), dir, includes, queues: queues.clone() })

@@ -158,6 +158,10 @@ impl Snapshot {
     /// Reads what `apply` would take from the qwerq.toml at `path`, which declares these contracts.
     pub(super) fn declared(&self, path: &Path) -> Result<Declared, Failure> {
         let mut repository = repository::read(path).map_err(|found| wrong(path, &found))?;
+        // The lock stands in for files that do not compile, and cannot be matched to the tables.
+        if self.tables.is_empty() && repository.files.iter().any(Config::names_queues) {
+            return Ok(Declared::default());
+        }
         repository.adopt(&self.queues, &self.tables)?;
         Ok(Declared::of(&repository))
     }

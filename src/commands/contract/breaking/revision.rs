@@ -168,6 +168,18 @@ impl Checkout {
         }
     }
 
+    /// Resolves a directory of imports. One that Git does not have, such as downloaded
+    /// dependencies, is taken from the working tree.
+    pub(super) fn import_dir(&self, path: &Path) -> PathBuf {
+        let resolved = self.resolved(path).unwrap_or_else(|outside| outside);
+        // A submodule that was not fetched may differ from today's.
+        let is_untracked = !resolved.exists() && self.missing.is_empty();
+        match resolved.strip_prefix(self.folder()) {
+            Ok(inside) if is_untracked => self.top.join(inside),
+            _ => resolved.clone(),
+        }
+    }
+
     /// Files of that name that the working tree has no longer.
     pub(super) fn gone(&self, name: &std::ffi::OsStr) -> Vec<&Path> {
         let of_name = self.files.iter().filter(|file| file.file_name() == Some(name));
