@@ -11,6 +11,7 @@ mod go_packages;
 mod golden;
 mod mutants;
 mod python;
+mod rust;
 mod text;
 mod typescript;
 

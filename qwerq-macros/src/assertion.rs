@@ -8,23 +8,48 @@ use quote::{ToTokens, quote, quote_spanned};
 use syn::spanned::Spanned;
 
 use crate::diagnostics::code;
+use crate::outline::Scope;
 
 /// Asserts that `ty` represents the message `name`. `expectation` starts the error message.
-pub(crate) fn is_message(ty: &impl ToTokens, name: &str, expectation: &str) -> TokenStream {
-    is_named(ty, &quote!(MessageType), name, expectation)
+pub(crate) fn is_message(
+    ty: &impl ToTokens,
+    scope: Scope<'_>,
+    name: &str,
+    expectation: &str,
+) -> TokenStream {
+    matches(ty, &quote!(MessageType), name, &scope.expected(name), expectation)
 }
 
 /// Asserts that `ty` represents the enum `name`.
-pub(crate) fn is_enum(ty: &impl ToTokens, name: &str, expectation: &str) -> TokenStream {
-    is_named(ty, &quote!(EnumType), name, expectation)
+pub(crate) fn is_enum(
+    ty: &impl ToTokens,
+    scope: Scope<'_>,
+    name: &str,
+    expectation: &str,
+) -> TokenStream {
+    matches(ty, &quote!(EnumType), name, &scope.expected(name), expectation)
 }
 
 /// Asserts that `ty` represents the oneof `name`.
-pub(crate) fn is_oneof(ty: &impl ToTokens, name: &str, expectation: &str) -> TokenStream {
-    is_named(ty, &quote!(OneofType), name, expectation)
+pub(crate) fn is_oneof(
+    ty: &impl ToTokens,
+    scope: Scope<'_>,
+    name: &str,
+    expectation: &str,
+) -> TokenStream {
+    let message = name.rsplit_once('.').map_or(name, |(message, _)| message);
+    matches(ty, &quote!(OneofType), name, &scope.expected(message), expectation)
 }
 
-fn is_named(ty: &impl ToTokens, of: &TokenStream, name: &str, expectation: &str) -> TokenStream {
+fn matches(
+    ty: &impl ToTokens,
+    of: &TokenStream,
+    name: &str,
+    expected: &TokenStream,
+    expectation: &str,
+) -> TokenStream {
+    let fields =
+        has_outline(ty, &quote_spanned!(ty.span()=> <#ty as ::qwerq::#of>), expected, expectation);
     let before = format!("{expectation}; `{}` is ", code(ty));
     quote_spanned! {ty.span()=>
         const _: () = {
@@ -32,6 +57,30 @@ fn is_named(ty: &impl ToTokens, of: &TokenStream, name: &str, expectation: &str)
             const PARTS: &[&str] = &[#before, NAME];
             const TEXT: &[u8] = &::qwerq::__private::joined::<{ ::qwerq::__private::length(PARTS) }>(PARTS);
             if !::qwerq::__private::is_same(NAME, #name) {
+                ::core::panic!("{}", ::qwerq::__private::text(TEXT));
+            }
+        };
+        #fields
+    }
+}
+
+/// Asserts that the `OUTLINE` of `implementation` does not conflict with `expected`, and warns if
+/// it has other fields.
+pub(crate) fn has_outline(
+    ty: &impl ToTokens,
+    implementation: &TokenStream,
+    expected: &TokenStream,
+    expectation: &str,
+) -> TokenStream {
+    let before = format!("{expectation}; `{}` was built from another version: ", code(ty));
+    quote_spanned! {ty.span()=>
+        #[allow(long_running_const_eval)]
+        const _: () = {
+            const FOUND: ::qwerq::__private::Comparison = ::qwerq::__private::compare(#implementation::OUTLINE, #expected);
+            const PARTS: &[&str] = &FOUND.explanation(#before);
+            const TEXT: &[u8] = &::qwerq::__private::joined::<{ ::qwerq::__private::length(PARTS) }>(PARTS);
+            ::qwerq::__private::UnknownFields::<{ FOUND.has_unknown_fields() }>::report();
+            if FOUND.is_conflict() {
                 ::core::panic!("{}", ::qwerq::__private::text(TEXT));
             }
         };

@@ -4,6 +4,7 @@ use syn::LitStr;
 
 use crate::lock::schema::{Enum, Message};
 use crate::lock::{Lock, LockedContract};
+use crate::outline::Scope;
 use crate::suggestion;
 
 /// A message or an enum of a contract.
@@ -96,6 +97,11 @@ impl<'l> Definition<'l, Message> {
 }
 
 impl<'l, T: Named> Definition<'l, T> {
+    /// The contract in which the type was found.
+    pub(crate) fn scope(&self) -> Scope<'l> {
+        Scope { lock: self.lock, contract: self.contract }
+    }
+
     /// Looks up a type by name in the contract of `queue`, or in all contracts if `queue` is
     /// `None`.
     ///

@@ -48,12 +48,16 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         Derive::Enumeration.replace(&mut item.attrs, &item.ident)
     };
     let (ident, full) = (&item.ident, name.map(LitStr::value).unwrap_or_default());
+    let outline = definition
+        .as_ref()
+        .map(|definition| definition.scope().declared(&definition.of.name, |_| true));
     let tracked = lock.as_ref().map(|lock| lock.tracked());
     quote! {
         #item
         #[automatically_derived]
         impl ::qwerq::EnumType for #ident {
             const NAME: &'static str = #full;
+            #outline
         }
         #placeholder #tracked #errors
     }

@@ -7,8 +7,9 @@ use proc_macro2::{Span, TokenStream};
 use syn::Type;
 
 use crate::assertion;
+use crate::definition::Definition;
 use crate::diagnostics::{Diagnostics, code};
-use crate::lock::schema::{Cardinality, Field, FieldType, Scalar};
+use crate::lock::schema::{Cardinality, Field, FieldType, Message, Scalar};
 use crate::member::Member;
 use crate::prost_attribute::ProstType;
 use crate::rust_type::{RustType, Wrapper};
@@ -17,9 +18,10 @@ use crate::rust_type::{RustType, Wrapper};
 pub(crate) fn check(
     member: &Member<'_>,
     field: &Field,
-    shown: &str,
+    definition: &Definition<'_, Message>,
     errors: &mut Diagnostics,
 ) -> TokenStream {
+    let shown = &definition.shown;
     let prost = &member.prost;
     let expectation = format!("field {} `{}` is {field} in {shown}", field.number, field.name);
     let Some((kind_span, kind)) = &prost.kind else {
@@ -57,7 +59,7 @@ pub(crate) fn check(
         );
     }
     check_default(member, field, *kind_span, shown, errors);
-    nested_assertions(member, field, &field.kind, kind, shown, errors)
+    nested_assertions(member, field, &field.kind, kind, definition, errors)
 }
 
 /// Whether the member's label matches the contract. Variants of a oneof have no label.
@@ -106,22 +108,23 @@ pub(crate) fn nested_assertions(
     field: &Field,
     kind: &FieldType,
     written: &ProstType,
-    shown: &str,
+    definition: &Definition<'_, Message>,
     errors: &mut Diagnostics,
 ) -> TokenStream {
+    let shown = &definition.shown;
     if member.unchecked {
         return TokenStream::new();
     }
     let expectation = format!("field {} `{}` is {field} in {shown}", field.number, field.name);
     match (kind, written) {
         (FieldType::Map(_, value), ProstType::Map(_, written)) => {
-            nested_assertions(member, field, value, written, shown, errors)
+            nested_assertions(member, field, value, written, definition, errors)
         }
         (FieldType::Enum(name), ProstType::Enumeration(path)) => {
-            assertion::is_enum(path, name, &expectation)
+            assertion::is_enum(path, definition.scope(), name, &expectation)
         }
         (FieldType::Message(name) | FieldType::Group(name), _) => match value_type(member, field) {
-            Some(ty) => assertion::is_message(ty, name, &expectation),
+            Some(ty) => assertion::is_message(ty, definition.scope(), name, &expectation),
             None => {
                 let what = format!(
                     "{expectation}; cannot resolve the type alias `{}`: write the type out, or \

@@ -97,7 +97,7 @@ pub(crate) fn infer(
         field,
         &field.kind,
         written,
-        &definition.shown,
+        definition,
         errors,
     ));
     Some(inferred)

@@ -28,10 +28,12 @@ mod member;
 mod message;
 mod name;
 mod oneof;
+mod outline;
 mod prost_attribute;
 mod queue;
 mod rust_type;
 mod service;
+mod subset;
 mod suggestion;
 
 use proc_macro::TokenStream;
@@ -56,7 +58,9 @@ use proc_macro::TokenStream;
 ///
 /// - `message = ".."`: the expected message type. Defaults to the contract's.
 /// - `subset`: lets a consumer omit fields that it does not read. The generated constant `READS`
-///   lists the remaining fields.
+///   lists the remaining fields. The client refuses to send a struct that omits a field.
+/// - `body = Order`: makes a unit struct stand for the queue, whose messages have the existing type
+///   `Order`. Use it to publish one type to several queues.
 /// - `reply = Quote`: the reply type of a request/reply queue. Implements `qwerq::CallContract`.
 /// - `result = Report`: the type that the queue's handlers return. Implements
 ///   `qwerq::ResultContract`.
@@ -209,6 +213,8 @@ pub fn contracts(arguments: TokenStream) -> TokenStream {
 ///   setting.
 /// - `undecodable = "nack"`: whether to `reject` (the default) or `nack` a payload that cannot be
 ///   decoded.
+/// - `unchecked`: accepts any prost message without comparing it with the contract, such as a type
+///   that prost-build generated in another crate.
 /// - `schema = "path"`: see [`macro@queue`].
 ///
 /// # Errors

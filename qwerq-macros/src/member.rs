@@ -24,6 +24,8 @@ pub(crate) struct Member<'i> {
     renamed: Option<LitStr>,
     /// `#[qwerq(unchecked)]`: skip the check of the nested type.
     pub(crate) unchecked: bool,
+    /// Whether a `#[cfg]` attribute may remove the member.
+    pub(crate) is_conditional: bool,
     is_variant: bool,
 }
 
@@ -68,6 +70,7 @@ impl<'i> Member<'i> {
             renamed,
             unchecked,
             is_variant,
+            is_conditional: attributes.iter().any(|attribute| attribute.path().is_ident("cfg")),
         }
     }
 

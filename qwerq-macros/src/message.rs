@@ -18,7 +18,7 @@ use crate::lock::schema::{Cardinality, Field, Message};
 use crate::member::{Member, is_qwerq};
 use crate::prost_attribute::ProstType;
 use crate::rust_type::{RustType, Wrapper};
-use crate::{assertion, field_check};
+use crate::{assertion, field_check, subset};
 
 /// `#[qwerq::message("shop.v1.Line")]`
 pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
@@ -75,6 +75,13 @@ pub(crate) fn bind(
     for field in &mut item.fields {
         field.attrs.retain(|attribute| !is_qwerq(attribute));
     }
+    let description = definition.filter(|_| errors.is_empty()).map(|definition| {
+        let outline = definition
+            .scope()
+            .declared(&definition.of.name, |field| checked.reads.contains(&field.name));
+        let omitted_field = subset::for_struct(&members, definition.of, &checked.reads);
+        quote!(#outline #omitted_field)
+    });
     let mut extra_items = checked.assertions;
     let name = definition.map_or(assumed, |definition| &definition.of.name);
     if is_inferred && definition.is_some() && errors.is_empty() {
@@ -118,6 +125,7 @@ pub(crate) fn bind(
         #[automatically_derived]
         impl ::qwerq::MessageType for #ident {
             const NAME: &'static str = #name;
+            #description
         }
         #extra_items
     }
@@ -278,7 +286,7 @@ fn check_tagged(
         }
         let Some(field) = find(member, definition, subset, false, errors) else { continue };
         checked.read(field, member.span(), definition, errors);
-        checked.assertions.extend(field_check::check(member, field, shown, errors));
+        checked.assertions.extend(field_check::check(member, field, definition, errors));
     }
     checked
 }
@@ -349,8 +357,10 @@ fn check_oneof(
     let name = format!("{}.{oneof}", definition.of.name);
     let expectation = format!("`{oneof}` is the oneof {name} in {}", definition.shown);
     checked.assertions.extend(match &member.prost.kind {
-        Some((_, ProstType::Oneof(path))) => assertion::is_oneof(path, &name, &expectation),
-        _ => assertion::is_oneof(inner(member), &name, &expectation),
+        Some((_, ProstType::Oneof(path))) => {
+            assertion::is_oneof(path, definition.scope(), &name, &expectation)
+        }
+        _ => assertion::is_oneof(inner(member), definition.scope(), &name, &expectation),
     });
 }
 

@@ -16,6 +16,7 @@ use crate::inference;
 use crate::lock::Lock;
 use crate::lock::schema::{Field, Message};
 use crate::member::{Member, is_qwerq};
+use crate::subset;
 use crate::suggestion;
 
 /// `#[qwerq::oneof("shop.v1.Order.delivery")]`
@@ -40,7 +41,7 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         .as_ref()
         .map(|(definition, oneof)| check_variants(&item, definition, oneof, &mut errors));
     let is_numbered = item.variants.iter().any(|variant| variant.attrs.iter().any(is_prost));
-    let Checked { is_inferred, attributes, assertions } =
+    let Checked { is_inferred, attributes, assertions, description } =
         checked.unwrap_or(Checked { is_inferred: !is_numbered, ..Checked::default() });
     for variant in &mut item.variants {
         variant.attrs.retain(|attribute| !is_qwerq(attribute));
@@ -64,6 +65,7 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         #[automatically_derived]
         impl ::qwerq::OneofType for #ident {
             const NAME: &'static str = #full;
+            #description
         }
         #assertions #placeholder #tracked #errors
     }
@@ -103,6 +105,8 @@ struct Checked {
     /// The inferred attribute of each variant, in order.
     attributes: Vec<TokenStream>,
     assertions: TokenStream,
+    /// The items of the `OneofType` impl, apart from its name.
+    description: TokenStream,
 }
 
 /// Checks every variant against its field in the oneof.
@@ -137,7 +141,7 @@ fn check_variants(
         };
         numbers.push(field.number);
         if !is_inferred {
-            checked.assertions.extend(field_check::check(member, field, &definition.shown, errors));
+            checked.assertions.extend(field_check::check(member, field, definition, errors));
         } else if let Some(inferred) = inference::infer(member, field, definition, errors) {
             checked.attributes.push(inferred.attribute);
             checked.assertions.extend(inferred.assertions);
@@ -158,6 +162,12 @@ fn check_variants(
                 definition.shown
             ),
         );
+    }
+    if errors.is_empty() {
+        checked.description = definition
+            .scope()
+            .declared(&definition.of.name, |field| numbers.contains(&field.number));
+        checked.description.extend(subset::for_oneof(&members, definition.of));
     }
     checked
 }

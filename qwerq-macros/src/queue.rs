@@ -7,20 +7,22 @@ use syn::{ItemStruct, LitStr};
 
 use crate::arguments::Arguments;
 use crate::assertion;
+use crate::binding;
 use crate::definition::Definition;
 use crate::diagnostics::Diagnostics;
 use crate::lock::{Lock, LockedContract};
 use crate::message::bind;
+use crate::outline::Scope;
 
 /// `#[qwerq::queue("orders.created", message = "shop.v1.Order")]`
 pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let mut errors = Diagnostics::default();
     let arguments = Arguments::read(
         arguments,
-        (&["message", "schema"], &["reply", "result"], &["subset"]),
+        (&["message", "schema"], &["body", "reply", "result"], &["subset"]),
         &mut errors,
     );
-    let Some(item) =
+    let Some(mut item) =
         errors.item::<ItemStruct>(&item, "`#[qwerq::queue]` can only be applied to a struct")
     else {
         return quote!(#item #errors);
@@ -29,6 +31,7 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         "missing queue name, as in `#[qwerq::queue(\"orders.created\")]`",
         &mut errors,
     );
+    reject_second_queue(&mut item, &mut errors);
     let lock = errors.keep(Lock::load(Span::call_site(), arguments.text("schema")));
     let contract = match (&lock, queue) {
         (Some(lock), Some(queue)) => errors.keep(lock.contract(queue)),
@@ -43,20 +46,55 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let ident = item.ident.clone();
     let message_type =
         definition.as_ref().map_or(assumed.clone(), |definition| definition.of.name.clone());
-    let bound = bind(item, definition.as_ref(), &assumed, arguments.has("subset"), &mut errors);
-    // The struct has a `READS` constant only if its definition was found.
-    let reads = (arguments.has("subset") && definition.is_some())
-        .then(|| quote!(const READS: ::core::option::Option<&'static [&'static str]> = ::core::option::Option::Some(#ident::READS);));
-    let contract_impl = contract_impl(&ident, queue, contract, &message_type, reads);
-    let call = arguments.path("reply").map(|reply| call_impl(&ident, reply, contract, &mut errors));
+    let scope = lock.as_deref().zip(contract).map(|(lock, contract)| Scope { lock, contract });
+    let is_subset = arguments.has("subset");
+
+    let (bound, body, reads) = match arguments.path("body") {
+        Some(body) => {
+            if !item.fields.is_empty() || is_subset {
+                errors.on(body, "`body` requires a struct without fields and without `subset`");
+            }
+            let assertion = scope.map(|scope| {
+                binding::assert_message_type(body, scope, "holds", &scope.contract.message_type)
+            });
+            (quote!(#item #assertion), quote!(#body), Some(binding::reads_of(body)))
+        }
+        None => {
+            // The struct has a `READS` constant only if its definition was found.
+            let reads = (is_subset && definition.is_some())
+                .then(|| quote!(::core::option::Option::Some(#ident::READS)));
+            (bind(item, definition.as_ref(), &assumed, is_subset, &mut errors), quote!(Self), reads)
+        }
+    };
+
+    let contract_impl = contract_impl(&ident, &body, queue, contract, &message_type, reads);
+    let call = arguments.path("reply").map(|reply| call_impl(&ident, reply, scope, &mut errors));
     let result =
-        arguments.path("result").map(|result| result_impl(&ident, result, contract, &mut errors));
+        arguments.path("result").map(|result| result_impl(&ident, result, scope, &mut errors));
     let tracked = lock.as_ref().map(|lock| lock.tracked());
     quote!(#bound #contract_impl #call #result #tracked #errors)
 }
 
+/// Reports and removes further `#[qwerq::queue]` attributes, whose impls would conflict.
+fn reject_second_queue(item: &mut ItemStruct, errors: &mut Diagnostics) {
+    let is_queue = |attribute: &mut syn::Attribute| {
+        attribute.path().segments.iter().map(|part| part.ident.to_string()).eq(["qwerq", "queue"])
+    };
+    for attribute in item.attrs.extract_if(.., is_queue) {
+        errors.on(
+            &attribute,
+            format!(
+                "consumers of other queues can take `{0}` without a second attribute\nto publish \
+                 it there, add `#[qwerq::queue(\"..\", body = {0})] struct OtherQueue;`",
+                item.ident
+            ),
+        );
+    }
+}
+
 fn contract_impl(
     ident: &syn::Ident,
+    body: &TokenStream,
     queue: Option<&LitStr>,
     contract: Option<&LockedContract>,
     message_type: &str,
@@ -65,6 +103,9 @@ fn contract_impl(
     let queue = queue.map(LitStr::value).unwrap_or_default();
     let fingerprint = fingerprint(contract.map_or(&[0; 32], |contract| &contract.fingerprint));
     let version = contract.map_or(0, |contract| contract.version);
+    let reads = reads.map(
+        |reads| quote!(const READS: ::core::option::Option<&'static [&'static str]> = #reads;),
+    );
     quote! {
         #[automatically_derived]
         impl ::qwerq::Contract for #ident {
@@ -73,7 +114,8 @@ fn contract_impl(
             const FINGERPRINT: [u8; 32] = #fingerprint;
             const VERSION: u32 = #version;
             #reads
-            type Message = Self;
+            type Message = #body;
+            const OMITTED_FROM_MESSAGE: ::qwerq::__private::OmittedField<#body> = <#body as ::qwerq::MessageType>::omitted_field;
         }
     }
 }
@@ -88,10 +130,10 @@ pub(crate) fn fingerprint(bytes: &[u8; 32]) -> TokenStream {
 fn call_impl(
     ident: &syn::Ident,
     reply: &syn::Path,
-    contract: Option<&LockedContract>,
+    scope: Option<Scope<'_>>,
     errors: &mut Diagnostics,
 ) -> TokenStream {
-    let Some(contract) = contract else { return TokenStream::new() };
+    let Some(scope @ Scope { contract, .. }) = scope else { return TokenStream::new() };
     let expectation = contract.versioned(&format!("queue `{}`", contract.queue));
     let Some(reply_type) = &contract.reply_type else {
         errors.on(reply, format!("{expectation} has no reply type, so `reply` cannot be used"));
@@ -99,6 +141,7 @@ fn call_impl(
     };
     let assertion = assertion::is_message(
         reply,
+        scope,
         reply_type,
         &format!("a call of {expectation} is answered with {reply_type}"),
     );
@@ -107,6 +150,7 @@ fn call_impl(
         impl ::qwerq::CallContract for #ident {
             const REPLY_TYPE: &'static str = #reply_type;
             type Reply = #reply;
+            const OMITTED_FROM_REPLY: ::qwerq::__private::OmittedField<#reply> = <#reply as ::qwerq::MessageType>::omitted_field;
         }
         #assertion
     }
@@ -116,10 +160,10 @@ fn call_impl(
 fn result_impl(
     ident: &syn::Ident,
     result: &syn::Path,
-    contract: Option<&LockedContract>,
+    scope: Option<Scope<'_>>,
     errors: &mut Diagnostics,
 ) -> TokenStream {
-    let Some(contract) = contract else { return TokenStream::new() };
+    let Some(scope @ Scope { contract, .. }) = scope else { return TokenStream::new() };
     let expectation = contract.versioned(&format!("queue `{}`", contract.queue));
     let Some(result_type) = &contract.result_type else {
         errors.on(
@@ -133,6 +177,7 @@ fn result_impl(
     };
     let assertion = assertion::is_message(
         result,
+        scope,
         result_type,
         &format!("a handler of {expectation} returns {result_type}"),
     );
@@ -141,6 +186,7 @@ fn result_impl(
         impl ::qwerq::ResultContract for #ident {
             const RESULT_TYPE: &'static str = #result_type;
             type Result = #result;
+            const OMITTED_FROM_RESULT: ::qwerq::__private::OmittedField<#result> = <#result as ::qwerq::MessageType>::omitted_field;
         }
         #assertion
     }

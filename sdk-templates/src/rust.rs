@@ -23,6 +23,8 @@ pub struct ModuleFile {
     pub children: Vec<ChildModule>,
     /// The types of this module, formatted, ending in a line end; empty where there are none.
     pub items: String,
+    /// The fields of all types; only in the root.
+    pub outline: Vec<TypeOutline>,
 }
 
 impl ModuleFile {
@@ -31,6 +33,15 @@ impl ModuleFile {
     pub fn text(&self) -> String {
         one_line_end(self.render())
     }
+}
+
+/// The entry of one message or enum in the root's `OUTLINE`.
+#[derive(Debug)]
+pub struct TypeOutline {
+    /// The full protobuf name.
+    pub name: String,
+    /// A tuple for each field or value, such as `(1, "id", "string")`.
+    pub members: Vec<String>,
 }
 
 /// A `mod` line.

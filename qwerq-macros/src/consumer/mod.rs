@@ -8,7 +8,7 @@ mod group;
 mod options;
 mod signature;
 
-use proc_macro2::TokenStream;
+use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote, quote_spanned};
 use syn::ext::IdentExt;
 use syn::spanned::Spanned;
@@ -17,6 +17,7 @@ use syn::{Attribute, Ident, ItemFn, LitStr};
 use crate::binding;
 use crate::diagnostics::Diagnostics;
 use crate::lock::Lock;
+use crate::outline::Scope;
 
 use options::Options;
 use signature::Signature;
@@ -38,9 +39,7 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         return quote!(#errors #item);
     };
     let locked = match &options.queue {
-        Some(queue) if !signature.is_raw() => {
-            contract(queue, options.schema.as_ref(), &signature, &mut errors)
-        }
+        Some(queue) if !signature.is_raw() => contract(queue, &options, &signature, &mut errors),
         _ => ContractTokens {
             returns_results: signature.returns_raw().then(|| quote!(true)),
             ..ContractTokens::default()
@@ -68,11 +67,11 @@ struct ContractTokens {
 
 fn contract(
     queue: &LitStr,
-    schema: Option<&LitStr>,
+    options: &Options,
     signature: &Signature,
     errors: &mut Diagnostics,
 ) -> ContractTokens {
-    let Some(lock) = errors.keep(Lock::load(proc_macro2::Span::call_site(), schema)) else {
+    let Some(lock) = errors.keep(Lock::load(Span::call_site(), options.schema.as_ref())) else {
         return ContractTokens::default();
     };
     let tracked = lock.tracked();
@@ -84,19 +83,15 @@ fn contract(
         return ContractTokens { assertions: tracked, ..ContractTokens::default() };
     };
     let message = &signature.message;
-    let queue_assertion = binding::assert_queue(message, &contract.queue);
-    let type_assertion =
-        binding::assert_message_type(message, contract, "holds", &contract.message_type);
+    let scope = Scope { lock: &lock, contract };
+    let type_assertion = (!options.unchecked)
+        .then(|| binding::assert_message_type(message, scope, "holds", &contract.message_type));
     let info = binding::consumer_info(contract, message);
     let call = if source.is_some() { TokenStream::new() } else { quote!(.contract(#info)) };
     let result_type = contract.result_type.as_ref().filter(|_| source.is_none());
     let returns_results = result_type
-        .map(|result_type| binding::returns_results(&signature.output, contract, result_type));
-    ContractTokens {
-        call,
-        assertions: quote!(#tracked #queue_assertion #type_assertion),
-        returns_results,
-    }
+        .map(|result_type| binding::returns_results(&signature.output, scope, result_type));
+    ContractTokens { call, assertions: quote!(#tracked #type_assertion), returns_results }
 }
 
 fn worker(
@@ -116,8 +111,9 @@ fn worker(
     let Signature { message, others, output } = signature;
     let (inputs, block, asyncness) =
         (&function.sig.inputs, &function.block, &function.sig.asyncness);
-    let arguments: Vec<Ident> =
-        (0..=others.len()).map(|at| format_ident!("argument_{at}")).collect();
+    let arguments: Vec<Ident> = (0..=others.len())
+        .map(|at| format_ident!("argument_{at}", span = Span::mixed_site()))
+        .collect();
     let (first, rest) = arguments.split_first().expect("a consumer takes its message");
     let call = quote_spanned!(name.span()=> ::qwerq::worker::Handling::new(#name(#(#arguments),*)));
 
@@ -133,8 +129,8 @@ fn worker(
         .iter()
         .map(|other| quote_spanned!(other.span()=> <#other as ::qwerq::FromCtx>::check))
         .collect();
-    // Use the parameter's span, because hygiene could hide `ctx` from code with the user's span.
-    let ctx = quote!(ctx);
+    // Generated names must not shadow the user's function. Hygiene covers variables, but not items.
+    let ctx = Ident::new("ctx", Span::mixed_site());
     let returned = match locked.returns_results {
         Some(_) => {
             quote_spanned!(output.span()=> <#output as ::qwerq::__private::Processed>::into_result(#name(#(#arguments),*).await, &#ctx))
@@ -164,18 +160,18 @@ fn worker(
         #[automatically_derived]
         impl ::qwerq::worker::Consumer for #consumer {
             fn worker() -> ::qwerq::worker::Worker {
-                fn check(states: &::qwerq::worker::States) -> ::core::result::Result<(), ::qwerq::worker::MissingState> {
+                fn __qwerq_check(states: &::qwerq::worker::States) -> ::core::result::Result<(), ::qwerq::worker::MissingState> {
                     let _ = states;
                     #(#check(states)?;)*
                     ::core::result::Result::Ok(())
                 }
-                fn handle(ctx: ::qwerq::Ctx) -> ::qwerq::__private::Attempting {
+                fn __qwerq_handle(#ctx: ::qwerq::Ctx) -> ::qwerq::__private::Attempting {
                     ::std::boxed::Box::pin(async move {
-                        let #first = match #decode(::core::clone::Clone::clone(ctx.payload())) {
+                        let #first = match #decode(::core::clone::Clone::clone(#ctx.payload())) {
                             ::core::result::Result::Ok(message) => message,
                             ::core::result::Result::Err(error) => return ::qwerq::__private::Outcome::Undecodable(error),
                         };
-                        #(let #rest = match #make(&ctx) {
+                        #(let #rest = match #make(&#ctx) {
                             ::core::result::Result::Ok(argument) => argument,
                             ::core::result::Result::Err(failure) => return ::qwerq::__private::Outcome::Failed(failure),
                         };)*
@@ -189,7 +185,7 @@ fn worker(
                         }
                     })
                 }
-                ::qwerq::worker::Worker::new(::core::concat!(::core::module_path!(), "::", #path), #queue, check, handle) #contract #options #results
+                ::qwerq::worker::Worker::new(::core::concat!(::core::module_path!(), "::", #path), #queue, __qwerq_check, __qwerq_handle) #contract #options #results
             }
         }
     }

@@ -25,14 +25,20 @@ pub(crate) struct Options {
     pub(crate) group: Option<Group>,
     /// The path to the lock file.
     pub(crate) schema: Option<LitStr>,
+    /// Whether the message type is accepted without comparing it with the contract.
+    pub(crate) unchecked: bool,
     /// `.group("billing").concurrency(8)`
     pub(crate) calls: TokenStream,
 }
 
 impl Options {
     pub(crate) fn read(tokens: TokenStream, errors: &mut Diagnostics) -> Options {
-        let arguments =
-            Arguments::read_with_numbers(tokens, (TEXTS, &["group"], &[]), NUMBERS, errors);
+        let arguments = Arguments::read_with_numbers(
+            tokens,
+            (TEXTS, &["group"], &["unchecked"]),
+            NUMBERS,
+            errors,
+        );
         let usage = "missing queue name, as in `#[qwerq::consumer(\"orders.created\", group = \
              \"billing\")]`";
         let queue = arguments.required_name(usage, errors).cloned();
@@ -70,7 +76,13 @@ impl Options {
         {
             calls.extend(quote!(.on_undecodable(::qwerq::worker::OnUndecodable::#policy)));
         }
-        Options { queue, group, schema: arguments.text("schema").cloned(), calls }
+        Options {
+            queue,
+            group,
+            schema: arguments.text("schema").cloned(),
+            unchecked: arguments.has("unchecked"),
+            calls,
+        }
     }
 }
 

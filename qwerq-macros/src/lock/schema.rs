@@ -73,6 +73,26 @@ pub(crate) enum FieldType {
     Map(Scalar, Box<FieldType>),
 }
 
+impl FieldType {
+    /// The full name of the message or enum that the field's values have.
+    pub(crate) fn type_name(&self) -> Option<&str> {
+        match self {
+            FieldType::Scalar(_) => None,
+            FieldType::Message(name) | FieldType::Group(name) | FieldType::Enum(name) => Some(name),
+            FieldType::Map(_, value) => value.type_name(),
+        }
+    }
+
+    /// Whether the field's values are messages.
+    pub(crate) fn holds_messages(&self) -> bool {
+        match self {
+            FieldType::Scalar(_) | FieldType::Enum(_) => false,
+            FieldType::Message(_) | FieldType::Group(_) => true,
+            FieldType::Map(_, value) => value.holds_messages(),
+        }
+    }
+}
+
 /// A scalar type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scalar {

@@ -15,6 +15,7 @@ use crate::binding;
 use crate::diagnostics::Diagnostics;
 use crate::lock::Lock;
 use crate::name;
+use crate::outline::Scope;
 
 use method::Method;
 pub(crate) use method::ok_type;
@@ -104,14 +105,14 @@ impl Rpc {
             errors.on(&method.name, what);
             return unbound(method);
         };
+        let scope = Scope { lock, contract };
         let request = binding::assert_message_type(
             &method.request.1,
-            contract,
+            scope,
             "is called with",
             &contract.message_type,
         );
-        let reply =
-            binding::assert_message_type(&method.reply, contract, "replies with", reply_type);
+        let reply = binding::assert_message_type(&method.reply, scope, "replies with", reply_type);
         Rpc {
             info: binding::contract_info(contract),
             reply_type: reply_type.clone(),
@@ -158,6 +159,7 @@ fn client(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
             #[doc = #errors]
             pub async fn #name(&self, request: #request) -> ::core::result::Result<#reply, ::qwerq::Error> {
                 const CONTRACT: ::qwerq::ContractInfo = #info;
+                ::qwerq::__private::require_whole(<#request as ::qwerq::MessageType>::omitted_field(&request))?;
                 ::qwerq::Service::<#request, #reply>::of(&self.client, CONTRACT, #reply_type).call_within(self.timeout, &request).await
             }
         }
@@ -205,7 +207,7 @@ fn server(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
             ::qwerq::Method::new::<#request, #reply, _, _>(#name, #info, move |request: #request, info: ::qwerq::CallInfo| {
                 let _ = &info;
                 let service = ::std::sync::Arc::clone(&service);
-                async move { #call }
+                async move { ::qwerq::__private::whole_reply(#call, <#reply as ::qwerq::MessageType>::omitted_field) }
             })
         }}
     });

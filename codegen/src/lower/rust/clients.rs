@@ -4,22 +4,30 @@
 use qwerq_sdk_templates::outbox::OutboxMethod;
 use qwerq_sdk_templates::rust::{ClientsFile, QueueMember, RpcGroup, RpcMember};
 
-use super::{ident, layout, messages, rename::Names};
+use super::{external::ExternalTypes, ident, layout, rename::Names};
 use crate::ir::{
     ClientModel,
     clients::{Member, Service, ServiceRpc},
 };
+use crate::settings::Settings;
 
 /// rustfmt's `chain_width`.
 const CHAIN_WIDTH: usize = 60;
 
 /// The view of the clients' file.
-pub(super) fn view(model: &ClientModel<'_>, names: &Names) -> ClientsFile {
+pub(super) fn view(
+    model: &ClientModel<'_>,
+    names: &Names,
+    external: &ExternalTypes,
+    settings: &Settings,
+) -> ClientsFile {
     // `supers` leads from the module that names the type to the root module.
-    let path = |full_name: &str, supers: &str| match names.path(full_name) {
-        Some(path) => format!("{supers}{path}"),
-        None => messages::well_known(full_name)
-            .expect("every contract's types were found when the schema was resolved"),
+    let path = |full_name: &str, supers: &str| match external.get(full_name) {
+        Some(path) => path.clone(),
+        None => {
+            let path = names.path(full_name).expect("the schema has every contract's types");
+            format!("{supers}{path}")
+        }
     };
     let groups = groups(model, &|full_name: &str| path(full_name, "super::"));
     let members = model.members.iter().map(|Member { contract, words }| {
@@ -47,10 +55,22 @@ pub(super) fn view(model: &ClientModel<'_>, names: &Names) -> ClientsFile {
         };
         let method = ident::snake(words);
         let contract_name = ident::camel(words);
+        let hides_wait = settings.strict
+            && contract.reply_type.is_none()
+            && settings.without_records.contains(queue);
+        let signature = if hides_wait {
+            signature(
+                &method,
+                "::qwerq::WithoutRecords",
+                &[format!("{handle}<{}>", types.join(", "))],
+            )
+        } else {
+            signature(&method, handle, &types)
+        };
         QueueMember {
             doc,
-            signature: signature(&method, handle, &types),
-            body: body(open, &contract_name),
+            signature,
+            body: body(open, &contract_name, hides_wait),
             contract: contract_name,
             queue: contract.queue.clone(),
             queue_constant: assignment(
@@ -184,12 +204,19 @@ fn signature(method: &str, handle: &str, types: &[String]) -> Vec<String> {
 }
 
 /// The expression that opens a handle, as rustfmt breaks chains of calls.
-fn body(open: &str, contract: &str) -> Vec<String> {
-    let call = format!(".{open}::<contracts::{contract}>()");
-    if "self.client".len() + call.len() <= CHAIN_WIDTH {
-        return vec![format!("self.client{call}")];
+fn body(open: &str, contract: &str, is_wrapped: bool) -> Vec<String> {
+    let mut calls = vec![format!(".{open}::<contracts::{contract}>()")];
+    if is_wrapped {
+        calls.push(".into()".to_owned());
     }
-    vec!["self.client".to_owned(), format!("    {call}")]
+
+    let line = format!("self.client{}", calls.concat());
+    if line.len() <= CHAIN_WIDTH {
+        return vec![line];
+    }
+    std::iter::once("self.client".to_owned())
+        .chain(calls.iter().map(|call| format!("    {call}")))
+        .collect()
 }
 
 /// `left = right;` in one line, or in two where only that fits, inside an `impl` inside a module.

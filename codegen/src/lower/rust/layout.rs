@@ -42,6 +42,7 @@ impl Printer {
 
     fn item(&mut self, item: &Item) {
         let before = self.text.len();
+        let depth = self.depth;
         let printed = match item {
             Item::Mod(item) => self.module(item),
             Item::Struct(item) => self.structure(item),
@@ -51,6 +52,7 @@ impl Printer {
         };
         if printed.is_none() {
             self.text.truncate(before);
+            self.depth = depth;
             self.foreign(item);
         }
     }
@@ -293,9 +295,12 @@ impl Printer {
         Some(())
     }
 
-    /// `impl Trait for Type` with nothing but `const NAME: &'static str`.
+    /// `impl Trait for Type` with the constants `NAME` and `OUTLINE`.
     fn named(&mut self, item: &ItemImpl, of: &syn::Path) -> Option<()> {
-        let [ImplItem::Const(name)] = item.items.as_slice() else { return None };
+        let [ImplItem::Const(name), ImplItem::Const(outline)] = item.items.as_slice() else {
+            return None;
+        };
+        let Expr::Path(table) = &outline.expr else { return None };
         let (head, own) = (format!("impl {}", flat_path(of, false)?), flat_type(&item.self_ty)?);
         let line = format!("{head} for {own} {{");
         if self.fits(&line, 0) {
@@ -308,24 +313,28 @@ impl Printer {
             self.line("{");
         }
         self.depth += 1;
-        let (left, value) = (
-            format!("const {}: &'static str =", name.ident),
-            name.expr.to_token_stream().to_string(),
+        self.constant("const NAME: &'static str =", &name.expr.to_token_stream().to_string());
+        self.constant(
+            &format!("const OUTLINE: {} =", flat_type(&outline.ty)?),
+            &flat_path(&table.path, false)?,
         );
+        self.depth -= 1;
+        self.line("}");
+        Some(())
+    }
+
+    fn constant(&mut self, left: &str, value: &str) {
         let line = format!("{left} {value};");
         // A text too long for a line of its own stays where it is.
-        let broken = !self.fits(&line, 0) && self.fits(&value, 5);
+        let broken = !self.fits(&line, 0) && self.fits(value, 5);
         if broken {
-            self.line(&left);
+            self.line(left);
             self.depth += 1;
             self.line(&format!("{value};"));
             self.depth -= 1;
         } else {
             self.line(&line);
         }
-        self.depth -= 1;
-        self.line("}");
-        Some(())
     }
 
     fn arm(&mut self, arm: &Arm) -> Option<()> {

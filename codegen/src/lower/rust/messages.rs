@@ -13,6 +13,7 @@ use prost_types::FileDescriptorProto;
 use syn::{Item, visit_mut::VisitMut};
 
 use super::{
+    external::{self, ExternalTypes},
     ident, layout,
     rename::{Names, RenamedValue},
 };
@@ -26,6 +27,7 @@ type Modules = BTreeMap<Vec<String>, Vec<Item>>;
 
 /// The text of every module that has types. `None` when an error went to `diagnostics`.
 pub(super) fn emit(
+    mut config: prost_build::Config,
     files: Vec<FileDescriptorProto>,
     names: &Names,
     diagnostics: &mut Diagnostics,
@@ -45,7 +47,7 @@ pub(super) fn emit(
         requests.push((module, file));
     }
     // prost-build panics on name collisions. They should all be resolved by now, but guard anyway.
-    let generated = catch_unwind(AssertUnwindSafe(|| config().generate(requests)));
+    let generated = catch_unwind(AssertUnwindSafe(|| config.generate(requests)));
     let generated = match generated {
         Ok(Ok(generated)) => generated,
         Ok(Err(error)) => {
@@ -97,20 +99,21 @@ pub(super) fn emit(
     (!diagnostics.has_errors()).then_some(texts)
 }
 
-fn config() -> prost_build::Config {
+/// Configures prost-build to refer to the `external` types instead of generating them.
+pub(super) fn config(external: &ExternalTypes, names: &Names) -> prost_build::Config {
     let mut config = prost_build::Config::new();
     config.prost_path("::qwerq::prost").format(false);
     // Each well-known type by name instead of the whole package, so that other files of the package
     // google.protobuf are emitted.
     config.compile_well_known_types();
-    for (proto, rust) in well_known_types() {
-        config.extern_path(proto, rust);
+    for (name, rust) in external {
+        config.extern_path(format!(".{}", names.renamed(name)), rust);
     }
     config
 }
 
-/// Full names with a leading dot, and Rust paths.
-fn well_known_types() -> Vec<(String, String)> {
+/// Returns the full name and default Rust path of each well-known type.
+pub(super) fn well_known_types() -> Vec<(String, String)> {
     let pool = DescriptorPool::global();
     let files = BUILT_IN.iter().filter_map(|name| pool.get_file_by_name(name));
     let mut types = Vec::new();
@@ -129,7 +132,7 @@ fn well_known_types() -> Vec<(String, String)> {
         }
         for full_name in names {
             let path = well_known_path(&prefix, &full_name[package.len() + 1..]);
-            types.push((format!(".{full_name}"), path));
+            types.push((full_name, path));
         }
     }
     types
@@ -147,20 +150,8 @@ fn well_known_path(prefix: &str, name: &str) -> String {
         "StringValue" => "::qwerq::prost::alloc::string::String".to_owned(),
         "UInt32Value" => "u32".to_owned(),
         "UInt64Value" => "u64".to_owned(),
-        _ => {
-            let mut parts: Vec<&str> = name.split('.').collect();
-            let last = parts.pop().unwrap_or_default();
-            let modules: String =
-                parts.iter().map(|part| format!("{}::", ident::snake(part))).collect();
-            format!("{prefix}::{modules}{}", ident::camel(last))
-        }
+        _ => external::rust_path(prefix, name),
     }
-}
-
-/// The path of a well-known message, if `full_name` is one.
-pub(super) fn well_known(full_name: &str) -> Option<String> {
-    let dotted = format!(".{full_name}");
-    well_known_types().into_iter().find(|(proto, _)| *proto == dotted).map(|(_, rust)| rust)
 }
 
 /// Moves what is nested in a module that is also a package into the package's file, and joins
@@ -214,8 +205,8 @@ fn join(items: &mut Vec<Item>, module: syn::ItemMod) {
     }
 }
 
-/// Adds an impl with the full protobuf name after each message and enum. The macros use it to
-/// compare types.
+/// Adds an impl with the full protobuf name and the outline after each message and enum. The macros
+/// use it to compare types.
 fn with_full_names(
     items: Vec<Item>,
     path: &[String],
@@ -241,7 +232,13 @@ fn with_full_names(
         // A oneof's enum is not a schema type.
         let named = full_names.get(rust.as_str()).map(|full_name| {
             let of = syn::Ident::new(of, ident.span());
-            syn::parse_quote!(impl ::qwerq::#of for #ident { const NAME: &'static str = #full_name; })
+            let supers = path.iter().map(|_| quote::quote!(super::));
+            syn::parse_quote! {
+                impl ::qwerq::#of for #ident {
+                    const NAME: &'static str = #full_name;
+                    const OUTLINE: ::qwerq::__private::Outline = #(#supers)* OUTLINE;
+                }
+            }
         });
         all.push(item);
         all.extend(named);

@@ -5,11 +5,15 @@
 //! does not compile where two names become one in Rust. Then prost emits the messages
 //! ([`messages`]) and the clients are laid out ([`clients`]).
 
+mod attributes;
 mod clients;
+mod declared;
 mod docs;
+mod external;
 mod ident;
 mod layout;
 mod messages;
+mod outline;
 mod rename;
 
 use std::{collections::BTreeMap, path::PathBuf};
@@ -18,7 +22,7 @@ use qwerq_sdk_templates::rust::{ChildModule, ModuleFile};
 
 use crate::{
     diagnostic::{Diagnostic, Diagnostics},
-    ir::{ClientModel, Model, QueueContract, Reserved},
+    ir::{ClientModel, Model, Reserved},
     output::OutputFile,
 };
 
@@ -49,7 +53,14 @@ pub(crate) fn lower(
         docs::tidy(file);
     }
     let names = rename::rename(&mut files, &ROOT_TYPES, diagnostics);
-    let Some(items) = messages::emit(files, &names, diagnostics) else { return Vec::new() };
+    let external = external::resolve(schema, diagnostics);
+    let mut config = messages::config(&external, &names);
+    attributes::configure(&mut config, &schema.settings, &files, diagnostics);
+    if diagnostics.has_errors() {
+        return Vec::new();
+    }
+
+    let Some(items) = messages::emit(config, files, &names, diagnostics) else { return Vec::new() };
     let mut tree = Tree::new(items);
     let mut root = Root::default();
     if schema.has_client {
@@ -59,7 +70,7 @@ pub(crate) fn lower(
             root.client_modules =
                 format!("{}, {}", root.client_modules, tree.export(GROUPS_MODULE, diagnostics));
         }
-        let view = clients::view(clients, &names);
+        let view = clients::view(clients, &names, &external, &schema.settings);
         if !view.outbox.is_empty() {
             // It is a function, so a package may have the same name.
             root.client_modules.push_str(", outbox");
@@ -69,7 +80,7 @@ pub(crate) fn lower(
             text: view.text(),
         });
     }
-    tree.render(&schema.contracts, &root)
+    tree.render(schema, &root)
 }
 
 /// The client-related parts of the root module. Empty without clients.
@@ -133,12 +144,12 @@ impl Tree {
         format!("{module} as {name}")
     }
 
-    fn render(mut self, contracts: &[QueueContract], root: &Root) -> Vec<OutputFile> {
+    fn render(mut self, schema: &Model, root: &Root) -> Vec<OutputFile> {
         for (path, module) in self.modules {
             let folder: PathBuf = path.iter().map(|part| ident::folder(part)).collect();
             let view = ModuleFile {
                 is_root: path.is_empty(),
-                contracts: crate::ir::clients::summary(contracts),
+                contracts: crate::ir::clients::summary(&schema.contracts),
                 runtime: crate::runtime_range(),
                 clients: if path.is_empty() { root.clients.clone() } else { String::new() },
                 client_modules: root.client_modules.clone(),
@@ -154,6 +165,7 @@ impl Tree {
                     })
                     .collect(),
                 items: module.items,
+                outline: if path.is_empty() { outline::view(schema) } else { Vec::new() },
             };
             self.files.push(OutputFile { path: folder.join("mod.rs"), text: view.text() });
         }

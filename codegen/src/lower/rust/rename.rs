@@ -26,6 +26,8 @@ use crate::{
 pub(super) struct Names {
     /// Rust paths from the root module by full name: `shop::v1::order::Line`.
     paths: HashMap<String, String>,
+    /// The full names in the changed descriptors, by original full name.
+    renamed: HashMap<String, String>,
     /// Enum values whose text name must be put back, by module path and enum.
     pub(super) values: HashMap<(Vec<String>, String), Vec<RenamedValue>>,
 }
@@ -43,6 +45,11 @@ impl Names {
         self.paths.get(full_name).map(String::as_str)
     }
 
+    /// The full name under which prost-build sees a type.
+    pub(super) fn renamed<'n>(&'n self, full_name: &'n str) -> &'n str {
+        self.renamed.get(full_name).map_or(full_name, String::as_str)
+    }
+
     /// The full name of every message and enum by its Rust path.
     pub(super) fn full_names(&self) -> HashMap<&str, &str> {
         self.paths.iter().map(|(full_name, path)| (path.as_str(), full_name.as_str())).collect()
@@ -58,7 +65,6 @@ pub(super) fn rename(
 ) -> Names {
     let mut names = Names::default();
     let places = Places::new(files);
-    let mut renames: HashMap<String, String> = HashMap::new();
     let plan = plan_types(files, reserved);
     for node in &plan {
         if let Some(other) = &node.collides_with {
@@ -69,7 +75,7 @@ pub(super) fn rename(
             );
             diagnostics.push(places.warning(node.file, &node.at, message));
         }
-        renames.insert(format!(".{}", node.full_name), node.new_full_name.clone());
+        names.renamed.insert(node.full_name.clone(), node.new_full_name.clone());
         let path = [node.scope.as_slice(), &[ident::camel(&node.name)]].concat();
         names.paths.insert(node.full_name.clone(), path.join("::"));
     }
@@ -102,7 +108,9 @@ pub(super) fn rename(
         let message = message_at(&mut files[node.file], &node.at);
         message.name = Some(node.name.clone());
         for field in &mut message.field {
-            if let Some(new) = field.type_name.as_ref().and_then(|old| renames.get(old)) {
+            if let Some(new) =
+                field.type_name().strip_prefix('.').and_then(|old| names.renamed.get(old))
+            {
                 field.type_name = Some(format!(".{new}"));
             }
             if field.r#type() == Type::Float {

@@ -203,7 +203,7 @@ impl Client {
     pub async fn publish_all(
         &self,
         queue: &str,
-        messages: impl IntoIterator<Item = Message>,
+        messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
     ) -> Result<Vec<Published>, BatchError> {
         self.publisher(queue).publish_all(messages).await
     }
@@ -213,7 +213,7 @@ impl Client {
     pub async fn publish_batch(
         &self,
         queue: &str,
-        messages: impl IntoIterator<Item = Message>,
+        messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
     ) -> Vec<Result<Published, Error>> {
         self.publisher(queue).publish_batch(messages).await
     }

@@ -3,6 +3,7 @@
 //! `qwer-q gen` and `#[qwerq::queue]` implement them. `queue` and `service` build typed handles on
 //! them.
 
+use crate::subset::OmittedField;
 use crate::value_rules::RuleCheck;
 
 /// Binds a queue name to its message type and schema version. Implemented by generated code and
@@ -25,6 +26,10 @@ pub trait Contract: 'static {
     /// The Rust type of the message.
     type Message: prost::Message + Default + 'static;
 
+    /// Finds a `subset` in an outgoing message.
+    #[doc(hidden)]
+    const OMITTED_FROM_MESSAGE: OmittedField<Self::Message> = |_| None;
+
     /// The function that checks a message's value rules before it is sent. Code generated with
     /// `validate` uses [`ValueRules`](crate::ValueRules). Defaults to `None`.
     const VALUE_RULES: Option<RuleCheck<Self::Message>> = None;
@@ -36,6 +41,10 @@ pub trait CallContract: Contract {
     const REPLY_TYPE: &'static str;
     /// The Rust type of the reply.
     type Reply: prost::Message + Default + 'static;
+
+    /// Finds a `subset` in an outgoing reply.
+    #[doc(hidden)]
+    const OMITTED_FROM_REPLY: OmittedField<Self::Reply> = |_| None;
 }
 
 /// The contract of a queue whose handlers return a result.
@@ -44,6 +53,10 @@ pub trait ResultContract: Contract {
     const RESULT_TYPE: &'static str;
     /// The Rust type of the result.
     type Result: prost::Message + Default + 'static;
+
+    /// Finds a `subset` in an outgoing result.
+    #[doc(hidden)]
+    const OMITTED_FROM_RESULT: OmittedField<Self::Result> = |_| None;
 }
 
 /// A [`Contract`]'s constants as a value.

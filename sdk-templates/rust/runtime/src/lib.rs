@@ -102,6 +102,7 @@ pub mod otel;
 mod outbox;
 mod outbox_row;
 mod outcome;
+mod outline;
 mod parts;
 mod probe;
 mod progress;
@@ -129,6 +130,7 @@ mod status;
 mod stored;
 mod subscription;
 mod subscription_buffer;
+mod subset;
 pub mod testing;
 mod tls;
 mod tokens;
@@ -140,6 +142,7 @@ mod value_rules;
 mod wake_up;
 mod watchdog;
 mod wire_time;
+mod without_records;
 pub mod worker;
 
 pub use bytes::Bytes;
@@ -195,6 +198,7 @@ pub use subscription::{ConsumeOptions, StartAt, Subscription};
 pub use tokens::{Token, TokenList, TokenRight};
 pub use tracking::{Ending, MessageStatus, Stage};
 pub use value_rules::{RuleCheck, ValueRules};
+pub use without_records::WithoutRecords;
 pub use worker::body::Raw;
 pub use worker::ctx::{Ctx, FromCtx};
 pub use worker::failure::{Failure, IntoFailure, Verdict};
@@ -207,6 +211,8 @@ pub mod __private {
         Bound, ByCauses, ByDebug, BySaying, ByText, NotBound, NotDebug, Processed, Returned,
         joined, length, text,
     };
+    pub use crate::outline::{Comparison, Outline, UnknownFields, compare};
     pub use crate::schema_type::is_same;
+    pub use crate::subset::{OmittedField, omitted_below, require_whole, whole_reply};
     pub use crate::worker::attempt::{Attempting, Outcome};
 }

@@ -6,7 +6,9 @@ use std::error::Error;
 use std::fmt::{Debug, Display};
 use std::marker::PhantomData;
 
-use crate::contract::{Contract, ContractInfo};
+use crate::contract::Contract;
+use crate::outline::Outline;
+use crate::result::AckResult;
 use crate::schema_type::MessageType;
 use crate::worker::body::Raw;
 use crate::worker::ctx::Ctx;
@@ -120,14 +122,14 @@ impl<E> NotDebug for &E {}
 pub struct Bound<T>(PhantomData<T>);
 
 impl<T: Contract> Bound<T> {
-    /// The contract that the type is bound to.
-    pub const CONTRACT: Option<ContractInfo> = Some(ContractInfo::of::<T>());
+    /// The fields that the type reads, if it is a subset.
+    pub const READS: Option<&'static [&'static str]> = T::READS;
 }
 
 /// Every type without a contract; see [`Bound`].
 pub trait NotBound {
     /// The fallback for types without a contract.
-    const CONTRACT: Option<ContractInfo> = None;
+    const READS: Option<&'static [&'static str]> = None;
 }
 
 impl<T> NotBound for Bound<T> {}
@@ -169,6 +171,8 @@ pub trait Processed {
     type Error;
     /// The full protobuf name of the result's type; empty for bytes.
     const NAME: &'static str;
+    /// The members of the result's type.
+    const OUTLINE: Outline = &[];
 
     /// Stores the handler's result in the context.
     ///
@@ -181,9 +185,10 @@ pub trait Processed {
 impl<T: prost::Message + MessageType, E> Processed for Result<T, E> {
     type Error = E;
     const NAME: &'static str = T::NAME;
+    const OUTLINE: Outline = T::OUTLINE;
 
     fn into_result(self, ctx: &Ctx) -> Result<(), E> {
-        self.map(|result| ctx.set_result(result.encode_to_vec().into()))
+        self.map(|result| ctx.set_result(AckResult::encode(&result, T::omitted_field)))
     }
 }
 
@@ -192,7 +197,7 @@ impl<E> Processed for Result<Raw, E> {
     const NAME: &'static str = "";
 
     fn into_result(self, ctx: &Ctx) -> Result<(), E> {
-        self.map(|Raw(result)| ctx.set_result(result))
+        self.map(|Raw(result)| ctx.set_result(AckResult::new(result)))
     }
 }
 

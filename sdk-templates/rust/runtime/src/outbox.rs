@@ -12,7 +12,8 @@ use crate::id::MessageId;
 use crate::message::{Message, PublishOptions};
 use crate::outbox_row;
 use crate::publish_all::{Outgoing, with_options};
-use crate::value_rules;
+use crate::subset::require_whole;
+use crate::value_rules::payload_check;
 
 const INSERT: &str = "insert into qwerq_outbox (queue, message_id, payload, contract, options) select m ->> 'queue', coalesce(cast(m ->> 'id' as uuid), gen_random_uuid()), decode(m ->> 'payload', 'base64'), decode(m ->> 'contract', 'hex'), m -> 'options' from json_array_elements(cast(cast($1 as text) as json)) with ordinality as messages (m, n) order by n";
 
@@ -80,8 +81,10 @@ impl<C: Contract> QueueOutbox<C> {
         let mut encoded = Vec::new();
         for item in messages {
             let Outgoing { message, options: own } = item.into();
-            value_rules::check::<C>(message)?;
-            encoded.push(Message::new(prost::Message::encode_to_vec(message)).with(own));
+            require_whole(C::OMITTED_FROM_MESSAGE(message))?;
+            let payload = prost::Message::encode_to_vec(message);
+            payload_check::<C>().map_or(Ok(()), |check| check(&payload))?;
+            encoded.push(Message::new(payload).with(own));
         }
         let encoded = with_options(encoded, options).map_err(|results| {
             results

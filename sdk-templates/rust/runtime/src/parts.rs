@@ -15,7 +15,7 @@ use crate::flow_control::check_length;
 use crate::message::{Headers, Message, PublishOptions, Published};
 use crate::publish_all::{BatchError, KEY_BYTES_MAX, Outgoing};
 use crate::publisher::Publisher;
-use crate::queue::{Queue, encode, encode_item};
+use crate::queue::Queue;
 use crate::worker::ctx::Ctx;
 
 /// The outcomes of a fan-in's parts at the time its final message became due.
@@ -68,7 +68,8 @@ impl Ctx {
 #[must_use = "nothing is published before `publish_parts`"]
 pub struct AfterParts {
     publisher: Publisher,
-    message: Message,
+    /// An encoding error is reported by `publish_parts`.
+    message: Result<Message, Error>,
     key: String,
     deadline: Duration,
     group: String,
@@ -76,6 +77,22 @@ pub struct AfterParts {
 }
 
 impl AfterParts {
+    fn new(
+        publisher: &Publisher,
+        message: Result<Message, Error>,
+        key: String,
+        deadline: Duration,
+    ) -> AfterParts {
+        AfterParts {
+            publisher: publisher.clone(),
+            message,
+            key,
+            deadline,
+            group: String::new(),
+            require_success: false,
+        }
+    }
+
     /// Sets the consumer group that must finish the parts. Defaults to the oldest group of their
     /// queue.
     pub fn group(mut self, group: impl Into<String>) -> AfterParts {
@@ -94,7 +111,9 @@ impl AfterParts {
     /// Replaces the message's other options. With the idempotency key `K`, part 7 gets `K/7` unless
     /// it has a key of its own.
     pub fn with(mut self, options: PublishOptions) -> AfterParts {
-        self.message.options = options;
+        if let Ok(message) = &mut self.message {
+            message.options = options;
+        }
         self
     }
 }
@@ -163,14 +182,7 @@ impl Publisher {
         key: impl Into<String>,
         deadline: Duration,
     ) -> AfterParts {
-        AfterParts {
-            publisher: self.clone(),
-            message,
-            key: key.into(),
-            deadline,
-            group: String::new(),
-            require_success: false,
-        }
+        AfterParts::new(self, Ok(message), key.into(), deadline)
     }
 
     /// Publishes parts to this queue, and the message that follows them; see
@@ -196,7 +208,8 @@ impl Publisher {
         parts: impl IntoIterator<Item = Message>,
         after: AfterParts,
     ) -> Result<PublishedParts, PartsError> {
-        let AfterParts { publisher, mut message, key, deadline, group, require_success } = after;
+        let AfterParts { publisher, message, key, deadline, group, require_success } = after;
+        let mut message = message?;
         let mut parts: Vec<Message> = parts.into_iter().collect();
         let shared_key = message.options.idempotency_key.clone().filter(|key| !key.is_empty());
         for (index, part) in (0_u32..).zip(&mut parts) {
@@ -241,7 +254,7 @@ impl<M: prost::Message + Default> Queue<M> {
         key: impl Into<String>,
         deadline: Duration,
     ) -> AfterParts {
-        self.publisher().after_parts(encode(message), key, deadline)
+        AfterParts::new(self.publisher(), self.encode(message), key.into(), deadline)
     }
 
     /// Publishes up to 100,000 parts to this queue, and the message that follows them. A part is a
@@ -260,7 +273,7 @@ impl<M: prost::Message + Default> Queue<M> {
         I: IntoIterator<Item: Into<Outgoing<'m, M>>>,
         M: 'm,
     {
-        let parts: Vec<Message> = parts.into_iter().map(encode_item).collect();
-        self.publisher().publish_parts(parts, after).await
+        let parts: Result<Vec<_>, _> = self.encode_all(parts);
+        self.publisher().publish_parts(parts?, after).await
     }
 }

@@ -155,33 +155,42 @@ impl Publisher {
 
     /// Queues several messages for sending, waiting for space in the publish window as needed.
     /// Returns one receipt for all of them. This is the most efficient way to publish in bulk.
-    pub async fn submit_many(&self, messages: impl IntoIterator<Item = Message>) -> BatchReceipt {
+    pub async fn submit_many(
+        &self,
+        messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
+    ) -> BatchReceipt {
         let mut receipt = BatchReceipt::default();
         self.enter_many(messages, &mut receipt).await;
         receipt
     }
 
+    /// Enqueues messages as the window allows.
+    ///
+    /// The compiler cannot prove a future `Send` if it stores an associated type of an iterator
+    /// whose closure takes a reference. So this method and its callers make `IntoIter` a type
+    /// parameter, and it avoids `Peekable`, which stores an `Item`.
     async fn enter_many(
         &self,
-        messages: impl IntoIterator<Item = Message>,
+        messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
         receipt: &mut BatchReceipt,
     ) {
         self.client.shared().yield_without_runtime().await;
         let window = self.client.window();
         let chunk_messages = window.messages_max().min(CHUNK_MESSAGES_MAX) as usize;
         let chunk_bytes = window.bytes_max().min(CHUNK_BYTES_MAX);
-        let mut messages = messages.into_iter().peekable();
-        while let Some(next) = messages.peek() {
+        let mut messages = messages.into_iter();
+        let mut pending = messages.next();
+        while let Some(next) = &pending {
             if let Err(error) = self.check(next) {
-                messages.next();
+                pending = messages.next();
                 receipt.fail(error);
                 continue;
             }
             let mut chunk: Vec<(Message, u32)> =
-                Vec::with_capacity(messages.size_hint().0.clamp(1, chunk_messages));
+                Vec::with_capacity(messages.size_hint().0.saturating_add(1).min(chunk_messages));
             let mut ends = VecDeque::new();
             let mut cost_total = 0;
-            while let Some(mut message) = messages.next_if(|next| {
+            while let Some(mut message) = pending.take_if(|next| {
                 let room =
                     cost_total + window.cost(next.payload.len()) <= chunk_bytes || chunk.is_empty();
                 // The first one has just been checked.
@@ -192,6 +201,7 @@ impl Publisher {
                 cost_total += cost;
                 ends.push_back(self.client.hooks().publish(self.queue(), &mut message));
                 chunk.push((message, cost));
+                pending = messages.next();
             }
             let count = u32::try_from(chunk.len()).expect("at most the chunk's limit");
             match window.take(count, cost_total).await {
@@ -221,7 +231,7 @@ impl Publisher {
     /// [`BatchError`] with one result for each message.
     pub async fn publish_all(
         &self,
-        messages: impl IntoIterator<Item = Message>,
+        messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
     ) -> Result<Vec<Published>, BatchError> {
         publish_all::all(self.publish_batch(messages).await)
     }
@@ -244,7 +254,7 @@ impl Publisher {
     /// affect the others. Use [`Self::publish_all`] if you do not inspect each result.
     pub async fn publish_batch(
         &self,
-        messages: impl IntoIterator<Item = Message>,
+        messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
     ) -> Vec<Result<Published, Error>> {
         let mut awaited = Awaited::new(self, BatchReceipt::default());
         self.enter_many(messages, &mut awaited.receipt).await;

@@ -11,9 +11,10 @@ use crate::contract::{Contract, ContractInfo};
 use crate::delivery::{Delivery, Settlement};
 use crate::error::{DecodeError, Error};
 use crate::message::{Message, PublishOptions, Published};
-use crate::publish_all::{BatchError, Outgoing};
+use crate::publish_all::{self, BatchError, Outgoing};
 use crate::publisher::{Publisher, Receipt};
 use crate::subscription::{ConsumeOptions, Subscription};
+use crate::subset::{OmittedField, require_whole};
 use crate::value_rules::payload_check;
 
 /// A handle to a queue whose messages are of type `M`. Cheap to clone.
@@ -34,7 +35,7 @@ use crate::value_rules::payload_check;
 pub struct Queue<M> {
     publisher: Publisher,
     contract: ContractInfo,
-    message: PhantomData<fn() -> M>,
+    omitted: OmittedField<M>,
 }
 
 impl<M: prost::Message + Default> Queue<M> {
@@ -43,7 +44,7 @@ impl<M: prost::Message + Default> Queue<M> {
         let publisher = client
             .publisher_under(contract.queue, contract.known_fingerprint())
             .with_value_rules(payload_check::<C>());
-        Queue { publisher, contract, message: PhantomData }
+        Queue { publisher, contract, omitted: C::OMITTED_FROM_MESSAGE }
     }
 
     /// Returns the contract that this handle was made for.
@@ -69,7 +70,7 @@ impl<M: prost::Message + Default> Queue<M> {
         message: &M,
         options: PublishOptions,
     ) -> Result<Published, Error> {
-        self.publisher.publish(encode(message).with(options)).await
+        self.publisher.publish(self.encode(message)?.with(options)).await
     }
 
     /// Publishes one message and waits at most `limit` until it is durable.
@@ -82,7 +83,7 @@ impl<M: prost::Message + Default> Queue<M> {
         message: &M,
         options: PublishOptions,
     ) -> Result<Published, Error> {
-        self.publisher.publish_within(limit, encode(message).with(options)).await
+        self.publisher.publish_within(limit, self.encode(message)?.with(options)).await
     }
 
     /// Publishes a batch and fails if any message is refused. The error holds every result. An item
@@ -105,7 +106,7 @@ impl<M: prost::Message + Default> Queue<M> {
         I: IntoIterator<Item: Into<Outgoing<'m, M>>>,
         M: 'm,
     {
-        self.publisher.publish_all(messages.into_iter().map(encode_item)).await
+        self.publish_all_with(messages, PublishOptions::new()).await
     }
 
     /// Like [`Queue::publish_all`], with default options for all messages; see
@@ -122,7 +123,7 @@ impl<M: prost::Message + Default> Queue<M> {
         I: IntoIterator<Item: Into<Outgoing<'m, M>>>,
         M: 'm,
     {
-        self.publisher.publish_all_with(messages.into_iter().map(encode_item), options).await
+        publish_all::all(self.publish_batch_with(messages, options).await)
     }
 
     /// Like [`Self::publish_batch`], with default options for all messages; see
@@ -136,7 +137,11 @@ impl<M: prost::Message + Default> Queue<M> {
         I: IntoIterator<Item: Into<Outgoing<'m, M>>>,
         M: 'm,
     {
-        self.publisher.publish_batch_with(messages.into_iter().map(encode_item), options).await
+        let encoded: Vec<_> = self.encode_all(messages);
+        if let Some(error) = encoded.iter().find_map(|message| message.as_ref().err()) {
+            return vec![Err(error.clone()); encoded.len()];
+        }
+        self.publisher.publish_batch_with(encoded.into_iter().flatten(), options).await
     }
 
     /// Publishes a batch and returns one result per message, in order. A refused message does not
@@ -148,7 +153,7 @@ impl<M: prost::Message + Default> Queue<M> {
     where
         M: 'm,
     {
-        self.publisher.publish_batch(messages.into_iter().map(encode)).await
+        self.publish_batch_with(messages, PublishOptions::new()).await
     }
 
     /// Publishes a batch in one frame and waits until it is durable. Either all messages are stored
@@ -164,7 +169,8 @@ impl<M: prost::Message + Default> Queue<M> {
     where
         M: 'm,
     {
-        self.publisher.publish_atomic(messages.into_iter().map(encode)).await
+        let encoded: Result<Vec<_>, _> = self.encode_all(messages);
+        self.publisher.publish_atomic(encoded?).await
     }
 
     /// Queues a message for sending, waiting only for space in the publish window. Await the
@@ -173,7 +179,7 @@ impl<M: prost::Message + Default> Queue<M> {
     /// # Errors
     /// See [`Publisher::submit`].
     pub async fn submit(&self, message: &M, options: PublishOptions) -> Result<Receipt, Error> {
-        self.publisher.submit(encode(message).with(options)).await
+        self.publisher.submit(self.encode(message)?.with(options)).await
     }
 
     /// Returns the untyped publisher under this contract.
@@ -227,6 +233,29 @@ impl<M: prost::Message + Default> Queue<M> {
             .collect())
     }
 
+    /// Encodes a message, unless it is or contains a subset.
+    pub(crate) fn encode(&self, message: &M) -> Result<Message, Error> {
+        require_whole((self.omitted)(message))?;
+        Ok(Message::new(message.encode_to_vec()))
+    }
+
+    /// Encodes a whole batch. If the caller's iterator lived across an await, the compiler could not
+    /// prove that the future is `Send`.
+    pub(crate) fn encode_all<'m, C>(
+        &self,
+        items: impl IntoIterator<Item: Into<Outgoing<'m, M>>>,
+    ) -> C
+    where
+        C: FromIterator<Result<Message, Error>>,
+        M: 'm,
+    {
+        items
+            .into_iter()
+            .map(Into::into)
+            .map(|Outgoing { message, options }| Ok(self.encode(message)?.with(options)))
+            .collect()
+    }
+
     /// Reads a stored payload.
     pub(crate) fn decode(&self, seq: u64, payload: &Bytes) -> Result<M, DecodeError> {
         M::decode(payload.clone()).map_err(|source| DecodeError {
@@ -238,18 +267,9 @@ impl<M: prost::Message + Default> Queue<M> {
     }
 }
 
-pub(crate) fn encode<M: prost::Message>(message: &M) -> Message {
-    Message::new(message.encode_to_vec())
-}
-
-pub(crate) fn encode_item<'m, M: prost::Message + 'm>(item: impl Into<Outgoing<'m, M>>) -> Message {
-    let Outgoing { message, options } = item.into();
-    encode(message).with(options)
-}
-
 impl<M> Clone for Queue<M> {
     fn clone(&self) -> Queue<M> {
-        Queue { publisher: self.publisher.clone(), contract: self.contract, message: PhantomData }
+        Queue { publisher: self.publisher.clone(), contract: self.contract, omitted: self.omitted }
     }
 }
 

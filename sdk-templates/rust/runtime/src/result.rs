@@ -3,7 +3,6 @@
 //! `tracking` retrieves the results.
 
 use std::fmt;
-use std::marker::PhantomData;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +19,7 @@ use crate::id::MessageId;
 use crate::lease::{Confirmation, Lease};
 use crate::queue::{Queue, Typed};
 use crate::settlement::Say;
+use crate::subset::{self, OmittedField};
 use crate::tracking::MessageStatus;
 
 /// The feature's name in `unsupported` errors.
@@ -37,19 +37,31 @@ pub(crate) struct AckResult {
 }
 
 impl AckResult {
-    pub(crate) fn new(payload: Bytes, contract: Option<[u8; 32]>) -> AckResult {
+    pub(crate) fn new(payload: Bytes) -> AckResult {
         let reason = too_large(&payload);
         AckResult {
             payload: if reason.is_none() { payload } else { Bytes::new() },
-            contract,
+            contract: None,
             reason,
+        }
+    }
+
+    /// Encodes a typed result, or records why it cannot be sent.
+    pub(crate) fn encode<R: prost::Message>(result: &R, omitted: OmittedField<R>) -> AckResult {
+        match omitted(result) {
+            Some(path) => AckResult {
+                payload: Bytes::new(),
+                contract: None,
+                reason: Some(subset::reason(&path)),
+            },
+            None => AckResult::new(result.encode_to_vec().into()),
         }
     }
 }
 
 /// Why a result is too large, if it is. Its message becomes a dead letter at once, because a retry
 /// would do the work again.
-pub(crate) fn too_large(result: &[u8]) -> Option<String> {
+fn too_large(result: &[u8]) -> Option<String> {
     let bytes = result.len();
     (bytes > RESULT_BYTES_MAX).then(|| {
         format!(
@@ -79,7 +91,7 @@ impl Delivery {
     /// Fails with `message-too-large` if the result exceeds 64 KiB, which dead-letters the message.
     /// Fails with `unsupported` if the broker is too old, which leaves the lease to expire.
     pub fn ack_with(mut self, result: impl Into<Bytes>) -> Result<(), Error> {
-        ack(self.take_lease(), AckResult::new(result.into(), None)).map(drop)
+        ack(self.take_lease(), AckResult::new(result.into())).map(drop)
     }
 
     /// Like [`Delivery::ack_with`], but waits until the ack is durable.
@@ -89,7 +101,7 @@ impl Delivery {
     /// [`Delivery::ack_confirmed`].
     pub async fn ack_with_confirmed(mut self, result: impl Into<Bytes>) -> Result<(), Error> {
         let Some(lease) = self.take_lease() else { return Ok(()) };
-        ack(Some(lease), AckResult::new(result.into(), None))?
+        ack(Some(lease), AckResult::new(result.into()))?
             .ok_or_else(Error::stale_lease)?
             .wait()
             .await
@@ -101,14 +113,18 @@ impl Delivery {
 pub struct ResultQueue<M, R> {
     queue: Queue<M>,
     result_type: &'static str,
-    result: PhantomData<fn() -> R>,
+    omitted: OmittedField<R>,
 }
 
 impl Client {
     /// Returns a typed handle to the queue of contract `C`, with its results.
     #[must_use]
     pub fn result_queue<C: ResultContract>(&self) -> ResultQueue<C::Message, C::Result> {
-        ResultQueue { queue: self.queue::<C>(), result_type: C::RESULT_TYPE, result: PhantomData }
+        ResultQueue {
+            queue: self.queue::<C>(),
+            result_type: C::RESULT_TYPE,
+            omitted: C::OMITTED_FROM_RESULT,
+        }
     }
 }
 
@@ -117,11 +133,13 @@ impl<M: prost::Message + Default, R: prost::Message + Default> ResultQueue<M, R>
     /// annotated with `#[qwerq::consumer]` returns the result instead.
     ///
     /// # Errors
-    /// See [`Delivery::ack_with`].
+    /// See [`Delivery::ack_with`]. A `subset` fails with `invalid-argument`, and dead-letters the
+    /// message.
     pub fn ack(&self, mut message: Typed<M>, result: &R) -> Result<(), Error> {
-        let result =
-            AckResult::new(result.encode_to_vec().into(), self.contract().known_fingerprint());
-        ack(message.delivery.take_lease(), result).map(drop)
+        let contract = self.contract().known_fingerprint();
+        let encoded = AckResult { contract, ..AckResult::encode(result, self.omitted) };
+        let acked = ack(message.delivery.take_lease(), encoded).map(drop);
+        subset::require_whole((self.omitted)(result)).and(acked)
     }
 
     /// Returns the status of the message with this id, including its decoded result.
@@ -181,7 +199,7 @@ impl<M, R> Clone for ResultQueue<M, R> {
         ResultQueue {
             queue: self.queue.clone(),
             result_type: self.result_type,
-            result: PhantomData,
+            omitted: self.omitted,
         }
     }
 }

@@ -2,19 +2,32 @@
 //!
 //! `qwer-q gen` and the attributes `#[qwerq::queue]`, `#[qwerq::message]`, `#[qwerq::enumeration]`
 //! and `#[qwerq::oneof]` implement these traits, and only for types that were checked against a
-//! contract. Macro expansions compare the names to check nested types. Queue-level traits are in
-//! `contract`.
+//! contract. Macro expansions compare the names and outlines to check nested types. Queue-level
+//! traits are in `contract`.
+
+use crate::outline::Outline;
 
 /// A Rust type that holds a message of a schema.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not bound to a message type of a contract",
     label = "not bound to a message type",
     note = "put `#[qwerq::message(\"package.Message\")]` on its struct, or use the type that \
-        `qwer-q gen` made"
+        `qwer-q gen` made",
+    note = "for a prost type from another crate, mark the consumer or field as `unchecked`"
 )]
 pub trait MessageType {
     /// The full protobuf name, such as `shop.v1.Order`.
     const NAME: &'static str;
+
+    /// The members that the type was built with.
+    #[doc(hidden)]
+    const OUTLINE: Outline = &[];
+
+    /// Returns the path of a field that this value omits because it is or contains a `subset`.
+    #[doc(hidden)]
+    fn omitted_field(&self) -> Option<String> {
+        None
+    }
 }
 
 /// A Rust enum whose values are those of an enum of a schema.
@@ -27,6 +40,10 @@ pub trait MessageType {
 pub trait EnumType {
     /// The full protobuf name, such as `shop.v1.Status`.
     const NAME: &'static str;
+
+    /// The members that the type was built with.
+    #[doc(hidden)]
+    const OUTLINE: Outline = &[];
 }
 
 /// A Rust enum that holds a oneof of a message.
@@ -39,6 +56,16 @@ pub trait EnumType {
 pub trait OneofType {
     /// The full name of the message and the name of the oneof, such as `shop.v1.Order.delivery`.
     const NAME: &'static str;
+
+    /// The members that the type was built with.
+    #[doc(hidden)]
+    const OUTLINE: Outline = &[];
+
+    /// Returns the path of a field that this value omits because it is or contains a `subset`.
+    #[doc(hidden)]
+    fn omitted_field(&self) -> Option<String> {
+        None
+    }
 }
 
 /// Whether two names are the same, for assertions at compile time.
@@ -91,6 +118,11 @@ well_known! {
 
 impl<T: MessageType> MessageType for Box<T> {
     const NAME: &'static str = T::NAME;
+    const OUTLINE: Outline = T::OUTLINE;
+
+    fn omitted_field(&self) -> Option<String> {
+        T::omitted_field(self)
+    }
 }
 
 impl EnumType for prost_types::NullValue {

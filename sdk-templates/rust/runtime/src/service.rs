@@ -12,6 +12,7 @@ use crate::error::{DecodeError, Error};
 use crate::message::Message;
 use crate::serving::{Method, take_calls};
 use crate::status::Status;
+use crate::subset::{OmittedField, require_whole, whole_reply};
 use crate::value_rules::{PayloadCheck, payload_check};
 use qwerq_proto::ErrorCode;
 
@@ -29,7 +30,8 @@ pub struct Service<Req, Rep> {
     contract: ContractInfo,
     reply_type: &'static str,
     value_rules: Option<PayloadCheck>,
-    types: PhantomData<fn(Req) -> Rep>,
+    omitted_from_request: OmittedField<Req>,
+    omitted_from_reply: OmittedField<Rep>,
 }
 
 impl<Req, Rep> Service<Req, Rep>
@@ -42,6 +44,8 @@ where
     ) -> Service<Req, Rep> {
         Service {
             value_rules: payload_check::<C>(),
+            omitted_from_request: C::OMITTED_FROM_MESSAGE,
+            omitted_from_reply: C::OMITTED_FROM_REPLY,
             ..Service::of(client, ContractInfo::of::<C>(), C::REPLY_TYPE)
         }
     }
@@ -59,7 +63,8 @@ where
             contract,
             reply_type,
             value_rules: None,
-            types: PhantomData,
+            omitted_from_request: |_| None,
+            omitted_from_reply: |_| None,
         }
     }
 
@@ -82,6 +87,7 @@ where
     /// # Errors
     /// See [`Service::call`].
     pub async fn call_within(&self, timeout: Duration, request: &Req) -> Result<Rep, Error> {
+        require_whole((self.omitted_from_request)(request))?;
         let message = Message::new(request.encode_to_vec());
         self.value_rules.map_or(Ok(()), |check| check(&message.payload))?;
         let fingerprint = self.contract.known_fingerprint();
@@ -128,7 +134,11 @@ where
     {
         let at_once = options.at_once();
         let responder = self.responder(options).await?.inner;
-        let method = Method::new("", self.contract, handler);
+        let omitted = self.omitted_from_reply;
+        let method = Method::new("", self.contract, move |request, info| {
+            let reply = handler(request, info);
+            async move { whole_reply(reply.await, omitted) }
+        });
         let (mut running, ended) = take_calls(&method, responder, at_once, stop).await;
         while running.join_next().await.is_some() {}
         ended
@@ -144,7 +154,12 @@ where
     ) -> Result<TypedResponder<Req, Rep>, Error> {
         let options = ServeOptions { contract: self.contract.known_fingerprint(), ..options };
         let inner = self.client.serve(self.contract.queue, options).await?;
-        Ok(TypedResponder { inner, contract: self.contract, types: PhantomData })
+        Ok(TypedResponder {
+            inner,
+            contract: self.contract,
+            omitted_from_reply: self.omitted_from_reply,
+            request: PhantomData,
+        })
     }
 }
 
@@ -164,7 +179,8 @@ impl<Req, Rep> Clone for Service<Req, Rep> {
             contract: self.contract,
             reply_type: self.reply_type,
             value_rules: self.value_rules,
-            types: PhantomData,
+            omitted_from_request: self.omitted_from_request,
+            omitted_from_reply: self.omitted_from_reply,
         }
     }
 }
@@ -183,7 +199,8 @@ impl<Req, Rep> fmt::Debug for Service<Req, Rep> {
 pub struct TypedResponder<Req, Rep> {
     inner: Responder,
     contract: ContractInfo,
-    types: PhantomData<fn(Req) -> Rep>,
+    omitted_from_reply: OmittedField<Rep>,
+    request: PhantomData<fn(Req)>,
 }
 
 impl<Req, Rep> TypedResponder<Req, Rep>
@@ -201,7 +218,7 @@ where
             };
             match Req::decode(call.payload.clone()) {
                 Ok(body) => {
-                    return Some(Ok(TypedCall { body, call, reply: PhantomData }));
+                    return Some(Ok(TypedCall { body, call, omitted: self.omitted_from_reply }));
                 }
                 Err(source) => {
                     let error =
@@ -229,7 +246,7 @@ pub struct TypedCall<Req, Rep> {
     pub body: Req,
     /// The underlying call, with its headers, deadline and raw payload.
     pub call: Call,
-    reply: PhantomData<fn(Rep)>,
+    omitted: OmittedField<Rep>,
 }
 
 impl<Req, Rep: prost::Message> TypedCall<Req, Rep> {
@@ -238,6 +255,10 @@ impl<Req, Rep: prost::Message> TypedCall<Req, Rep> {
     /// # Errors
     /// See [`Call::reply`].
     pub fn reply(self, reply: &Rep) -> Result<(), Error> {
+        if let Err(error) = require_whole((self.omitted)(reply)) {
+            self.call.fail(ErrorCode::Internal, error.to_string())?;
+            return Err(error);
+        }
         self.call.reply(Message::new(reply.encode_to_vec()))
     }
 

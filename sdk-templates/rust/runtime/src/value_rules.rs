@@ -64,7 +64,7 @@ pub(crate) fn payload_check<C: Contract>() -> Option<PayloadCheck> {
 }
 
 /// Refuses a message that breaks rules, with the details that a broker gives.
-pub(crate) fn check<C: Contract>(message: &C::Message) -> Result<(), Error> {
+fn check<C: Contract>(message: &C::Message) -> Result<(), Error> {
     let (message_type, broken) = (
         C::MESSAGE_TYPE,
         C::VALUE_RULES.map(|broken_rules| broken_rules(message)).unwrap_or_default(),

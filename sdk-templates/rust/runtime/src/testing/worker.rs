@@ -141,8 +141,9 @@ impl TestWorker {
         ctx.watch(Arc::clone(&watched));
         let (end, result) = attempt::run(&self.worker, &HookList::default(), &ctx).await;
         let settlement = result.map_or_else(Failure::into_settlement, |()| Settlement::Ack);
-        let result =
-            attempt::result_of(&self.worker, &ctx).filter(|_| settlement == Settlement::Ack);
+        let result = attempt::result_of(&self.worker, &ctx)
+            .filter(|_| settlement == Settlement::Ack)
+            .map(|result| result.payload);
         let progress = watched.lock().progress.clone();
         Handled {
             settlement,

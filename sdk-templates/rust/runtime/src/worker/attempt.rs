@@ -9,10 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
-use bytes::Bytes;
-
 use crate::hooks::{HandlerFuture, HookList, Next};
-use crate::result::{AckResult, too_large};
+use crate::result::AckResult;
 use crate::settlement::{Say, Settlement};
 use crate::shared::Shared;
 use crate::turn;
@@ -66,7 +64,7 @@ pub(crate) async fn run(
             };
             match outcome {
                 Outcome::Done => result_of(worker, ctx)
-                    .and_then(|result| too_large(&result))
+                    .and_then(|result| result.reason)
                     .map_or(Ok(()), |why| Err(Failure::reject(why))),
                 Outcome::Failed(failure) => match failure.snoozes() {
                     // Hooks must not count it as a failure.
@@ -99,7 +97,7 @@ pub(crate) async fn run(
 }
 
 /// The handler's result, if it returned one.
-pub(crate) fn result_of(worker: &Worker, ctx: &Ctx) -> Option<Bytes> {
+pub(crate) fn result_of(worker: &Worker, ctx: &Ctx) -> Option<Box<AckResult>> {
     worker.returns_results.then(|| ctx.result()).flatten()
 }
 
@@ -130,11 +128,11 @@ pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
     let unfinished = Unfinished(&ctx, &worker);
     let ended =
         run(&worker, &shared.settings.hooks, &ctx).await.1.map_err(Failure::with_error_type);
-    let result =
-        result_of(&worker, &ctx).map(|result| AckResult::new(result, worker.options.contract));
-    // An oversized result dead-letters the message even if a hook overrides the failure.
-    let is_too_large = result.as_ref().is_some_and(|result| result.reason.is_some());
-    match if is_too_large { Ok(()) } else { ended } {
+    let result = result_of(&worker, &ctx)
+        .map(|result| AckResult { contract: worker.options.contract, ..*result });
+    // A refused result dead-letters the message even if a hook overrides the failure.
+    let is_refused = result.as_ref().is_some_and(|result| result.reason.is_some());
+    match if is_refused { Ok(()) } else { ended } {
         Ok(()) => {
             ctx.settle(
                 result.map_or(Say::Settle(Settlement::Ack), |result| Say::Result(Box::new(result))),

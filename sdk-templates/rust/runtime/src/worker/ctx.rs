@@ -17,6 +17,7 @@ use crate::id::MessageId;
 use crate::lease::{Lease, Taken};
 use crate::message::Headers;
 use crate::progress::{Progress, Watched};
+use crate::result::AckResult;
 use crate::settlement::Say;
 use crate::unpoisoned::Unpoisoned;
 use crate::worker::Worker;
@@ -42,7 +43,7 @@ struct Attempt {
     begun_at: OnceLock<Instant>,
     snoozed: OnceLock<Duration>,
     /// The handler's result, if it returned one.
-    result: Unpoisoned<Option<Bytes>>,
+    result: Unpoisoned<Option<Box<AckResult>>>,
     /// Takes the progress in a test.
     watched: OnceLock<Arc<Unpoisoned<Watched>>>,
     is_settled: AtomicBool,
@@ -232,11 +233,11 @@ impl Ctx {
         self.attempt.snoozed.get().copied()
     }
 
-    pub(crate) fn set_result(&self, result: Bytes) {
-        *self.attempt.result.lock() = Some(result);
+    pub(crate) fn set_result(&self, result: AckResult) {
+        *self.attempt.result.lock() = Some(Box::new(result));
     }
 
-    pub(crate) fn result(&self) -> Option<Bytes> {
+    pub(crate) fn result(&self) -> Option<Box<AckResult>> {
         self.attempt.result.lock().clone()
     }
 

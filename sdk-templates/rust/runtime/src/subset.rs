@@ -1,0 +1,40 @@
+//! Refuses to send a `subset` struct, whose omitted fields would arrive empty.
+
+use qwerq_proto::ErrorCode;
+
+use crate::error::Error;
+use crate::schema_type::MessageType;
+use crate::status::Status;
+
+/// A function that returns the path of a field that a message's Rust type omits, at any depth.
+pub type OmittedField<M> = fn(&M) -> Option<String>;
+
+/// Returns a function that finds an omitted field inside a value of the field `name`.
+pub fn omitted_below<M: MessageType>(name: &'static str) -> impl Fn(&M) -> Option<String> {
+    move |value| value.omitted_field().map(|path| format!("{name}.{path}"))
+}
+
+/// Checks the result of an [`OmittedField`] function.
+///
+/// # Errors
+/// Fails with `invalid-argument` if a field is omitted.
+pub fn require_whole(omitted: Option<String>) -> Result<(), Error> {
+    omitted.map_or(Ok(()), |path| Err(Error::local(ErrorCode::InvalidArgument, reason(&path))))
+}
+
+/// Checks the reply of a call handler.
+///
+/// # Errors
+/// Returns the handler's error, or `internal` if the reply omits a field.
+pub fn whole_reply<M>(reply: Result<M, Status>, omitted: OmittedField<M>) -> Result<M, Status> {
+    let reply = reply?;
+    omitted(&reply).map_or(Ok(reply), |path| Err(Status::new(ErrorCode::Internal, reason(&path))))
+}
+
+/// Explains why a value without the field `path` is not sent.
+pub(crate) fn reason(path: &str) -> String {
+    format!(
+        "cannot send a subset, because field `{path}` would be lost; use a type with all fields, \
+         or forward the original payload"
+    )
+}
