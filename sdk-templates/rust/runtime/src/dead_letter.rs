@@ -12,7 +12,7 @@ use crate::queue::{Queue, TypedSubscription};
 use crate::subscription::ConsumeOptions;
 
 /// The suffix of a dead letter queue's name.
-const QUEUE_SUFFIX: &str = ".dlq";
+pub(crate) const QUEUE_SUFFIX: &str = ".dlq";
 
 /// Why a message is a dead letter.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -60,6 +60,7 @@ pub struct Delivery {
     /// The number of messages before this one that a stream's retention deleted before the group
     /// received them.
     pub skipped: u64,
+    last_attempt: bool,
     queue: Arc<str>,
     lease: Option<Lease>,
 }
@@ -70,6 +71,7 @@ impl Delivery {
             id: arrival.id,
             seq: arrival.seq,
             attempt: arrival.attempt,
+            last_attempt: arrival.last_attempt,
             published_at: from_epoch_millis(arrival.published_at_ms),
             headers: Headers::from_wire(arrival.headers),
             payload: arrival.payload,
@@ -103,6 +105,13 @@ impl Delivery {
     #[must_use]
     pub fn queue(&self) -> &str {
         &self.queue
+    }
+
+    /// Returns whether a failure of this attempt exhausts the message's `max_deliveries`. Always
+    /// `false` if the queue retries forever, or the broker is older than 0.1.2.
+    #[must_use]
+    pub fn is_last_attempt(&self) -> bool {
+        self.last_attempt
     }
 
     /// Returns the lease id, or `None` if the delivery has no lease, as when tailing a queue.

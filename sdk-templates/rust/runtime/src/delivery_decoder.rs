@@ -35,6 +35,7 @@ pub(crate) struct Arrival {
     pub(crate) id: MessageId,
     pub(crate) seq: u64,
     pub(crate) attempt: u32,
+    pub(crate) last_attempt: bool,
     pub(crate) skipped: u64,
     pub(crate) published_at_ms: u64,
     pub(crate) schema_version: u32,
@@ -132,6 +133,7 @@ impl Arrival {
                     arrival.delay_key = Some(text(key)?).filter(|key| !key.is_empty())
                 }
                 (15, Value::Bytes(payload)) => arrival.payload = frame.slice_ref(payload),
+                (16, Value::Varint(flag)) => arrival.last_attempt = flag != 0,
                 _ => {}
             }
         }
@@ -152,6 +154,7 @@ mod tests {
             id: MessageId::from_slice(&message.id).unwrap_or_default(),
             seq: message.seq,
             attempt: message.attempt,
+            last_attempt: message.last_attempt,
             skipped: message.skipped,
             published_at_ms: message.published_at_ms,
             schema_version: message.schema_version,
@@ -194,7 +197,7 @@ mod tests {
                     .map(|(name, value)| wire::Header { name, value })
                     .collect(),
                 payload: payload.into(),
-                last_attempt: false,
+                last_attempt: small[0] % 2 == 0,
             },
         )
     }

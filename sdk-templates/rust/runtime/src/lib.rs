@@ -112,6 +112,8 @@ mod publish_frame;
 mod publish_window;
 mod publisher;
 mod queue;
+mod queue_control;
+mod queue_schedules;
 mod reconnect;
 mod request;
 mod result;
@@ -187,6 +189,8 @@ pub use progress::Progress;
 pub use publish_all::{BatchError, Outgoing};
 pub use publisher::{BatchReceipt, Publisher, Receipt};
 pub use queue::{Queue, ReceiveError, Typed, TypedSubscription, Undecodable};
+pub use queue_control::{PauseOptions, QueueCounts};
+pub use queue_schedules::{MissedRuns, Schedule, ScheduleOptions};
 pub use qwerq_macros::{consumer, service};
 pub use result::ResultQueue;
 pub use schema_type::{EnumType, MessageType, OneofType};
@@ -202,6 +206,7 @@ pub use without_records::WithoutRecords;
 pub use worker::body::Raw;
 pub use worker::ctx::{Ctx, FromCtx};
 pub use worker::failure::{Failure, IntoFailure, Verdict};
+pub use worker::limit::SharedLimit;
 pub use worker::state::State;
 
 /// Support code for macro expansions. Not part of the public API.

@@ -345,6 +345,12 @@ impl<M: prost::Message + Default> Typed<M> {
 }
 
 impl<M> Typed<M> {
+    /// Returns whether a failure now is final. See [`Delivery::is_last_attempt`].
+    #[must_use]
+    pub fn is_last_attempt(&self) -> bool {
+        self.delivery.is_last_attempt()
+    }
+
     /// Acknowledges the message. See [`Delivery::ack`].
     ///
     /// # Errors

@@ -308,6 +308,8 @@ impl Open {
             AnyBuffer::Deliveries(buffer) => wire::Consume {
                 filter: buffer.filter.clone(),
                 returns_results: buffer.returns_results,
+                shared_limit_id: buffer.limit.as_ref().map_or(0, |limit| limit.id),
+                shared_limit: buffer.limit.as_ref().map_or(0, |limit| limit.size),
                 ..self.options.to_wire(buffer.number, &buffer.queue, false, buffer.position())
             },
             AnyBuffer::Calls(buffer) => {

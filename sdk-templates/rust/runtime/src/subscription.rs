@@ -314,6 +314,19 @@ impl Subscription {
         (!self.ready.is_empty() && !self.is_next_suspect()).then(|| self.pop())
     }
 
+    /// Discards leading messages whose leases have ended. Returns whether another one is ready.
+    pub(crate) fn skip_stale(&mut self) -> bool {
+        if self.buffer.has_priorities() {
+            self.sort_in();
+        } else {
+            self.ready.append(&mut self.buffer.clear());
+        }
+        while self.ready.front().is_some_and(Delivery::is_stale) {
+            self.ready.pop_front();
+        }
+        !self.ready.is_empty()
+    }
+
     /// Lets urgent messages that have arrived meanwhile pass those that are ready.
     fn sort_in(&mut self) {
         if self.buffer.has_priorities() {
@@ -374,7 +387,7 @@ impl Subscription {
     }
 
     /// Waits until a delivery is ready.
-    async fn refill(&mut self) -> Option<Result<(), Error>> {
+    pub(crate) async fn refill(&mut self) -> Option<Result<(), Error>> {
         if !self.ready.is_empty() {
             return Some(Ok(()));
         }

@@ -10,6 +10,7 @@ use qwerq_proto::wire::Searched;
 
 use crate::error::Error;
 use crate::unpoisoned::Unpoisoned;
+use crate::worker::limit::SharedLimit;
 
 #[derive(Debug)]
 pub(crate) struct SubscriptionBuffer<T> {
@@ -19,6 +20,8 @@ pub(crate) struct SubscriptionBuffer<T> {
     pub(crate) filter: String,
     /// Its holder acknowledges with results, which an older broker would drop.
     pub(crate) returns_results: bool,
+    /// The limit that its worker shares with others.
+    pub(crate) limit: Option<SharedLimit>,
     /// Leased messages of different priorities have come, so the holder must sort them.
     has_priorities: AtomicBool,
     state: Unpoisoned<State<T>>,
@@ -62,6 +65,7 @@ impl<T> SubscriptionBuffer<T> {
             queue,
             filter: String::new(),
             returns_results: false,
+            limit: None,
             has_priorities: AtomicBool::new(false),
             state: Unpoisoned::new(state),
         }

@@ -17,9 +17,9 @@ use qwerq::prost::encoding::{DecodeContext, WireType};
 use qwerq::prost::{self, DecodeError};
 use qwerq::{
     App, AppError, BatchError, CallContract, CallInfo, Client, ConnectionState, ConsumeOptions,
-    Contract, Delivery, Error, ErrorCode, Failure, FetchOptions, Message, MessageId,
-    PublishOptions, QueueOptions, Raw, Reconnect, ServeOptions, State, Status, Subscription,
-    Verdict,
+    Contract, Ctx, Delivery, Error, ErrorCode, Failure, FetchOptions, Message, MessageId,
+    PauseOptions, PublishOptions, QueueCounts, QueueOptions, Raw, Reconnect, ScheduleOptions,
+    ServeOptions, SharedLimit, State, Status, Subscription, Verdict,
 };
 use serde_json::{Map, Value};
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -121,6 +121,7 @@ struct Player {
     messages: RefCell<HashMap<String, Option<Rc<Delivery>>>>,
     started: RefCell<HashMap<String, JoinHandle<Outcome>>>,
     running: RefCell<HashMap<String, Running>>,
+    limits: RefCell<HashMap<String, SharedLimit>>,
     gates: Gates,
 }
 
@@ -146,6 +147,7 @@ impl Player {
             messages: RefCell::default(),
             started: RefCell::default(),
             running: RefCell::default(),
+            limits: RefCell::default(),
             gates: Gates { gates: Arc::default(), broker: broker.id() },
         }
     }
@@ -254,6 +256,13 @@ impl Player {
                 let subscription = self.subscriptions.borrow_mut().remove(&word).unwrap();
                 subscription.drain().await.map_err(name_of)?;
             }
+            "limit" => {
+                let limit = SharedLimit::new(what.as_u64().unwrap().try_into().unwrap());
+                self.limits.borrow_mut().insert(name, limit);
+            }
+            "pause" | "resume" | "counts" | "upsert_schedule" | "schedules" | "delete_schedule" => {
+                return self.manage(verb, what).await.map_err(name_of);
+            }
             "handle" => self.run(name, |stop| self.handle(what, stop)),
             "serve" => self.run(name, |stop| self.serve(what, stop)),
             "begun" => self.gates.pass("begun", &word).await,
@@ -356,6 +365,44 @@ impl Player {
         removed.map(|removed| if removed { "removed" } else { "absent" }.into()).map_err(name_of)
     }
 
+    async fn manage(&self, verb: &str, what: &Value) -> Result<Value, Error> {
+        assert_eq!(what["queue"], Orders::QUEUE);
+        let orders = self.client().queue::<Orders>();
+        let name = text(&what["name"]);
+        let mut pause = PauseOptions::new().group(text(&what["group"]));
+        if let Some(duration) = what.get("for_ms") {
+            pause = pause.duration(milliseconds(duration));
+        }
+
+        Ok(match verb {
+            "pause" => orders.pause_with(pause).await?.into(),
+            "resume" => orders.resume_with(pause).await?.into(),
+            "counts" => {
+                let QueueCounts { ready, delayed, in_flight, backing_off, dead, paused, .. } =
+                    orders.counts().await?;
+                format!(
+                    "ready={ready} delayed={delayed} in_flight={in_flight} \
+                     backing_off={backing_off} dead={dead} paused={paused}"
+                )
+                .into()
+            }
+            "upsert_schedule" => {
+                let mut options = match what.get("cron") {
+                    Some(cron) => ScheduleOptions::cron(text(cron)),
+                    None => ScheduleOptions::every(milliseconds(&what["every_ms"])),
+                };
+                if let Some(zone) = what.get("tz") {
+                    options = options.tz(text(zone));
+                }
+                orders.upsert_schedule(&name, &text(&what["payload"]), options).await?.name.into()
+            }
+            "schedules" => {
+                orders.schedules().await?.into_iter().map(|schedule| schedule.name).collect()
+            }
+            _ => if orders.delete_schedule(&name).await? { "removed" } else { "absent" }.into(),
+        })
+    }
+
     async fn publish_many(&self, verb: &str, what: &Value) -> Outcome {
         assert_eq!(what["queue"], Orders::QUEUE);
         let orders = self.client().queue::<Orders>();
@@ -419,11 +466,14 @@ impl Player {
             ..options
         };
         let app = App::new(self.client()).state(self.gates.clone());
+        let limit = what.get("shared").map(|name| self.limits.borrow()[&text(name)].clone());
         // The attribute of a handler names its queue.
-        let mut app = match text(&what["queue"]).as_str() {
-            "orders" => app.worker_with(obey, options),
-            "mails" => app.worker_with(obey_mails, options),
-            other => panic!("no handler consumes {other}"),
+        let mut app = match (text(&what["queue"]).as_str(), &limit) {
+            ("orders", None) => app.worker_with(obey, options),
+            ("orders", Some(limit)) => app.worker_limited_with(obey, limit, options),
+            ("mails", None) => app.worker_with(obey_mails, options),
+            ("mails", Some(limit)) => app.worker_limited_with(obey_mails, limit, options),
+            (other, _) => panic!("no handler consumes {other}"),
         };
         if let Some(timeout) = what.get("timeout_ms") {
             app = app.timeout(milliseconds(timeout));
@@ -524,8 +574,11 @@ struct NoCustomer;
 struct Wrapper(#[source] Verdict);
 
 #[qwerq::consumer("orders")]
-async fn obey(Raw(payload): Raw, State(gates): State<Gates>) -> Result<(), Failure> {
+async fn obey(Raw(payload): Raw, ctx: Ctx, State(gates): State<Gates>) -> Result<(), Failure> {
     gates.obey(&String::from_utf8_lossy(&payload)).await?;
+    if payload.starts_with(b"final") && !ctx.is_last_attempt() {
+        return Err(Failure::retry("not the last attempt"));
+    }
     if payload.starts_with(b"snooze") {
         return Err(Failure::snooze(Duration::from_millis(1_500)));
     }
@@ -536,8 +589,8 @@ async fn obey(Raw(payload): Raw, State(gates): State<Gates>) -> Result<(), Failu
 }
 
 #[qwerq::consumer("mails")]
-async fn obey_mails(mail: Raw, gates: State<Gates>) -> Result<(), Failure> {
-    obey(mail, gates).await
+async fn obey_mails(mail: Raw, ctx: Ctx, gates: State<Gates>) -> Result<(), Failure> {
+    obey(mail, ctx, gates).await
 }
 
 /// Typed messages; a `String` is `google.protobuf.StringValue`.

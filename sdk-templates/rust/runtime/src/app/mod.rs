@@ -17,6 +17,7 @@ use crate::serving::{self, Method, Serve};
 use crate::signals::Signals;
 use crate::subscription::ConsumeOptions;
 use crate::wire_time::millis;
+use crate::worker::limit::SharedLimit;
 use crate::worker::running::Running;
 use crate::worker::state::States;
 use crate::worker::{Consumer, ConsumerFn, Worker};
@@ -64,6 +65,7 @@ pub struct App {
     methods: Vec<(Method, ServeOptions)>,
     grace: Option<Duration>,
     timeout: Option<Duration>,
+    limit: Option<SharedLimit>,
     ready: Option<Box<dyn FnOnce() + Send>>,
 }
 
@@ -95,6 +97,7 @@ impl App {
             methods: Vec::new(),
             grace: None,
             timeout: None,
+            limit: None,
             ready: None,
         }
     }
@@ -135,6 +138,42 @@ impl App {
         let mut worker = F::Consumer::worker();
         worker.options = change(worker.options);
         self.workers.push(worker);
+        self
+    }
+
+    /// Like [`App::worker`], but the handler takes its slots from `limit` instead of the app's
+    /// [limit](App::concurrency).
+    pub fn worker_limited<F, Args>(self, function: F, limit: &SharedLimit) -> App
+    where
+        F: ConsumerFn<Args>,
+    {
+        self.worker_limited_with(function, limit, |options| options)
+    }
+
+    /// Combines [`App::worker_limited`] and [`App::worker_with`].
+    pub fn worker_limited_with<F, Args>(
+        self,
+        function: F,
+        limit: &SharedLimit,
+        change: impl FnOnce(ConsumeOptions) -> ConsumeOptions,
+    ) -> App
+    where
+        F: ConsumerFn<Args>,
+    {
+        let mut app = self.worker_with(function, change);
+        app.workers.last_mut().expect("a worker was just added").limit = Some(limit.clone());
+        app
+    }
+
+    /// Limits how many handlers run at once across all workers; see [`SharedLimit`]. Each worker's
+    /// own `concurrency` defaults to this limit and is capped at it. Services do not count. By
+    /// default, only the workers' own limits apply.
+    ///
+    /// # Panics
+    /// Panics if `handlers` is 0.
+    #[track_caller]
+    pub fn concurrency(mut self, handlers: u32) -> App {
+        self.limit = Some(SharedLimit::new(handlers));
         self
     }
 
@@ -287,6 +326,7 @@ impl App {
         let states = Arc::new(self.states);
         let mut parts: Vec<Part> = Vec::new();
         for mut worker in self.workers {
+            worker.limit = worker.limit.or_else(|| self.limit.clone());
             if let Some(timeout) = worker.timeout.or(self.timeout) {
                 worker = worker.timeout_ms(millis(timeout));
             }

@@ -27,6 +27,7 @@ pub struct Parcel {
     id: MessageId,
     seq: u64,
     attempt: u32,
+    last_attempt: bool,
     published_at: SystemTime,
     headers: Vec<wire::Header>,
     schema_version: u32,
@@ -50,6 +51,7 @@ impl Parcel {
             id: MessageId::default(),
             seq: 0,
             attempt: 1,
+            last_attempt: false,
             published_at: SystemTime::now(),
             headers: Vec::new(),
             schema_version: 0,
@@ -75,6 +77,13 @@ impl Parcel {
     /// Sets the attempt number. Defaults to 1.
     pub fn attempt(mut self, attempt: u32) -> Parcel {
         self.attempt = attempt;
+        self
+    }
+
+    /// Marks this delivery as the last attempt. A test worker also does that when the attempt
+    /// number reaches its `max_deliveries`.
+    pub fn last_attempt(mut self) -> Parcel {
+        self.last_attempt = true;
         self
     }
 
@@ -174,8 +183,8 @@ impl Parcel {
         self.clone().attempt(attempt)
     }
 
-    pub(crate) fn number(&self) -> u32 {
-        self.attempt
+    pub(crate) fn is_last_of(&self, max_deliveries: u32) -> bool {
+        self.last_attempt || self.attempt >= max_deliveries
     }
 
     pub(crate) fn open(self, queue: &str, group: &str, states: Arc<States>, stop: Stop) -> Ctx {
@@ -184,6 +193,7 @@ impl Parcel {
             lease_ms: 0,
             id: self.id,
             seq: self.seq,
+            last_attempt: self.last_attempt,
             attempt: self.attempt,
             skipped: self.skipped,
             published_at_ms: epoch_millis(self.published_at),

@@ -135,6 +135,8 @@ impl TestWorker {
             "" => GROUP_DEFAULT,
             group => group,
         };
+        let parcel =
+            if parcel.is_last_of(self.max_deliveries) { parcel.last_attempt() } else { parcel };
         let watched = parcel.watch();
         let ctx =
             parcel.open(self.worker.queue, group, Arc::clone(&self.states), self.stop.clone());
@@ -168,7 +170,7 @@ impl TestWorker {
             let fate = match handled.settlement {
                 Settlement::Ack => Fate::Acked,
                 Settlement::Reject { reason } => Fate::Rejected(reason),
-                Settlement::Nack { reason, .. } if parcel.number() >= self.max_deliveries => {
+                Settlement::Nack { reason, .. } if parcel.is_last_of(self.max_deliveries) => {
                     Fate::OutOfAttempts(reason)
                 }
                 Settlement::Snooze { .. } => {

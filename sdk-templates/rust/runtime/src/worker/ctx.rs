@@ -113,6 +113,12 @@ impl Ctx {
         self.attempt.delivery.attempt
     }
 
+    /// Returns whether a failure now is final. See [`Delivery::is_last_attempt`].
+    #[must_use]
+    pub fn is_last_attempt(&self) -> bool {
+        self.attempt.delivery.is_last_attempt()
+    }
+
     /// Returns when the broker accepted the message.
     #[must_use]
     pub fn published_at(&self) -> SystemTime {

@@ -19,6 +19,7 @@ use crate::shared::Shared;
 use crate::wake_up::WakeUp;
 use crate::wire_time::YEAR;
 use crate::worker::ctx::Ctx;
+use crate::worker::limit::Slot;
 use crate::worker::{Worker, attempt, stack};
 
 /// A handler that still runs this long after its cancellation is stuck.
@@ -44,6 +45,8 @@ pub(crate) struct Handlers {
 struct Handler {
     ctx: Ctx,
     task: AbortHandle,
+    /// The slot of a shared limit, held while the handler counts toward `concurrency`.
+    _slot: Option<Slot>,
 }
 
 /// The runtime numbers its tasks, so nobody can choose ids that collide. The default hasher would
@@ -89,7 +92,7 @@ impl Handlers {
         self.running.is_empty()
     }
 
-    pub(crate) fn start(&mut self, ctx: Ctx) {
+    pub(crate) fn start(&mut self, ctx: Ctx, slot: Option<Slot>) {
         let timeout = self.worker.timeout.map(|timeout| Instant::now() + timeout);
         for limit in timeout.into_iter().chain(ctx.renewed_until()) {
             self.wake_by(limit);
@@ -99,7 +102,7 @@ impl Handlers {
             Arc::clone(&self.shared),
             ctx.clone(),
         ));
-        self.running.insert(task.id(), Handler { ctx, task });
+        self.running.insert(task.id(), Handler { ctx, task, _slot: slot });
     }
 
     /// Waits until handlers have ended, the timer is due or the broker has taken a message back,
@@ -183,12 +186,14 @@ impl Handlers {
             }
             true
         });
-        self.cancelled.extend(late.map(|(id, handler)| (id, (handler, now + STUCK_AFTER))));
+        self.cancelled.extend(
+            late.map(|(id, handler)| (id, (Handler { _slot: None, ..handler }, now + STUCK_AFTER))),
+        );
         self.wake_by(next);
     }
 
     fn report_stuck(&mut self, now: Instant) {
-        for (_, (Handler { ctx, task }, _)) in
+        for (_, (Handler { ctx, task, .. }, _)) in
             self.cancelled.extract_if(|_, (_, stuck_at)| *stuck_at <= now)
         {
             let (name, queue, id) = (self.worker.name, ctx.queue(), ctx.id());

@@ -19,6 +19,7 @@ pub(crate) mod ctx;
 pub(crate) mod failure;
 pub(crate) mod handlers;
 pub(crate) mod handling;
+pub(crate) mod limit;
 pub(crate) mod running;
 pub(crate) mod stack;
 pub(crate) mod state;
@@ -30,6 +31,7 @@ pub use handling::{Consumer, ConsumerFn, Handling};
 pub use state::{MissingState, States};
 
 use ctx::Ctx;
+use limit::SharedLimit;
 
 /// The policy for messages whose payload cannot be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -52,6 +54,7 @@ pub struct Worker {
     pub(crate) options: ConsumeOptions,
     /// How long a handler may run: at least 1 ms, at most a year.
     pub(crate) timeout: Option<Duration>,
+    pub(crate) limit: Option<SharedLimit>,
     pub(crate) on_undecodable: OnUndecodable,
     /// Whether acks carry the handler's return value.
     pub(crate) returns_results: bool,
@@ -78,6 +81,7 @@ impl Worker {
             contract: None,
             options,
             timeout: None,
+            limit: None,
             on_undecodable: OnUndecodable::default(),
             returns_results: false,
             check,
@@ -169,15 +173,21 @@ impl Worker {
 
     /// Returns the effective concurrency.
     pub(crate) fn at_once(&self) -> u32 {
-        self.options.concurrency.clamp(1, PREFETCH_MAX)
+        match (&self.limit, self.options.concurrency) {
+            (Some(limit), 0) => limit.size,
+            (Some(limit), own) => own.min(limit.size),
+            (None, own) => own.clamp(1, PREFETCH_MAX),
+        }
     }
 
     /// Returns the options to send to the broker. The prefetch is at least the concurrency, so that
     /// no handler starves.
     pub(crate) fn consume_options(&self) -> ConsumeOptions {
         let concurrency = self.at_once();
-        let prefetch = self.options.prefetch_or_default().max(concurrency);
-        ConsumeOptions { concurrency, prefetch, ..self.options.clone() }
+        let options = ConsumeOptions { concurrency, ..self.options.clone() };
+        // A concurrency that comes from a shared limit does not raise an explicit prefetch.
+        let minimum = self.options.concurrency.min(concurrency);
+        ConsumeOptions { prefetch: options.prefetch_or_default().max(minimum), ..options }
     }
 }
 

@@ -9,6 +9,7 @@ use tokio::task::JoinSet;
 
 use crate::app::stop::Stop;
 use crate::client::Client;
+use crate::delivery::Delivery;
 use crate::error::Error;
 use crate::shared::Shared;
 use crate::subscription::Subscription;
@@ -16,6 +17,7 @@ use crate::subscription_buffer::SubscriptionBuffer;
 use crate::worker::Worker;
 use crate::worker::ctx::Ctx;
 use crate::worker::handlers::Handlers;
+use crate::worker::limit::{Slot, SlotRequest};
 use crate::worker::state::States;
 
 /// How long to wait for aborted handlers to exit.
@@ -43,6 +45,7 @@ impl Running {
         let adaptive = worker.options.prefetch == 0;
         let mut buffer = SubscriptionBuffer::new(client.next_subscription(), worker.queue.into());
         buffer.returns_results = worker.returns_results;
+        buffer.limit.clone_from(&worker.limit);
         let subscription =
             Subscription::open(client, Arc::new(buffer), worker.consume_options(), reads, adaptive)
                 .await?;
@@ -80,29 +83,60 @@ impl Running {
 
     async fn take(&mut self, handlers: &mut Handlers, stop: &Stop) -> Result<(), Error> {
         let mut stopping = pin!(stop.stopping());
+        let mut request = SlotRequest::default();
         loop {
             let has_room = handlers.has_room();
             let mut next = tokio::select! {
                 biased;
                 () = &mut stopping => return Ok(()),
-                () = handlers.supervise() => None,
-                next = self.subscription.next_waiting(self.worker.at_once()), if has_room => match next {
-                    Some(delivery) => Some(delivery?),
+                () = handlers.supervise() => match self.worker.limit {
+                    // A pending request needs the buffered message that it was made for.
+                    Some(_) => continue,
+                    None => None,
+                },
+                next = self.next(&mut request), if has_room => match next {
+                    Some(delivery) => Some((delivery?, request.take())),
                     None => return Ok(()),
                 },
             };
             // Fills all free places in one round, which is much cheaper than a round for each.
             while handlers.has_room()
-                && let Some(delivery) = next.take().or_else(|| self.subscription.try_next_waiting())
+                && let Some((delivery, slot)) = next.take().or_else(|| self.try_next())
             {
-                handlers.start(Ctx::new(
+                let ctx = Ctx::new(
                     delivery,
                     Arc::clone(&self.group),
                     Arc::clone(&self.states),
                     stop.clone(),
-                ));
+                );
+                handlers.start(ctx, slot);
             }
         }
+    }
+
+    /// Waits for a message and, under a shared limit, until `request` has a slot for it. The message
+    /// stays buffered meanwhile, so that the broker can recall it. Cancel safe.
+    async fn next(&mut self, request: &mut SlotRequest) -> Option<Result<Delivery, Error>> {
+        while let Some(limit) = &self.worker.limit {
+            if let Err(error) = self.subscription.refill().await? {
+                return Some(Err(error));
+            }
+            request.wait(limit).await;
+            if self.subscription.skip_stale() {
+                break;
+            }
+            drop(request.take());
+        }
+        self.subscription.next_waiting(self.worker.at_once()).await
+    }
+
+    /// Like `next`, but returns `None` instead of waiting.
+    fn try_next(&mut self) -> Option<(Delivery, Option<Slot>)> {
+        let slot = match &self.worker.limit {
+            Some(limit) => Some(limit.try_acquire()?),
+            None => None,
+        };
+        Some((self.subscription.try_next_waiting()?, slot))
     }
 }
 

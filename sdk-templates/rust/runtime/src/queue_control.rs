@@ -1,0 +1,141 @@
+//! Pauses and resumes a typed queue, and counts its messages. `controls` has the untyped requests.
+
+use std::time::Duration;
+
+use qwerq_proto::{ErrorCode, queue_option};
+
+use crate::controls::Target;
+use crate::dead_letter::QUEUE_SUFFIX;
+use crate::error::Error;
+use crate::queue::Queue;
+
+/// Options for [`Queue::pause_with`] and [`Queue::resume_with`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PauseOptions {
+    group: String,
+    lane: Option<String>,
+    duration: Option<Duration>,
+}
+
+impl PauseOptions {
+    /// Creates options that pause the whole queue until it is resumed.
+    #[must_use]
+    pub fn new() -> PauseOptions {
+        PauseOptions::default()
+    }
+
+    /// Selects one consumer group.
+    #[must_use]
+    pub fn group(mut self, group: impl Into<String>) -> PauseOptions {
+        self.group = group.into();
+        self
+    }
+
+    /// Selects one lane. An empty name selects the unnamed lane.
+    #[must_use]
+    pub fn lane(mut self, lane: impl Into<String>) -> PauseOptions {
+        self.lane = Some(lane.into());
+        self
+    }
+
+    /// Ends the pause automatically after `duration`.
+    #[must_use]
+    pub fn duration(mut self, duration: Duration) -> PauseOptions {
+        self.duration = Some(duration);
+        self
+    }
+
+    fn target(&self, queue: &str) -> Target {
+        let target = Target::queue(queue).group(&self.group);
+        match &self.lane {
+            Some(lane) => target.lane(lane),
+            None => target,
+        }
+    }
+}
+
+/// The number of a queue's messages in each state, returned by [`Queue::counts`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueCounts {
+    /// Messages that are waiting for a consumer.
+    pub ready: u64,
+    /// Messages that are not due yet.
+    pub delayed: u64,
+    /// Messages that are leased to consumers.
+    pub in_flight: u64,
+    /// Messages that are waiting for their next attempt.
+    pub backing_off: u64,
+    /// Messages in the dead letter queue, including those of other queues that share it.
+    pub dead: u64,
+    /// Whether the whole queue is paused.
+    pub paused: bool,
+}
+
+impl<M: prost::Message + Default> Queue<M> {
+    /// Pauses deliveries until [`Queue::resume`]. Publishes and running handlers are unaffected.
+    ///
+    /// # Errors
+    /// See [`Client::pause`](crate::Client::pause).
+    pub async fn pause(&self) -> Result<(), Error> {
+        self.pause_with(PauseOptions::new()).await
+    }
+
+    /// Like [`Queue::pause`], for one group or lane, or for a limited time.
+    ///
+    /// # Errors
+    /// See [`Client::pause`](crate::Client::pause).
+    pub async fn pause_with(&self, options: PauseOptions) -> Result<(), Error> {
+        let target = options.target(self.contract().queue);
+        self.publisher().client().pause(&target, options.duration).await.map(drop)
+    }
+
+    /// Ends the pause of the whole queue. Pauses of single groups and lanes remain.
+    ///
+    /// # Errors
+    /// See [`Client::resume`](crate::Client::resume).
+    pub async fn resume(&self) -> Result<(), Error> {
+        self.resume_with(PauseOptions::new()).await
+    }
+
+    /// Ends the pause of the group or lane in `options`. Their duration is ignored.
+    ///
+    /// # Errors
+    /// See [`Client::resume`](crate::Client::resume).
+    pub async fn resume_with(&self, options: PauseOptions) -> Result<(), Error> {
+        self.publisher().client().resume(&options.target(self.contract().queue)).await.map(drop)
+    }
+
+    /// Counts the queue's messages by state. Dead letters are counted by a separate request, so the
+    /// result is not an atomic snapshot.
+    ///
+    /// # Errors
+    /// Fails with `queue-not-found`; see [`Error`].
+    pub async fn counts(&self) -> Result<QueueCounts, Error> {
+        let client = self.publisher().client();
+        let name = self.contract().queue;
+        let info = client.queue_info(name).await?;
+        let paused = client.controls(name).await?.pause.is_some();
+
+        let dead = match info.options.as_ref().and_then(queue_option::dead_letter_queue) {
+            Some(named) => self.depth_of(named).await?,
+            None if name.ends_with(QUEUE_SUFFIX) => 0,
+            None => self.depth_of(&format!("{name}{QUEUE_SUFFIX}")).await?,
+        };
+        Ok(QueueCounts {
+            ready: info.ready,
+            delayed: info.delayed,
+            in_flight: info.in_flight,
+            backing_off: info.backing_off,
+            dead,
+            paused,
+        })
+    }
+
+    async fn depth_of(&self, queue: &str) -> Result<u64, Error> {
+        match self.publisher().client().queue_info(queue).await {
+            Err(error) if error.code() == Some(ErrorCode::QueueNotFound) => Ok(0),
+            info => Ok(info?.depth),
+        }
+    }
+}
