@@ -13,7 +13,7 @@ use crate::support::broker::Broker;
 use crate::support::patience::{awaited, until_awaited};
 use qwerq::{
     App, AppError, Client, Ctx, DeadLetterFilter, ErrorCode, Failure, FetchOptions, Message, Raw,
-    State, Status, prost,
+    ScheduleOptions, State, Status, prost,
 };
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -462,4 +462,73 @@ async fn a_service_is_called_by_its_client_and_finishes_what_it_has_begun() {
         assert_eq!(closed.code(), Some(ErrorCode::NoResponders));
     })
     .await;
+}
+
+#[qwerq::consumer("videos", concurrency = 8)]
+async fn transcode(_: Raw, ctx: Ctx, State(bench): State<Bench>) -> Result<(), Failure> {
+    bench.tell(ctx.queue().to_owned());
+    bench.pass().await;
+    bench.tell("done".to_owned());
+    Ok(())
+}
+
+#[qwerq::consumer("scans")]
+async fn scan(job: Raw, ctx: Ctx, bench: State<Bench>) -> Result<(), Failure> {
+    transcode(job, ctx, bench).await
+}
+
+#[tokio::test]
+async fn the_concurrency_of_an_app_covers_all_of_its_queues() {
+    let broker = Broker::start(&[]);
+    let client = connect(&broker).await;
+    for queue in ["videos", "scans"].repeat(3) {
+        client.publish(queue, Message::new("job")).await.expect("the queue takes it");
+    }
+    let (bench, mut seen) = Bench::new();
+    let app = App::new(client).state(bench.clone()).worker(transcode).concurrency(1).worker(scan);
+    let app = Running::start(app).await;
+
+    let mut started = Vec::new();
+    for _ in 0..6 {
+        started.extend(told(&mut seen, 1).await);
+        bench.open.add_permits(1);
+        assert_eq!(told(&mut seen, 1).await, ["done"], "a second job ran after {started:?}");
+    }
+    assert_eq!(started.iter().filter(|queue| *queue == "scans").count(), 3);
+    app.stop().await;
+}
+
+#[derive(PartialEq)]
+#[qwerq::queue("orders.paid", schema = "sdk-templates/rust/runtime/tests/contracts")]
+struct Payment {
+    order_id: String,
+    cents: i64,
+}
+
+#[tokio::test]
+async fn a_typed_queue_is_paused_counted_and_scheduled() -> Result<(), qwerq::Error> {
+    let broker = Broker::start(&[]);
+    register(&broker, &["shop/v1/order.proto", "-q", "orders.paid", "-m", "shop.v1.Payment"]);
+    let payments = connect(&broker).await.queue::<Payment>();
+    let rent = Payment { order_id: "rent".to_owned(), cents: 900 };
+
+    payments.publish(&rent).await?;
+    payments.pause().await?;
+    assert!(payments.counts().await?.paused);
+    payments.resume().await?;
+    let counts = payments.counts().await?;
+    assert_eq!((counts.ready, counts.dead, counts.paused), (1, 0, false));
+
+    let day = Duration::from_secs(86_400);
+    let monthly = ScheduleOptions::cron("@monthly").tz("Europe/Berlin");
+    payments.upsert_schedule("rent", &Payment::default(), monthly).await?;
+    let daily = payments.upsert_schedule("rent", &rent, ScheduleOptions::every(day)).await?;
+    assert_eq!(
+        (&daily.body, daily.every, &*daily.tz, daily.from_code),
+        (&rent, Some(day), "UTC", true)
+    );
+    assert_eq!(payments.schedules().await?, [daily]);
+    assert!(payments.delete_schedule("rent").await?);
+    assert!(!payments.delete_schedule("rent").await?);
+    Ok(())
 }

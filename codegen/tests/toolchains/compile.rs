@@ -8,8 +8,9 @@ use std::{collections::BTreeMap, fmt::Write as _, fs, path::Path, process::Outpu
 use crate::support::cases;
 use qwerq_codegen::{
     contract::{Language, Request},
-    generate, generate_with_groups,
+    generate, generate_with, generate_with_groups,
     members::KnownMembers,
+    settings::Settings,
 };
 
 /// Everything that rustc can warn about and that is not about unfinished features.
@@ -66,19 +67,7 @@ pub async fn conversation() -> Result<(), qwerq::Error> {
 
 #[test]
 fn golden_trees_compile_where_every_lint_is_denied() {
-    let manifest_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let workspace = manifest_dir.parent().expect("the crate is in the workspace");
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    fs::create_dir(dir.path().join("src")).expect("mkdir");
-    // The workspace's own lockfile and profile, so that its artifacts are used again.
-    fs::copy(workspace.join("Cargo.lock"), dir.path().join("Cargo.lock"))
-        .expect("the lockfile is committed");
-    let runtime = workspace.join("sdk-templates/rust/runtime");
-    let manifest = format!(
-        "[package]\nname = \"user\"\nversion = \"0.1.0\"\nedition = \"2024\"\n\n[dependencies]\n\
-         qwerq = {{ path = {runtime:?} }}\n\n[workspace]\n\n[profile.dev]\ndebug = false\n"
-    );
-    fs::write(dir.path().join("Cargo.toml"), manifest).expect("write");
+    let dir = new_crate("");
     let mut lib = STRICT.to_owned();
     for case in cases() {
         let name = case.file_name().expect("a name").to_string_lossy().into_owned();
@@ -112,6 +101,64 @@ fn golden_trees_compile_where_every_lint_is_denied() {
     let tested = cargo(dir.path(), &["test", "--doc"]);
     assert_passes(&tested);
     assert!(String::from_utf8_lossy(&tested.stdout).contains("running 0 tests"));
+}
+
+#[test]
+fn a_strict_output_works_with_existing_types_and_serde() {
+    let dir =
+        new_crate("serde = { version = \"1\", features = [\"derive\"] }\nserde_json = \"1\"\n");
+    let contracts =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../sdk-templates/rust/runtime/tests/contracts");
+    for name in ["qwerq.lock", "qwerq.descriptors.binpb"] {
+        fs::copy(contracts.join(name), dir.path().join(name)).expect("the lock is committed");
+    }
+    let request = crate::support::request(&contracts);
+    generate(&request)
+        .expect("valid contracts")
+        .write(&dir.path().join("src/plain"))
+        .expect("writable");
+
+    let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
+    let mut settings = Settings::default();
+    settings.strict = true;
+    settings.without_records.insert("orders.created".to_owned());
+    settings.files.extend([pair("*/pricing.proto", "crate::plain")]);
+    settings.extern_path.extend([
+        pair(".google.protobuf.Timestamp", "crate::Time"),
+        pair(".shop.v1.Sample.Color", "crate::plain::shop::v1::sample::Color"),
+    ]);
+    settings.type_attributes = vec![
+        pair("Line", "#[serde(rename_all = \"UPPERCASE\")]"),
+        pair(".", "#[derive(serde::Serialize)]"),
+    ];
+    settings.field_attributes = vec![pair("Order.id", "#[serde(rename(serialize = \"key\"))]")];
+    generate_with(&request, &settings)
+        .expect("valid settings")
+        .write(&dir.path().join("src/mapped"))
+        .expect("writable");
+
+    fs::write(dir.path().join("src/main.rs"), include_str!("existing_types.rs.txt"))
+        .expect("write");
+    assert_passes(&cargo(dir.path(), &["run"]));
+}
+
+/// Creates a crate without sources that depends on the runtime and on `dependencies`.
+fn new_crate(dependencies: &str) -> tempfile::TempDir {
+    let manifest_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let workspace = manifest_dir.parent().expect("the crate is in the workspace");
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    fs::create_dir(dir.path().join("src")).expect("mkdir");
+    // The workspace's own lockfile and profile, so that its artifacts are used again.
+    fs::copy(workspace.join("Cargo.lock"), dir.path().join("Cargo.lock"))
+        .expect("the lockfile is committed");
+    let runtime = workspace.join("sdk-templates/rust/runtime");
+    let manifest = format!(
+        "[package]\nname = \"user\"\nversion = \"0.1.0\"\nedition = \"2024\"\n\n[dependencies]\n\
+         qwerq = {{ path = {runtime:?} }}\n{dependencies}\n[workspace]\n\n\
+         [profile.dev]\ndebug = false\n"
+    );
+    fs::write(dir.path().join("Cargo.toml"), manifest).expect("write");
+    dir
 }
 
 fn cargo(dir: &Path, arguments: &[&str]) -> Output {

@@ -111,9 +111,8 @@ fn worker(
     let Signature { message, others, output } = signature;
     let (inputs, block, asyncness) =
         (&function.sig.inputs, &function.block, &function.sig.asyncness);
-    let arguments: Vec<Ident> = (0..=others.len())
-        .map(|at| format_ident!("argument_{at}", span = Span::mixed_site()))
-        .collect();
+    let arguments: Vec<Ident> =
+        (0..=others.len()).map(|at| format_ident!("__qwerq_argument_{at}")).collect();
     let (first, rest) = arguments.split_first().expect("a consumer takes its message");
     let call = quote_spanned!(name.span()=> ::qwerq::worker::Handling::new(#name(#(#arguments),*)));
 

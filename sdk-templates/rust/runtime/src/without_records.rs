@@ -18,10 +18,7 @@ pub struct WithoutRecords<Q>(Q);
     label = "the queue is declared without `keep_finished`",
     note = "set `keep_finished` for the queue in qwerq.toml, then run `qwer-q apply` and `qwer-q gen`"
 )]
-pub trait KeepsRecords {
-    /// Proves that the call is unreachable.
-    fn never(self) -> std::convert::Infallible;
-}
+pub trait KeepsRecords {}
 
 impl<Q> WithoutRecords<Q> {
     /// Returns the plain handle.
@@ -33,11 +30,11 @@ impl<Q> WithoutRecords<Q> {
     #[doc(hidden)]
     pub fn wait(
         &self,
-        id: impl KeepsRecords,
+        _: impl KeepsRecords,
         _: Duration,
         _: Option<&str>,
     ) -> std::future::Ready<Result<Option<Bytes>, Error>> {
-        match id.never() {}
+        unreachable!("no type implements `KeepsRecords`")
     }
 }
 

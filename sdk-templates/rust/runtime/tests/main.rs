@@ -23,7 +23,9 @@ mod page;
 mod parts;
 mod publish;
 mod results;
+mod reuse;
 mod start_check;
+mod subsets;
 mod testing;
 
 mod shop;

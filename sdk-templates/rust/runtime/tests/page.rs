@@ -14,7 +14,7 @@ use qwerq::{
     App, Client, ConsumeOptions, Ctx, ErrorCode, Message, PublishOptions, State,
     Status as CallStatus,
 };
-use qwerq::{DeadLetterFilter, RedriveTo, StartAt};
+use qwerq::{DeadLetterFilter, RedriveTo, ScheduleOptions, SharedLimit, StartAt};
 use qwerq::{HandlerFuture, Hooks, Next, PublishEnd, Publishing};
 
 /// The first program of the page, and its test.
@@ -265,6 +265,9 @@ mod with_numbers {
     }
 }
 
+#[qwerq::queue("orders.created", body = Order, schema = "tests/contracts")]
+struct NewOrders;
+
 async fn archive(client: Client) -> Result<(), Box<dyn Error>> {
     let mut messages = client.queue::<Order>().consume(ConsumeOptions::new()).await?;
     let message = messages.next().await.expect("the subscription is open")?;
@@ -304,6 +307,29 @@ async fn book(order: Order, ctx: Ctx, State(ledger): State<Ledger>) -> Result<()
 
 async fn share(app: App) -> Result<(), Box<dyn Error>> {
     app.state(Ledger::default()).worker(book).run().await?;
+    Ok(())
+}
+
+async fn limit<Args>(
+    app: App,
+    transcode: impl qwerq::worker::ConsumerFn<Args>,
+) -> Result<(), Box<dyn Error>> {
+    let gpu = SharedLimit::new(1);
+    app.concurrency(4).worker(book).worker_limited(transcode, &gpu).run().await?;
+    Ok(())
+}
+
+async fn manage(orders: qwerq::Queue<Order>, order: Order) -> Result<(), Box<dyn Error>> {
+    orders.pause().await?;
+    println!("{} waiting", orders.counts().await?.ready);
+    orders.resume().await?;
+
+    let nightly = ScheduleOptions::cron("0 3 * * *").tz("Europe/Berlin");
+    orders.upsert_schedule("tenant-7", &order, nightly).await?;
+    for schedule in orders.schedules().await? {
+        println!("{}: {} at {:?}", schedule.name, schedule.body.id, schedule.next_run);
+    }
+    orders.delete_schedule("tenant-7").await?;
     Ok(())
 }
 

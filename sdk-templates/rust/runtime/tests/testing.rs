@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use crate::shop::{Order, Quote, QuoteRequest, order};
+use crate::shop::{Order, Page, Quote, QuoteRequest, order};
 use qwerq::testing::{self, Fate, Parcel};
 use qwerq::{
     CallInfo, Client, Ctx, ErrorCode, Failure, FromCtx, Headers, IntoFailure, Message, MessageId,
@@ -360,12 +360,25 @@ async fn a_handler_that_publishes_and_calls_needs_no_broker_either() {
         (Some(Duration::from_secs(5)), Some("milk"))
     );
 
-    let queue = client.queue::<Order>();
-    queue.publish(&order("typed")).await.unwrap();
-    assert_eq!(outbox.published()[2].decode::<Order>().unwrap(), order("typed"));
+    let queue = client.queue::<Page>();
+    queue.publish(&Page { number: 7 }).await.unwrap();
+    assert_eq!(outbox.published()[2].decode::<Page>().unwrap(), Page { number: 7 });
     let unsupported = client.queue_info("orders.created").await.unwrap_err();
     assert_eq!(unsupported.code(), Some(ErrorCode::Unsupported));
     let nobody = client.call("other", Message::new(""), Duration::ZERO).await.unwrap_err();
     assert_eq!(nobody.code(), Some(ErrorCode::NoResponders));
     client.close().await.unwrap();
+}
+
+#[qwerq::consumer("jobs")]
+async fn give_up_last(_: Raw, ctx: Ctx) -> Result<(), Failure> {
+    if ctx.is_last_attempt() { Ok(()) } else { Err(Failure::retry("later")) }
+}
+
+#[tokio::test]
+async fn a_test_worker_marks_the_last_attempt() {
+    let worker = testing::worker(give_up_last).max_deliveries(3);
+    let (attempts, fate) = worker.deliver_until_settled(Parcel::raw("")).await;
+    assert_eq!((attempts.len(), fate), (3, Fate::Acked));
+    assert!(Parcel::raw("").last_attempt().ctx().is_last_attempt());
 }

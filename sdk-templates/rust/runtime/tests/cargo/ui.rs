@@ -13,19 +13,25 @@ fn drift_does_not_compile() {
     // Where trybuild makes its project, target/tests/trybuild/qwerq.
     let target =
         Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("it lies in the target folder");
-    let above = target.join("tests");
-    fs::create_dir_all(&above).expect("the folder can be made");
-    for file in ["qwerq.descriptors.binpb", "qwerq.lock"] {
-        let from = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/contracts").join(file);
-        // Renamed into place: a compiler that reads it at the same time sees one file or the other.
-        let fresh = above.join(format!("{file}.{}", std::process::id()));
-        fs::copy(from, &fresh).expect("the lock can be copied");
-        fs::rename(fresh, above.join(file)).expect("it can be put in its place");
-    }
+    copy_lock("contracts", &target.join("tests"));
+    copy_lock("other-team", &target.join("tests/other-team"));
+
     let cases = trybuild::TestCases::new();
     cases.compile_fail("tests/ui/*.rs");
     cases.compile_fail("tests/ui-worker/*.rs");
     add_macro_examples(&cases);
+}
+
+/// Copies the lock files of the test folder `name` to `to`.
+fn copy_lock(name: &str, to: &Path) {
+    fs::create_dir_all(to).expect("the folder can be made");
+    for file in ["qwerq.descriptors.binpb", "qwerq.lock"] {
+        let from = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(name).join(file);
+        // Renamed into place: a compiler that reads it at the same time sees one file or the other.
+        let fresh = to.join(format!("{file}.{}", std::process::id()));
+        fs::copy(from, &fresh).expect("the lock can be copied");
+        fs::rename(fresh, to.join(file)).expect("it can be put in its place");
+    }
 }
 
 /// Adds the examples in the macros' documentation as cases that must compile. They cannot be
