@@ -15,3 +15,30 @@ mod clients;
 pub mod edition;
 
 pub use clients::{Queues, connect, contracts, outbox};
+
+// The qwerq macros compare these fields with the lock file of the crate that uses the types.
+#[rustfmt::skip]
+const OUTLINE: ::qwerq::__private::Outline = &[
+    ("edition.v1.Features", &[
+        (1, "explicit", "string"),
+        (2, "implicit", "string"),
+        (3, "required", "string"),
+        (4, "packed", "repeated int32"),
+        (5, "expanded", "repeated int32"),
+        (6, "prefixed", "edition.v1.Features.Inner"),
+        (7, "delimited", "group edition.v1.Features.Inner"),
+        (8, "delimited_list", "repeated group edition.v1.Features.Inner"),
+        (9, "by_name", "map<string, edition.v1.Features.Inner>"),
+        (10, "a", "string"),
+        (11, "b", "group edition.v1.Features.Inner"),
+        (12, "at", "google.protobuf.Timestamp"),
+        (13, "with_default", "int32"),
+        (14, "kind", "enum edition.v1.Features.Kind"),
+    ]),
+    ("edition.v1.Features.Inner", &[
+        (1, "text", "string"),
+    ]),
+    ("edition.v1.Features.Kind", &[
+        (1, "KIND_A", ""),
+    ]),
+];

@@ -19,6 +19,1150 @@ pub mod nasty;
 
 pub use clients_2::{Queues, connect, contracts, outbox};
 
+// The qwerq macros compare these fields with the lock file of the crate that uses the types.
+#[rustfmt::skip]
+const OUTLINE: ::qwerq::__private::Outline = &[
+    ("Mod", &[
+        (1, "self", "Mod.Self"),
+    ]),
+    ("Mod.Self", &[
+        (1, "a", "string"),
+    ]),
+    ("Queues", &[
+        (1, "nested", "Queues.Nested"),
+        (2, "s", "mod.self.type.aux.Crate.Struct"),
+    ]),
+    ("Queues.Nested", &[
+    ]),
+    ("WellKnown", &[
+        (1, "any", "google.protobuf.Any"),
+        (2, "empty", "google.protobuf.Empty"),
+        (3, "struct", "google.protobuf.Struct"),
+        (4, "value", "google.protobuf.Value"),
+        (5, "text", "google.protobuf.StringValue"),
+        (6, "null", "enum google.protobuf.NullValue"),
+        (7, "kind", "enum google.protobuf.FieldDescriptorProto.Type"),
+        (8, "bytes", "repeated google.protobuf.BytesValue"),
+        (9, "anys", "map<string, google.protobuf.Any>"),
+    ]),
+    ("clients.Queues", &[
+        (1, "a", "string"),
+    ]),
+    ("connect", &[
+    ]),
+    ("mod.self.type.aux.Crate.Struct", &[
+        (1, "fields", "nasty.Fields"),
+        (2, "kinds", "map<int32, nasty.Oneofs.Kind>"),
+        (3, "fn", "mod.self.type.aux.Crate.fn"),
+        (4, "opt", "mod.self.type.aux.Crate.fn"),
+    ]),
+    ("mod.self.type.aux.Crate.fn", &[
+        (1, "struct", "repeated mod.self.type.aux.Crate.Struct"),
+    ]),
+    ("nasty.Accessors", &[
+        (1, "foo", "enum nasty.Color"),
+        (2, "set_foo", "enum nasty.Color"),
+        (3, "bar", "repeated enum nasty.Color"),
+        (4, "push_bar", "string"),
+        (5, "type", "map<string, enum nasty.Color>"),
+        (6, "match", "map<string, enum nasty.Color>"),
+        (7, "get_baz", "string"),
+        (8, "baz", "map<string, enum nasty.Color>"),
+        (9, "clear", "string"),
+        (10, "encode", "string"),
+        (11, "default", "string"),
+        (12, "clone", "string"),
+        (13, "encoded_len", "string"),
+        (14, "merge", "string"),
+        (15, "fmt", "string"),
+        (16, "eq", "string"),
+        (17, "encode_raw", "enum nasty.Color"),
+        (18, "merge_field", "enum nasty.Color"),
+    ]),
+    ("nasty.Box", &[
+        (1, "result", "nasty.Result"),
+    ]),
+    ("nasty.Clone", &[
+        (1, "message", "nasty.Message"),
+    ]),
+    ("nasty.Cluster", &[
+        (1, "config", "nasty.Cluster.Config"),
+        (2, "kind", "enum nasty.Cluster.Kind"),
+        (3, "a", "string"),
+    ]),
+    ("nasty.Cluster.Config", &[
+        (1, "cluster", "nasty.Cluster"),
+    ]),
+    ("nasty.Cluster.Kind", &[
+        (0, "KIND_NONE", ""),
+    ]),
+    ("nasty.Color", &[
+        (0, "RED", ""),
+    ]),
+    ("nasty.Debug", &[
+        (1, "debug", "string"),
+    ]),
+    ("nasty.Default", &[
+        (1, "clone", "nasty.Clone"),
+    ]),
+    ("nasty.Defaults", &[
+        (1, "big", "float"),
+        (2, "small", "float"),
+        (3, "nan", "float"),
+        (4, "inf", "double"),
+        (5, "renamed", "enum nasty.Enums.Values"),
+        (6, "alias", "enum nasty.Enums.Values"),
+        (7, "text", "string"),
+        (8, "raw", "bytes"),
+        (9, "min", "int64"),
+        (10, "max", "uint64"),
+        (11, "unpacked", "repeated int32"),
+        (12, "packed", "repeated int32"),
+        (13, "grouped", "group nasty.Defaults.Grouped"),
+    ]),
+    ("nasty.Defaults.Grouped", &[
+        (1, "again", "nasty.Defaults.Grouped"),
+    ]),
+    ("nasty.Enums", &[
+    ]),
+    ("nasty.Enums.Values", &[
+        (0, "FOO_BAR", ""),
+        (1, "FooBar", ""),
+        (2, "FOO_A", ""),
+        (3, "A", ""),
+        (4, "VALUES_A", ""),
+        (5, "VALUES_3D", ""),
+        (6, "Self", ""),
+        (7, "self", ""),
+        (8, "_", ""),
+        (9, "__", ""),
+        (3, "ALIAS_OF_A", ""),
+        (-2147483648, "MIN", ""),
+        (2147483647, "MAX", ""),
+    ]),
+    ("nasty.Fields", &[
+        (1, "self", "string"),
+        (2, "Self", "string"),
+        (3, "_foo", "string"),
+        (4, "foo", "string"),
+        (5, "FOO", "string"),
+        (6, "type", "string"),
+        (7, "r", "string"),
+        (8, "crate", "string"),
+        (9, "super", "string"),
+        (10, "extern", "string"),
+        (11, "fooBar", "string"),
+        (12, "foo_bar", "string"),
+        (13, "gen", "string"),
+        (14, "async", "string"),
+        (15, "dyn", "string"),
+        (16, "box", "string"),
+        (17, "union", "string"),
+        (18, "foo_2", "string"),
+    ]),
+    ("nasty.Foo", &[
+        (1, "inner", "nasty.Foo.Inner"),
+    ]),
+    ("nasty.Foo.Inner", &[
+    ]),
+    ("nasty.Foo_", &[
+        (1, "e", "enum nasty.Foo_.E"),
+        (2, "foos", "map<string, nasty.foo>"),
+    ]),
+    ("nasty.Foo_.E", &[
+        (0, "A", ""),
+    ]),
+    ("nasty.HashMap", &[
+        (1, "box", "nasty.Box"),
+    ]),
+    ("nasty.Message", &[
+        (1, "eq", "nasty.PartialEq"),
+    ]),
+    ("nasty.None", &[
+        (1, "none", "string"),
+    ]),
+    ("nasty.Ok", &[
+    ]),
+    ("nasty.Oneofs", &[
+        (1, "choice", "string"),
+        (2, "a", "string"),
+        (3, "A", "string"),
+        (4, "b_c", "string"),
+        (5, "bC", "string"),
+        (6, "self", "string"),
+        (7, "Self", "string"),
+        (8, "x", "string"),
+        (9, "y", "string"),
+        (10, "Some", "string"),
+        (11, "None", "string"),
+        (12, "Ok", "string"),
+    ]),
+    ("nasty.Oneofs.Kind", &[
+    ]),
+    ("nasty.Oneofs.KindOneOf", &[
+    ]),
+    ("nasty.Option", &[
+        (1, "option", "nasty.Option"),
+        (2, "vec", "repeated nasty.Vec"),
+    ]),
+    ("nasty.PartialEq", &[
+        (1, "debug", "nasty.Debug"),
+    ]),
+    ("nasty.Result", &[
+        (1, "some", "enum nasty.Some"),
+        (2, "none", "nasty.None"),
+        (3, "ok", "nasty.Ok"),
+    ]),
+    ("nasty.Self", &[
+        (1, "self", "nasty.Self"),
+    ]),
+    ("nasty.Send", &[
+    ]),
+    ("nasty.Some", &[
+        (0, "SOME_A", ""),
+    ]),
+    ("nasty.String", &[
+        (1, "s", "nasty.string_"),
+    ]),
+    ("nasty.Type", &[
+        (1, "type", "nasty.Type.Type"),
+    ]),
+    ("nasty.Type.Type", &[
+    ]),
+    ("nasty.Type.Type.Type", &[
+        (1, "type", "nasty.Type.Type.Type"),
+    ]),
+    ("nasty.Underscores", &[
+        (1, "_", "string"),
+        (3, "____3", "string"),
+    ]),
+    ("nasty.Vec", &[
+        (1, "maps", "map<string, nasty.HashMap>"),
+    ]),
+    ("nasty._1", &[
+        (1, "inner", "nasty._1.Inner"),
+    ]),
+    ("nasty._1.Inner", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt", &[
+        (1, "a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt.Inner.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt"),
+        (2, "a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it_map", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt.Inner.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt>"),
+        (3, "a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it_kind", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindItKind"),
+        (4, "a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it_variant", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt.Inner.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt"),
+        (5, "it", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindItKind", &[
+        (0, "A_NAME_SO_LONG_THAT_NO_LINE_CAN_HOLD_IT_AND_THEN_SOME_MORE_LETTERS_BEHIND_IT_KIND_UNSPECIFIED", ""),
+        (1, "A_NAME_SO_LONG_THAT_NO_LINE_CAN_HOLD_IT_AND_THEN_SOME_MORE_LETTERS_BEHIND_IT_KIND_A_NAME_SO_LONG_THAT_NO_LINE_CAN_HOLD_IT_AND_THEN_SOME_MORE_LETTERS_BEHIND_IT", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt.Inner", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt.Inner.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt", &[
+        (1, "again", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt.Inner.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", &[
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh", &[
+        (1, "a", "int32"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Q", &[
+        (0, "Q_NONE", ""),
+        (1, "Qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq", ""),
+        (2, "Qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq", ""),
+        (3, "Qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq", ""),
+        (4, "Qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq", ""),
+        (5, "Qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq", ""),
+        (6, "Qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq", ""),
+        (7, "Qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq", ""),
+        (8, "Qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq", ""),
+        (9, "Qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq", ""),
+        (10, "Qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq", ""),
+        (11, "Qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq", ""),
+        (12, "Qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq", ""),
+        (13, "Qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq", ""),
+        (14, "Qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq", ""),
+        (15, "Qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq", ""),
+        (16, "Qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq", ""),
+        (17, "Qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq", ""),
+        (18, "Qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq", ""),
+        (19, "Qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq", ""),
+        (20, "Qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths", &[
+        (1, "fx", "repeated string"),
+        (2, "fxx", "repeated string"),
+        (3, "fxxx", "repeated string"),
+        (4, "fxxxx", "repeated string"),
+        (5, "fxxxxx", "repeated string"),
+        (6, "fxxxxxx", "repeated string"),
+        (7, "fxxxxxxx", "repeated string"),
+        (8, "fxxxxxxxx", "repeated string"),
+        (9, "fxxxxxxxxx", "repeated string"),
+        (10, "fxxxxxxxxxx", "repeated string"),
+        (11, "fxxxxxxxxxxx", "repeated string"),
+        (12, "fxxxxxxxxxxxx", "repeated string"),
+        (13, "fxxxxxxxxxxxxx", "repeated string"),
+        (14, "fxxxxxxxxxxxxxx", "repeated string"),
+        (15, "fxxxxxxxxxxxxxxx", "repeated string"),
+        (16, "fxxxxxxxxxxxxxxxx", "repeated string"),
+        (17, "fxxxxxxxxxxxxxxxxx", "repeated string"),
+        (18, "fxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (19, "fxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (20, "fxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (21, "fxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (22, "fxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (23, "fxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (24, "fxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (25, "fxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (26, "fxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (27, "fxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (28, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (29, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (30, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (31, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (32, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (33, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (34, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (35, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (36, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (37, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (38, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (39, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (40, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (41, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (42, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (43, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (44, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (45, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (46, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (47, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (48, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (49, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (50, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (51, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (52, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (53, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (54, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (55, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (56, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (57, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (58, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (59, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (60, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (61, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (62, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (63, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (64, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (65, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (66, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (67, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (68, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (69, "fxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "repeated string"),
+        (101, "mx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (102, "mxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (103, "mxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (104, "mxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (105, "mxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (106, "mxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (107, "mxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (108, "mxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (109, "mxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (110, "mxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (111, "mxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (112, "mxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (113, "mxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (114, "mxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (115, "mxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (116, "mxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (117, "mxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (118, "mxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (119, "mxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (120, "mxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (121, "mxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (122, "mxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (123, "mxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (124, "mxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (125, "mxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (126, "mxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (127, "mxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (128, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (129, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (130, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (131, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (132, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (133, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (134, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (135, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (136, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (137, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (138, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (139, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (140, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (141, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (142, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (143, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (144, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (145, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (146, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (147, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (148, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (149, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (150, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (151, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (152, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (153, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (154, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (155, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (156, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (157, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (158, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (159, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (160, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (161, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (162, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (163, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (164, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (165, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (166, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (167, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (168, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (169, "mxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "map<string, nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths>"),
+        (201, "e1", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wx"),
+        (202, "e2", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxx"),
+        (203, "e3", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxx"),
+        (204, "e4", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxx"),
+        (205, "e5", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxx"),
+        (206, "e6", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxx"),
+        (207, "e7", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxx"),
+        (208, "e8", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxx"),
+        (209, "e9", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxx"),
+        (210, "e10", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxx"),
+        (211, "e11", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxx"),
+        (212, "e12", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxx"),
+        (213, "e13", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxx"),
+        (214, "e14", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxx"),
+        (215, "e15", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxx"),
+        (216, "e16", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxx"),
+        (217, "e17", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxx"),
+        (218, "e18", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxx"),
+        (219, "e19", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxx"),
+        (220, "e20", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxx"),
+        (221, "e21", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxx"),
+        (222, "e22", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxx"),
+        (223, "e23", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxx"),
+        (224, "e24", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (225, "e25", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (226, "e26", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (227, "e27", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (228, "e28", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (229, "e29", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (230, "e30", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (231, "e31", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (232, "e32", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (233, "e33", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (234, "e34", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (235, "e35", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (236, "e36", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (237, "e37", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (238, "e38", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (239, "e39", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (240, "e40", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (241, "e41", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (242, "e42", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (243, "e43", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (244, "e44", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (245, "e45", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (246, "e46", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (247, "e47", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (248, "e48", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (249, "e49", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (250, "e50", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (251, "e51", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (252, "e52", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (253, "e53", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (254, "e54", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (255, "e55", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (256, "e56", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (257, "e57", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (258, "e58", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (259, "e59", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (260, "e60", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (261, "e61", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (262, "e62", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (263, "e63", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (264, "e64", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (265, "e65", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (266, "e66", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (267, "e67", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (268, "e68", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (269, "e69", "enum nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"),
+        (301, "ox", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (302, "oxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (303, "oxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (304, "oxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (305, "oxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (306, "oxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (307, "oxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (308, "oxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (309, "oxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (310, "oxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (311, "oxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (312, "oxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (313, "oxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (314, "oxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (315, "oxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (316, "oxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (317, "oxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (318, "oxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (319, "oxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (320, "oxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (321, "oxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (322, "oxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (323, "oxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (324, "oxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (325, "oxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (326, "oxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (327, "oxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (328, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (329, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (330, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (331, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (332, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (333, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (334, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (335, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (336, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (337, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (338, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (339, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (340, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (341, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (342, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (343, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (344, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (345, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (346, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (347, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (348, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (349, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (350, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (351, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (352, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (353, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (354, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (355, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (356, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (357, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (358, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (359, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (360, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (361, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (362, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (363, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (364, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (365, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (366, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (367, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (368, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+        (369, "oxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths"),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wx", &[
+        (0, "W1_A", ""),
+        (1, "W1_B", ""),
+        (2, "W1_C_x", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxx", &[
+        (0, "W2_A", ""),
+        (1, "W2_BB", ""),
+        (2, "W2_C_xx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxx", &[
+        (0, "W3_A", ""),
+        (1, "W3_BBB", ""),
+        (2, "W3_C_xxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxx", &[
+        (0, "W4_A", ""),
+        (1, "W4_BBBB", ""),
+        (2, "W4_C_xxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxx", &[
+        (0, "W5_A", ""),
+        (1, "W5_BBBBB", ""),
+        (2, "W5_C_xxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxx", &[
+        (0, "W6_A", ""),
+        (1, "W6_BBBBBB", ""),
+        (2, "W6_C_xxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxx", &[
+        (0, "W7_A", ""),
+        (1, "W7_BBBBBBB", ""),
+        (2, "W7_C_xxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxx", &[
+        (0, "W8_A", ""),
+        (1, "W8_BBBBBBBB", ""),
+        (2, "W8_C_xxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxx", &[
+        (0, "W9_A", ""),
+        (1, "W9_BBBBBBBBB", ""),
+        (2, "W9_C_xxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxx", &[
+        (0, "W10_A", ""),
+        (1, "W10_BBBBBBBBBB", ""),
+        (2, "W10_C_xxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxx", &[
+        (0, "W11_A", ""),
+        (1, "W11_BBBBBBBBBBB", ""),
+        (2, "W11_C_xxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxx", &[
+        (0, "W12_A", ""),
+        (1, "W12_BBBBBBBBBBBB", ""),
+        (2, "W12_C_xxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxx", &[
+        (0, "W13_A", ""),
+        (1, "W13_BBBBBBBBBBBBB", ""),
+        (2, "W13_C_xxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxx", &[
+        (0, "W14_A", ""),
+        (1, "W14_BBBBBBBBBBBBBB", ""),
+        (2, "W14_C_xxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxx", &[
+        (0, "W15_A", ""),
+        (1, "W15_BBBBBBBBBBBBBBB", ""),
+        (2, "W15_C_xxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxx", &[
+        (0, "W16_A", ""),
+        (1, "W16_BBBBBBBBBBBBBBBB", ""),
+        (2, "W16_C_xxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxx", &[
+        (0, "W17_A", ""),
+        (1, "W17_BBBBBBBBBBBBBBBBB", ""),
+        (2, "W17_C_xxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxx", &[
+        (0, "W18_A", ""),
+        (1, "W18_BBBBBBBBBBBBBBBBBB", ""),
+        (2, "W18_C_xxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W19_A", ""),
+        (1, "W19_BBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W19_C_xxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W20_A", ""),
+        (1, "W20_BBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W20_C_xxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W21_A", ""),
+        (1, "W21_BBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W21_C_xxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W22_A", ""),
+        (1, "W22_BBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W22_C_xxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W23_A", ""),
+        (1, "W23_BBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W23_C_xxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W24_A", ""),
+        (1, "W24_BBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W24_C_xxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W25_A", ""),
+        (1, "W25_BBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W25_C_xxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W26_A", ""),
+        (1, "W26_BBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W26_C_xxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W27_A", ""),
+        (1, "W27_BBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W27_C_xxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W28_A", ""),
+        (1, "W28_BBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W28_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W29_A", ""),
+        (1, "W29_BBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W29_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W30_A", ""),
+        (1, "W30_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W30_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W31_A", ""),
+        (1, "W31_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W31_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W32_A", ""),
+        (1, "W32_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W32_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W33_A", ""),
+        (1, "W33_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W33_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W34_A", ""),
+        (1, "W34_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W34_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W35_A", ""),
+        (1, "W35_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W35_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W36_A", ""),
+        (1, "W36_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W36_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W37_A", ""),
+        (1, "W37_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W37_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W38_A", ""),
+        (1, "W38_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W38_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W39_A", ""),
+        (1, "W39_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W39_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W40_A", ""),
+        (1, "W40_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W40_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W41_A", ""),
+        (1, "W41_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W41_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W42_A", ""),
+        (1, "W42_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W42_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W43_A", ""),
+        (1, "W43_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W43_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W44_A", ""),
+        (1, "W44_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W44_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W45_A", ""),
+        (1, "W45_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W45_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W46_A", ""),
+        (1, "W46_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W46_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W47_A", ""),
+        (1, "W47_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W47_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W48_A", ""),
+        (1, "W48_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W48_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W49_A", ""),
+        (1, "W49_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W49_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W50_A", ""),
+        (1, "W50_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W50_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W51_A", ""),
+        (1, "W51_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W51_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W52_A", ""),
+        (1, "W52_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W52_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W53_A", ""),
+        (1, "W53_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W53_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W54_A", ""),
+        (1, "W54_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W54_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W55_A", ""),
+        (1, "W55_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W55_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W56_A", ""),
+        (1, "W56_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W56_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W57_A", ""),
+        (1, "W57_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W57_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W58_A", ""),
+        (1, "W58_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W58_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W59_A", ""),
+        (1, "W59_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W59_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W60_A", ""),
+        (1, "W60_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W60_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W61_A", ""),
+        (1, "W61_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W61_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W62_A", ""),
+        (1, "W62_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W62_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W63_A", ""),
+        (1, "W63_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W63_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W64_A", ""),
+        (1, "W64_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W64_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W65_A", ""),
+        (1, "W65_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W65_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W66_A", ""),
+        (1, "W66_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W66_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W67_A", ""),
+        (1, "W67_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W67_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W68_A", ""),
+        (1, "W68_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W68_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", &[
+        (0, "W69_A", ""),
+        (1, "W69_BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB", ""),
+        (2, "W69_C_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z68", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z69", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z70", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z71", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z72", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z73", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z74", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z75", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z76", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z77", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z78", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z79", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z80", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z81", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z82", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z83", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z84", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z85", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z86", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z87", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z88", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z89", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z90", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z91", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z92", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z93", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z94", ""),
+    ]),
+    ("nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz", &[
+        (0, "Z95", ""),
+    ]),
+    ("nasty.cluster.Config", &[
+        (1, "cluster", "nasty.Cluster"),
+        (2, "config", "nasty.Cluster.Config"),
+        (3, "kind", "enum nasty.cluster.Kind"),
+    ]),
+    ("nasty.cluster.Deep", &[
+        (1, "kind", "nasty.cluster.Deep.ConfigKind"),
+    ]),
+    ("nasty.cluster.Deep.ConfigKind", &[
+        (1, "config", "nasty.cluster.Config"),
+    ]),
+    ("nasty.cluster.Kind", &[
+        (0, "KIND_SOME", ""),
+    ]),
+    ("nasty.core", &[
+        (1, "alloc", "enum nasty.core.std"),
+    ]),
+    ("nasty.core.std", &[
+        (0, "std_A", ""),
+    ]),
+    ("nasty.foo", &[
+        (1, "inner", "nasty.foo.Inner"),
+        (2, "foo", "nasty.Foo"),
+    ]),
+    ("nasty.foo.Inner", &[
+    ]),
+    ("nasty.prost", &[
+        (1, "core", "nasty.core"),
+    ]),
+    ("nasty.string_", &[
+    ]),
+];
+
 #[derive(Clone, PartialEq, ::qwerq::prost::Message)]
 #[prost(prost_path = "::qwerq::prost")]
 pub struct Queues2 {
@@ -30,6 +1174,7 @@ pub struct Queues2 {
 
 impl ::qwerq::MessageType for Queues2 {
     const NAME: &'static str = "Queues";
+    const OUTLINE: ::qwerq::__private::Outline = OUTLINE;
 }
 
 /// Nested message and enum types in `Queues_2`.
@@ -40,6 +1185,7 @@ pub mod queues_2 {
 
     impl ::qwerq::MessageType for Nested {
         const NAME: &'static str = "Queues.Nested";
+        const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
     }
 }
 
@@ -49,6 +1195,7 @@ pub struct Connect {}
 
 impl ::qwerq::MessageType for Connect {
     const NAME: &'static str = "connect";
+    const OUTLINE: ::qwerq::__private::Outline = OUTLINE;
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -60,6 +1207,7 @@ pub struct Mod {
 
 impl ::qwerq::MessageType for Mod {
     const NAME: &'static str = "Mod";
+    const OUTLINE: ::qwerq::__private::Outline = OUTLINE;
 }
 
 #[derive(Clone, PartialEq, ::qwerq::prost::Message)]
@@ -93,4 +1241,5 @@ pub struct WellKnown {
 
 impl ::qwerq::MessageType for WellKnown {
     const NAME: &'static str = "WellKnown";
+    const OUTLINE: ::qwerq::__private::Outline = OUTLINE;
 }

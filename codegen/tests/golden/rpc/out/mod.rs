@@ -16,10 +16,28 @@ pub mod shop;
 
 pub use clients::{Queues, connect, contracts, outbox};
 
+// The qwerq macros compare these fields with the lock file of the crate that uses the types.
+#[rustfmt::skip]
+const OUTLINE: ::qwerq::__private::Outline = &[
+    ("A", &[
+    ]),
+    ("shop.v1.AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo", &[
+    ]),
+    ("shop.v1.ARequestWithANameSoLongThatItFillsMostOfALineByItselfAlone", &[
+    ]),
+    ("shop.v1.Quote", &[
+        (1, "cents", "uint64"),
+    ]),
+    ("shop.v1.QuoteRequest", &[
+        (1, "article", "string"),
+    ]),
+];
+
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
 #[prost(prost_path = "::qwerq::prost")]
 pub struct A {}
 
 impl ::qwerq::MessageType for A {
     const NAME: &'static str = "A";
+    const OUTLINE: ::qwerq::__private::Outline = OUTLINE;
 }

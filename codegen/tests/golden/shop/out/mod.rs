@@ -15,3 +15,39 @@ mod clients;
 pub mod shop;
 
 pub use clients::{Queues, connect, contracts, outbox};
+
+// The qwerq macros compare these fields with the lock file of the crate that uses the types.
+#[rustfmt::skip]
+const OUTLINE: ::qwerq::__private::Outline = &[
+    ("shop.v1.Money", &[
+        (1, "currency", "string"),
+        (2, "units", "int64"),
+    ]),
+    ("shop.v1.Order", &[
+        (1, "customer_id", "string"),
+        (2, "lines", "repeated shop.v1.Order.Line"),
+        (3, "placed_at", "google.protobuf.Timestamp"),
+        (4, "kind", "enum shop.v1.Order.Kind"),
+        (5, "card", "string"),
+        (6, "cash", "shop.v1.Money"),
+        (7, "discounts", "map<string, shop.v1.Money>"),
+        (8, "express", "bool"),
+        (11, "old_note", "string"),
+    ]),
+    ("shop.v1.Order.Kind", &[
+        (0, "KIND_UNSPECIFIED", ""),
+        (1, "KIND_GIFT", ""),
+        (2, "KIND_SAMPLE", ""),
+    ]),
+    ("shop.v1.Order.Line", &[
+        (1, "sku", "string"),
+        (2, "count", "uint32"),
+        (3, "price", "shop.v1.Money"),
+    ]),
+    ("shop.v1.Quote", &[
+        (1, "total", "shop.v1.Money"),
+    ]),
+    ("shop.v1.QuoteRequest", &[
+        (1, "lines", "repeated shop.v1.Order.Line"),
+    ]),
+];

@@ -12,4 +12,5 @@ pub struct Queues {
 
 impl ::qwerq::MessageType for Queues {
     const NAME: &'static str = "clients.Queues";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }

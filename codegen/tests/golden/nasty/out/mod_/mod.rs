@@ -14,4 +14,5 @@ pub struct Self_ {
 
 impl ::qwerq::MessageType for Self_ {
     const NAME: &'static str = "Mod.Self";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }

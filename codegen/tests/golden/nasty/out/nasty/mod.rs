@@ -49,6 +49,7 @@ pub struct Fields {
 
 impl ::qwerq::MessageType for Fields {
     const NAME: &'static str = "nasty.Fields";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -70,6 +71,7 @@ pub struct Oneofs {
 
 impl ::qwerq::MessageType for Oneofs {
     const NAME: &'static str = "nasty.Oneofs";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 /// Nested message and enum types in `Oneofs`.
@@ -80,6 +82,7 @@ pub mod oneofs {
 
     impl ::qwerq::MessageType for Kind {
         const NAME: &'static str = "nasty.Oneofs.Kind";
+        const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
     }
 
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -88,6 +91,7 @@ pub mod oneofs {
 
     impl ::qwerq::MessageType for KindOneOf {
         const NAME: &'static str = "nasty.Oneofs.KindOneOf";
+        const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
     }
 
     #[derive(Clone, PartialEq, Eq, Hash, ::qwerq::prost::Oneof)]
@@ -181,6 +185,7 @@ pub struct Accessors {
 
 impl ::qwerq::MessageType for Accessors {
     const NAME: &'static str = "nasty.Accessors";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -194,6 +199,7 @@ pub struct Underscores {
 
 impl ::qwerq::MessageType for Underscores {
     const NAME: &'static str = "nasty.Underscores";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 /// Nested message and enum types in `Underscores`.
@@ -215,6 +221,7 @@ pub enum Color {
 
 impl ::qwerq::EnumType for Color {
     const NAME: &'static str = "nasty.Color";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 impl Color {
@@ -243,6 +250,7 @@ pub struct String {}
 
 impl ::qwerq::MessageType for String {
     const NAME: &'static str = "nasty.string_";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -254,6 +262,7 @@ pub struct String2 {
 
 impl ::qwerq::MessageType for String2 {
     const NAME: &'static str = "nasty.String";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -265,6 +274,7 @@ pub struct Foo {
 
 impl ::qwerq::MessageType for Foo {
     const NAME: &'static str = "nasty.Foo";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 /// Nested message and enum types in `Foo`.
@@ -275,6 +285,7 @@ pub mod foo {
 
     impl ::qwerq::MessageType for Inner {
         const NAME: &'static str = "nasty.Foo.Inner";
+        const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
     }
 }
 
@@ -289,6 +300,7 @@ pub struct Foo2 {
 
 impl ::qwerq::MessageType for Foo2 {
     const NAME: &'static str = "nasty.foo";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 /// Nested message and enum types in `foo_2`.
@@ -299,6 +311,7 @@ pub mod foo_2 {
 
     impl ::qwerq::MessageType for Inner {
         const NAME: &'static str = "nasty.foo.Inner";
+        const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
     }
 }
 
@@ -313,6 +326,7 @@ pub struct Foo3 {
 
 impl ::qwerq::MessageType for Foo3 {
     const NAME: &'static str = "nasty.Foo_";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 /// Nested message and enum types in `Foo__3`.
@@ -328,6 +342,7 @@ pub mod foo_3 {
 
     impl ::qwerq::EnumType for E {
         const NAME: &'static str = "nasty.Foo_.E";
+        const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
     }
 
     impl E {
@@ -360,6 +375,7 @@ pub struct Self_ {
 
 impl ::qwerq::MessageType for Self_ {
     const NAME: &'static str = "nasty.Self";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, ::qwerq::prost::Message)]
@@ -373,6 +389,7 @@ pub struct Option {
 
 impl ::qwerq::MessageType for Option {
     const NAME: &'static str = "nasty.Option";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, ::qwerq::prost::Message)]
@@ -384,6 +401,7 @@ pub struct Vec {
 
 impl ::qwerq::MessageType for Vec {
     const NAME: &'static str = "nasty.Vec";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -395,6 +413,7 @@ pub struct HashMap {
 
 impl ::qwerq::MessageType for HashMap {
     const NAME: &'static str = "nasty.HashMap";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -406,6 +425,7 @@ pub struct Box {
 
 impl ::qwerq::MessageType for Box {
     const NAME: &'static str = "nasty.Box";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -419,6 +439,7 @@ pub struct Result {
 
 impl ::qwerq::MessageType for Result {
     const NAME: &'static str = "nasty.Result";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 /// Nested message and enum types in `Result`.
@@ -442,6 +463,7 @@ pub struct None {
 
 impl ::qwerq::MessageType for None {
     const NAME: &'static str = "nasty.None";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -450,6 +472,7 @@ pub struct Ok {}
 
 impl ::qwerq::MessageType for Ok {
     const NAME: &'static str = "nasty.Ok";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -461,6 +484,7 @@ pub struct Default {
 
 impl ::qwerq::MessageType for Default {
     const NAME: &'static str = "nasty.Default";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -472,6 +496,7 @@ pub struct Clone {
 
 impl ::qwerq::MessageType for Clone {
     const NAME: &'static str = "nasty.Clone";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -483,6 +508,7 @@ pub struct Message {
 
 impl ::qwerq::MessageType for Message {
     const NAME: &'static str = "nasty.Message";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -494,6 +520,7 @@ pub struct PartialEq {
 
 impl ::qwerq::MessageType for PartialEq {
     const NAME: &'static str = "nasty.PartialEq";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -505,6 +532,7 @@ pub struct Debug {
 
 impl ::qwerq::MessageType for Debug {
     const NAME: &'static str = "nasty.Debug";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -513,6 +541,7 @@ pub struct Send {}
 
 impl ::qwerq::MessageType for Send {
     const NAME: &'static str = "nasty.Send";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -524,6 +553,7 @@ pub struct Prost {
 
 impl ::qwerq::MessageType for Prost {
     const NAME: &'static str = "nasty.prost";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -535,6 +565,7 @@ pub struct Core {
 
 impl ::qwerq::MessageType for Core {
     const NAME: &'static str = "nasty.core";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 /// Nested message and enum types in `core`.
@@ -550,6 +581,7 @@ pub mod core {
 
     impl ::qwerq::EnumType for Std {
         const NAME: &'static str = "nasty.core.std";
+        const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
     }
 
     impl Std {
@@ -582,6 +614,7 @@ pub struct Type {
 
 impl ::qwerq::MessageType for Type {
     const NAME: &'static str = "nasty.Type";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 /// Nested message and enum types in `Type`.
@@ -592,6 +625,7 @@ pub mod r#type {
 
     impl ::qwerq::MessageType for Type {
         const NAME: &'static str = "nasty.Type.Type";
+        const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
     }
 
     /// Nested message and enum types in `Type`.
@@ -605,6 +639,7 @@ pub mod r#type {
 
         impl ::qwerq::MessageType for Type {
             const NAME: &'static str = "nasty.Type.Type.Type";
+            const OUTLINE: ::qwerq::__private::Outline = super::super::super::OUTLINE;
         }
     }
 }
@@ -618,6 +653,7 @@ pub struct _12 {
 
 impl ::qwerq::MessageType for _12 {
     const NAME: &'static str = "nasty._1";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 /// Nested message and enum types in `_1_2`.
@@ -628,6 +664,7 @@ pub mod _1_2 {
 
     impl ::qwerq::MessageType for Inner {
         const NAME: &'static str = "nasty._1.Inner";
+        const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
     }
 }
 
@@ -637,6 +674,7 @@ pub struct Enums {}
 
 impl ::qwerq::MessageType for Enums {
     const NAME: &'static str = "nasty.Enums";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 /// Nested message and enum types in `Enums`.
@@ -663,6 +701,7 @@ pub mod enums {
 
     impl ::qwerq::EnumType for Values {
         const NAME: &'static str = "nasty.Enums.Values";
+        const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
     }
 
     impl Values {
@@ -756,6 +795,7 @@ pub struct Defaults {
 
 impl ::qwerq::MessageType for Defaults {
     const NAME: &'static str = "nasty.Defaults";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 /// Nested message and enum types in `Defaults`.
@@ -769,6 +809,7 @@ pub mod defaults {
 
     impl ::qwerq::MessageType for Grouped {
         const NAME: &'static str = "nasty.Defaults.Grouped";
+        const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
     }
 }
 
@@ -786,6 +827,7 @@ pub struct Cluster {
 
 impl ::qwerq::MessageType for Cluster {
     const NAME: &'static str = "nasty.Cluster";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::qwerq::prost::Enumeration)]
@@ -797,6 +839,7 @@ pub enum Some {
 
 impl ::qwerq::EnumType for Some {
     const NAME: &'static str = "nasty.Some";
+    const OUTLINE: ::qwerq::__private::Outline = super::OUTLINE;
 }
 
 impl Some {

@@ -39,6 +39,7 @@ pub struct Features {
 
 impl ::qwerq::MessageType for Features {
     const NAME: &'static str = "edition.v1.Features";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 /// Nested message and enum types in `Features`.
@@ -52,6 +53,7 @@ pub mod features {
 
     impl ::qwerq::MessageType for Inner {
         const NAME: &'static str = "edition.v1.Features.Inner";
+        const OUTLINE: ::qwerq::__private::Outline = super::super::super::OUTLINE;
     }
 
     #[derive(
@@ -65,6 +67,7 @@ pub mod features {
 
     impl ::qwerq::EnumType for Kind {
         const NAME: &'static str = "edition.v1.Features.Kind";
+        const OUTLINE: ::qwerq::__private::Outline = super::super::super::OUTLINE;
     }
 
     impl Kind {

@@ -31,6 +31,7 @@ pub struct ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt {
 
 impl ::qwerq::MessageType for ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 /// Nested message and enum types in `ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt`.
@@ -41,6 +42,7 @@ pub mod a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behin
 
     impl ::qwerq::MessageType for Inner {
         const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt.Inner";
+        const OUTLINE: ::qwerq::__private::Outline = super::super::super::OUTLINE;
     }
 
     /// Nested message and enum types in `Inner`.
@@ -58,6 +60,7 @@ pub mod a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behin
 
         impl ::qwerq::MessageType for ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt {
             const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt.Inner.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt";
+            const OUTLINE: ::qwerq::__private::Outline = super::super::super::super::OUTLINE;
         }
     }
 
@@ -73,6 +76,7 @@ pub mod a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behin
 
     impl ::qwerq::EnumType for ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindItKind {
         const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt.ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindItKind";
+        const OUTLINE: ::qwerq::__private::Outline = super::super::super::OUTLINE;
     }
 
     impl ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindItKind {
@@ -810,6 +814,7 @@ pub struct Widths {
 impl ::qwerq::MessageType for Widths {
     const NAME: &'static str =
         "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Widths";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 /// Nested message and enum types in `Widths`.
@@ -1027,6 +1032,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1037,6 +1043,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1050,6 +1057,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1060,6 +1068,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1073,6 +1082,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1083,6 +1093,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1096,6 +1107,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1106,6 +1118,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1119,6 +1132,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1129,6 +1143,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1142,6 +1157,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1152,6 +1168,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1165,6 +1182,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1175,6 +1193,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1188,6 +1207,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1198,6 +1218,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1211,6 +1232,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1221,6 +1243,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1234,6 +1257,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1244,6 +1268,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1257,6 +1282,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1267,6 +1293,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1280,6 +1307,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1290,6 +1318,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1303,6 +1332,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1313,6 +1343,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1326,6 +1357,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1336,6 +1368,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1349,6 +1382,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1359,6 +1393,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1372,6 +1407,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1382,6 +1418,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1395,6 +1432,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1406,6 +1444,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1419,6 +1458,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1430,6 +1470,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1443,6 +1484,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1454,6 +1496,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1468,6 +1511,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1479,6 +1523,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1493,6 +1538,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1504,6 +1550,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1518,6 +1565,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1529,6 +1577,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1543,6 +1592,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1554,6 +1604,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1568,6 +1619,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1579,6 +1631,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1593,6 +1646,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1604,6 +1658,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1618,6 +1673,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1629,6 +1685,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1643,6 +1700,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1654,6 +1712,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1668,6 +1727,7 @@ impl ::qwerq::MessageType
     for Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -1679,6 +1739,7 @@ impl ::qwerq::MessageType
     for Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::qwerq::prost::Enumeration)]
@@ -1694,6 +1755,7 @@ pub enum Wx {
 impl ::qwerq::EnumType for Wx {
     const NAME: &'static str =
         "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wx {
@@ -1737,6 +1799,7 @@ pub enum Wxx {
 impl ::qwerq::EnumType for Wxx {
     const NAME: &'static str =
         "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxx {
@@ -1780,6 +1843,7 @@ pub enum Wxxx {
 impl ::qwerq::EnumType for Wxxx {
     const NAME: &'static str =
         "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxx {
@@ -1823,6 +1887,7 @@ pub enum Wxxxx {
 impl ::qwerq::EnumType for Wxxxx {
     const NAME: &'static str =
         "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxx {
@@ -1866,6 +1931,7 @@ pub enum Wxxxxx {
 impl ::qwerq::EnumType for Wxxxxx {
     const NAME: &'static str =
         "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxx {
@@ -1908,6 +1974,7 @@ pub enum Wxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxx {
@@ -1950,6 +2017,7 @@ pub enum Wxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxx {
@@ -1992,6 +2060,7 @@ pub enum Wxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxx {
@@ -2034,6 +2103,7 @@ pub enum Wxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxx {
@@ -2076,6 +2146,7 @@ pub enum Wxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxx {
@@ -2118,6 +2189,7 @@ pub enum Wxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxx {
@@ -2160,6 +2232,7 @@ pub enum Wxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxx {
@@ -2202,6 +2275,7 @@ pub enum Wxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxx {
@@ -2244,6 +2318,7 @@ pub enum Wxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxx {
@@ -2286,6 +2361,7 @@ pub enum Wxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxx {
@@ -2328,6 +2404,7 @@ pub enum Wxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxx {
@@ -2370,6 +2447,7 @@ pub enum Wxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxx {
@@ -2412,6 +2490,7 @@ pub enum Wxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxx {
@@ -2454,6 +2533,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxx {
@@ -2496,6 +2576,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxx {
@@ -2538,6 +2619,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxx {
@@ -2580,6 +2662,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxx {
@@ -2622,6 +2705,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxx {
@@ -2664,6 +2748,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -2706,6 +2791,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -2748,6 +2834,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -2790,6 +2877,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -2832,6 +2920,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -2874,6 +2963,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -2916,6 +3006,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -2958,6 +3049,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3000,6 +3092,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3044,6 +3137,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3090,6 +3184,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3136,6 +3231,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3184,6 +3280,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3232,6 +3329,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3280,6 +3378,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3328,6 +3427,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3376,6 +3476,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3424,6 +3525,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3472,6 +3574,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3520,6 +3623,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3568,6 +3672,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3616,6 +3721,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3664,6 +3770,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3712,6 +3819,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3760,6 +3868,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3808,6 +3917,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3856,6 +3966,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3904,6 +4015,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -3952,6 +4064,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -4000,6 +4113,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -4048,6 +4162,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -4096,6 +4211,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -4144,6 +4260,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -4192,6 +4309,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -4240,6 +4358,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -4288,6 +4407,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -4336,6 +4456,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -4384,6 +4505,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -4432,6 +4554,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -4480,6 +4603,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -4528,6 +4652,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -4576,6 +4701,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -4624,6 +4750,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -4672,6 +4799,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -4720,6 +4848,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -4768,6 +4897,7 @@ pub enum Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx 
 
 impl ::qwerq::EnumType for Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Wxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx {
@@ -4813,6 +4943,7 @@ pub enum Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
 
 impl ::qwerq::EnumType for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -4844,6 +4975,7 @@ pub enum Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz 
 
 impl ::qwerq::EnumType for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -4875,6 +5007,7 @@ pub enum Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 
 impl ::qwerq::EnumType for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -4908,6 +5041,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -4941,6 +5075,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -4974,6 +5109,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -5007,6 +5143,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -5040,6 +5177,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -5073,6 +5211,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -5106,6 +5245,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -5139,6 +5279,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -5172,6 +5313,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -5205,6 +5347,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -5238,6 +5381,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -5271,6 +5415,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -5304,6 +5449,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -5337,6 +5483,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -5370,6 +5517,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -5403,6 +5551,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -5436,6 +5585,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -5469,6 +5619,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -5503,6 +5654,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -5537,6 +5689,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -5571,6 +5724,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -5605,6 +5759,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz {
@@ -5639,6 +5794,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl
@@ -5675,6 +5831,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl
@@ -5711,6 +5868,7 @@ impl ::qwerq::EnumType
     for Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz
 {
     const NAME: &'static str = "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl
@@ -5765,6 +5923,7 @@ pub enum Q {
 impl ::qwerq::EnumType for Q {
     const NAME: &'static str =
         "nasty.a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it.Q";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Q {

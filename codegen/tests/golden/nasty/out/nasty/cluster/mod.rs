@@ -16,6 +16,7 @@ pub struct Config {
 
 impl ::qwerq::MessageType for Config {
     const NAME: &'static str = "nasty.cluster.Config";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, ::qwerq::prost::Message)]
@@ -27,6 +28,7 @@ pub struct Deep {
 
 impl ::qwerq::MessageType for Deep {
     const NAME: &'static str = "nasty.cluster.Deep";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 /// Nested message and enum types in `Deep`.
@@ -40,6 +42,7 @@ pub mod deep {
 
     impl ::qwerq::MessageType for ConfigKind {
         const NAME: &'static str = "nasty.cluster.Deep.ConfigKind";
+        const OUTLINE: ::qwerq::__private::Outline = super::super::super::OUTLINE;
     }
 }
 
@@ -52,6 +55,7 @@ pub enum Kind {
 
 impl ::qwerq::EnumType for Kind {
     const NAME: &'static str = "nasty.cluster.Kind";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Kind {
@@ -83,6 +87,7 @@ pub struct Config2 {
 
 impl ::qwerq::MessageType for Config2 {
     const NAME: &'static str = "nasty.Cluster.Config";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::qwerq::prost::Enumeration)]
@@ -94,6 +99,7 @@ pub enum Kind2 {
 
 impl ::qwerq::EnumType for Kind2 {
     const NAME: &'static str = "nasty.Cluster.Kind";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Kind2 {

@@ -12,6 +12,7 @@ pub struct QuoteRequest {
 
 impl ::qwerq::MessageType for QuoteRequest {
     const NAME: &'static str = "shop.v1.QuoteRequest";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -23,6 +24,7 @@ pub struct Quote {
 
 impl ::qwerq::MessageType for Quote {
     const NAME: &'static str = "shop.v1.Quote";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -31,6 +33,7 @@ pub struct ARequestWithANameSoLongThatItFillsMostOfALineByItselfAlone {}
 
 impl ::qwerq::MessageType for ARequestWithANameSoLongThatItFillsMostOfALineByItselfAlone {
     const NAME: &'static str = "shop.v1.ARequestWithANameSoLongThatItFillsMostOfALineByItselfAlone";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -40,4 +43,5 @@ pub struct AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo {}
 impl ::qwerq::MessageType for AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo {
     const NAME: &'static str =
         "shop.v1.AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }

@@ -15,6 +15,7 @@ pub struct Money {
 
 impl ::qwerq::MessageType for Money {
     const NAME: &'static str = "shop.v1.Money";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 /// An order, as the checkout sends it:
@@ -50,6 +51,7 @@ pub struct Order {
 
 impl ::qwerq::MessageType for Order {
     const NAME: &'static str = "shop.v1.Order";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 /// Nested message and enum types in `Order`.
@@ -69,6 +71,7 @@ pub mod order {
 
     impl ::qwerq::MessageType for Line {
         const NAME: &'static str = "shop.v1.Order.Line";
+        const OUTLINE: ::qwerq::__private::Outline = super::super::super::OUTLINE;
     }
 
     /// Why it was placed.
@@ -87,6 +90,7 @@ pub mod order {
 
     impl ::qwerq::EnumType for Kind {
         const NAME: &'static str = "shop.v1.Order.Kind";
+        const OUTLINE: ::qwerq::__private::Outline = super::super::super::OUTLINE;
     }
 
     impl Kind {
@@ -138,6 +142,7 @@ pub struct QuoteRequest {
 
 impl ::qwerq::MessageType for QuoteRequest {
     const NAME: &'static str = "shop.v1.QuoteRequest";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -149,4 +154,5 @@ pub struct Quote {
 
 impl ::qwerq::MessageType for Quote {
     const NAME: &'static str = "shop.v1.Quote";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }

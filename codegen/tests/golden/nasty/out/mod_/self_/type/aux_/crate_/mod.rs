@@ -30,6 +30,7 @@ pub struct Struct {
 
 impl ::qwerq::MessageType for Struct {
     const NAME: &'static str = "mod.self.type.aux.Crate.Struct";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::super::super::super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, ::qwerq::prost::Message)]
@@ -41,4 +42,5 @@ pub struct Fn {
 
 impl ::qwerq::MessageType for Fn {
     const NAME: &'static str = "mod.self.type.aux.Crate.fn";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::super::super::super::OUTLINE;
 }
