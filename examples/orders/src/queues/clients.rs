@@ -36,8 +36,8 @@ impl Queues {
     }
 
     /// Queue `orders`, which carries `shop.v1.Order`.
-    pub fn orders(&self) -> ::qwerq::Queue<super::shop::v1::Order> {
-        self.client.queue::<contracts::Orders>()
+    pub fn orders(&self) -> ::qwerq::WithoutRecords<::qwerq::Queue<super::shop::v1::Order>> {
+        self.client.queue::<contracts::Orders>().into()
     }
 }
 

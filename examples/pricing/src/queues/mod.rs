@@ -15,3 +15,16 @@ mod clients;
 pub mod shop;
 
 pub use clients::{Queues, connect, contracts};
+
+// The qwerq macros compare these fields with the lock file of the crate that uses the types.
+#[rustfmt::skip]
+const OUTLINE: ::qwerq::__private::Outline = &[
+    ("shop.v1.Quote", &[
+        (1, "total_cents", "uint64"),
+        (2, "discount", "string"),
+    ]),
+    ("shop.v1.QuoteRequest", &[
+        (1, "article", "string"),
+        (2, "quantity", "uint32"),
+    ]),
+];

@@ -36,8 +36,8 @@ impl Queues {
     }
 
     /// Queue `movements`, which carries `bank.v1.Movement`.
-    pub fn movements(&self) -> ::qwerq::Queue<super::bank::v1::Movement> {
-        self.client.queue::<contracts::Movements>()
+    pub fn movements(&self) -> ::qwerq::WithoutRecords<::qwerq::Queue<super::bank::v1::Movement>> {
+        self.client.queue::<contracts::Movements>().into()
     }
 }
 

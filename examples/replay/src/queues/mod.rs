@@ -15,3 +15,13 @@ mod clients;
 pub mod bank;
 
 pub use clients::{Queues, connect, contracts, outbox};
+
+// The qwerq macros compare these fields with the lock file of the crate that uses the types.
+#[rustfmt::skip]
+const OUTLINE: ::qwerq::__private::Outline = &[
+    ("bank.v1.Movement", &[
+        (1, "account", "string"),
+        (2, "amount", "int64"),
+        (3, "text", "string"),
+    ]),
+];

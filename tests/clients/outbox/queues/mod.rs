@@ -15,3 +15,19 @@ mod clients;
 pub mod shop;
 
 pub use clients::{Queues, connect, contracts, outbox};
+
+// The qwerq macros compare these fields with the lock file of the crate that uses the types.
+#[rustfmt::skip]
+const OUTLINE: ::qwerq::__private::Outline = &[
+    ("shop.v1.Line", &[
+        (1, "article", "string"),
+    ]),
+    ("shop.v1.Order", &[
+        (1, "id", "string"),
+        (2, "total_cents", "int64"),
+        (3, "lines", "repeated shop.v1.Line"),
+    ]),
+    ("shop.v1.Outbox", &[
+        (1, "id", "string"),
+    ]),
+];

@@ -20,6 +20,7 @@ pub struct Order {
 
 impl ::qwerq::MessageType for Order {
     const NAME: &'static str = "shop.v1.Order";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 /// So many pieces of one article.
@@ -34,4 +35,5 @@ pub struct Line {
 
 impl ::qwerq::MessageType for Line {
     const NAME: &'static str = "shop.v1.Line";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }

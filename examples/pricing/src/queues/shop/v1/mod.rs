@@ -14,6 +14,7 @@ pub struct QuoteRequest {
 
 impl ::qwerq::MessageType for QuoteRequest {
     const NAME: &'static str = "shop.v1.QuoteRequest";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -28,4 +29,5 @@ pub struct Quote {
 
 impl ::qwerq::MessageType for Quote {
     const NAME: &'static str = "shop.v1.Quote";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }

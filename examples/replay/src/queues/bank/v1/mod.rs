@@ -18,4 +18,5 @@ pub struct Movement {
 
 impl ::qwerq::MessageType for Movement {
     const NAME: &'static str = "bank.v1.Movement";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }

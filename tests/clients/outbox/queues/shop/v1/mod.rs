@@ -16,6 +16,7 @@ pub struct Order {
 
 impl ::qwerq::MessageType for Order {
     const NAME: &'static str = "shop.v1.Order";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -27,6 +28,7 @@ pub struct Line {
 
 impl ::qwerq::MessageType for Line {
     const NAME: &'static str = "shop.v1.Line";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, ::qwerq::prost::Message)]
@@ -38,4 +40,5 @@ pub struct Outbox {
 
 impl ::qwerq::MessageType for Outbox {
     const NAME: &'static str = "shop.v1.Outbox";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
