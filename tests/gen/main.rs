@@ -3,6 +3,8 @@
 
 // `apply` and `export`.
 mod apply;
+// Services in four languages beside `buf generate` and gRPC.
+mod buf_workspace;
 // The jobs for CI of docs/ci.md.
 mod ci;
 // The generated code that this repository keeps.

@@ -93,6 +93,7 @@ const SLOW: &[(Slow, &[&str])] = &[
             "docs::examples::the_pipeline_",
             "docs::pages::a_stream_is_read_again",
             "gen::init::the_printed_commands_",
+            "gen::buf_workspace::",
             "xtask::step::tests::every_test_that_a_command_names",
         ],
     ),
