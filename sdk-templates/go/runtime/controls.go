@@ -111,8 +111,11 @@ func (q *Queue[M]) countDead(ctx context.Context, options *wireQueueOptions) (ui
 		return 0, nil
 	}
 	name := q.Name() + deadLetterSuffix
-	if options != nil && options.DeadLetterQueue != nil && *options.DeadLetterQueue != "" {
-		name = *options.DeadLetterQueue
+	if options != nil && options.DeadLetterQueue != nil {
+		// The broker reports the default as "none".
+		if custom := *options.DeadLetterQueue; custom != "" && custom != "none" {
+			name = custom
+		}
 	}
 	info, err := q.client.QueueInfo(ctx, name)
 	if errors.Is(err, ErrQueueNotFound) {
