@@ -37,7 +37,7 @@ test("a report is followed from its request to its result", async (t) => {
   await queues.reports.publish({ day: "2026-03-31" }, { id });
   const [request] = await queues.reportRequests.fetch();
   await request?.ackConfirmed();
-  void queues.reports.process(({ body }) => ({ day: body.day, orders: 2n }));
+  void queues.reports.process(({ body }) => ({ day: body.day, orders: 2n, totalCents: 0n }));
   await broker.handled("reports", { id });
   assert.deepEqual(await reportView(queues, id, t.signal), { report: { day: "2026-03-31", orders: "2", totalCents: "0" } });
 });

@@ -32,9 +32,12 @@ const values: ReadonlyMap<string, string> = new Map(
 const FOREIGN =
   /^((Audit|Backup|Change|Cluster|Control|History|Lane|Message(?!Status)|Record|Schedule|Status|Stored|Token)\w*|DeadLetterKinds|Dump|Find|Found|Parts|PeekDelayed|Refusals|SchemaChanged|SetRelease)$/;
 
+const generator = readFileSync(new URL("../../../../../codegen/tests/typescript.rs", import.meta.url), "utf8");
+const unusedTable = /^const UNUSED_FIELDS.*?^\];/ms.exec(generator)?.[0] ?? "";
+
 /** The fields that its descriptors leave out, by message. The program that writes them has the list. */
 const unused: ReadonlyMap<string, string[]> = new Map(
-  [...readFileSync(new URL("../../../../../codegen/tests/typescript.rs", import.meta.url), "utf8").matchAll(/^ +\(\s*"(\w+)",\s+&(\[[^\]]*\]),?\s*\),$/gm)].map(
+  [...unusedTable.matchAll(/^ +\(\s*"(\w+)",\s+&(\[[^\]]*\]),?\s*\),$/gm)].map(
     ([, message = "", fields = ""]) => [message, JSON.parse(fields.replace(/,\s*\]/, "]")) as string[]],
   ),
 );
