@@ -89,7 +89,9 @@ export async function countMessages(client: Client, name: string): Promise<Queue
       PAUSES,
     )
     .catch(ignoreCode("unsupported"));
-  const deadLetterQueue = info.options?.deadLetterQueue || `${name}.dlq`;
+  // The broker reports the default as "none".
+  const configured = info.options?.deadLetterQueue || "none";
+  const deadLetterQueue = configured === "none" ? `${name}.dlq` : configured;
   const dead = name.endsWith(".dlq")
     ? undefined
     : await queueInfo(client, deadLetterQueue).catch(ignoreCode("queue-not-found"));

@@ -20,7 +20,9 @@ export function conversionTo(schema: DescMessage, field?: DescField): Convert | 
       // protobuf-es represents a Struct as JSON in all fields except that of a Value.
       const isJson = field !== undefined && field.parent.typeName !== "google.protobuf.Value";
       return (value) =>
-        isMessage(value, schema) || (!isJson && isStructInit(value)) ? value : toStruct(value);
+        isMessage(value, schema) || (!isJson && isStructInit(value))
+          ? value
+          : toStruct(applyToJson(value));
     }
     case "google.protobuf.Value":
       return (value) => (isValueInit(value) ? value : toValue(value));
@@ -46,11 +48,21 @@ function fromDate(date: Date): object {
 /** Refuses the objects of date libraries, which would otherwise arrive as 1970 or as zero. */
 function checkTime(value: unknown): unknown {
   if (typeof value === "object" && value !== null && !("nanos" in value)) {
-    if (classOf(value) !== "Object" || Object.keys(value).some((key) => key !== "seconds")) {
+    if (!hasVisibleData(value) || Object.keys(value).some((key) => key !== "seconds")) {
       throw mismatch("{ seconds, nanos }, or a Date for a Timestamp", value);
     }
   }
   return value;
+}
+
+/** Whether `Object.keys` finds an object's data, which it does not for a Map or private fields. */
+function hasVisibleData(value: unknown): boolean {
+  if (classOf(value) !== "Object") {
+    return false;
+  }
+  const prototype: unknown = Object.getPrototypeOf(value);
+  const isPlain = prototype === null || Object.getPrototypeOf(prototype) === null;
+  return isPlain || Object.keys(value as object).length > 0;
 }
 
 /** Marks nested JSON, so that an object with a key `kind` is not mistaken for a Value message. */
@@ -73,7 +85,7 @@ function isStructInit(value: unknown): boolean {
 }
 
 function toStruct(value: unknown): object {
-  if (classOf(value) !== "Object") {
+  if (!hasVisibleData(value)) {
     throw mismatch("a JSON object", value);
   }
 

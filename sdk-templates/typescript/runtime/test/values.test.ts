@@ -154,6 +154,7 @@ test("native_values_and_lossless_conversions_are_accepted", () => {
       { floatList: [1], int32List: [1] },
     ],
     [{ string: null, child: null, choice: { case: undefined }, other: undefined }, {}],
+    [{ json: { toJSON: () => ({ a: 1 }) } }, { json: { a: 1 } }],
     [new Entity(), { string: "a" }],
     // Jest runs tests in another realm.
     [
@@ -167,6 +168,12 @@ test("native_values_and_lossless_conversions_are_accepted", () => {
 });
 
 test("wrong_shapes_are_refused_with_their_path", () => {
+  class Opaque {
+    readonly #ms = 1;
+    get ms(): number {
+      return this.#ms;
+    }
+  }
   const circular: Fields = {};
   circular["child"] = circular;
   const cases: [given: unknown, path: string | RegExp][] = [
@@ -180,6 +187,8 @@ test("wrong_shapes_are_refused_with_their_path", () => {
     [{ choice: { boolCase: true } }, "choice"],
     [{ time: { seconds: 1, nanoseconds: 2 } }, "time"],
     [{ json: { a: [new Date(NaN)] } }, 'json["a"][0]'],
+    [{ time: new Opaque() }, "time"],
+    [{ json: { a: new Opaque() } }, 'json["a"]'],
     [circular, /^child\.child/],
     [{ json: circular }, /^json\["child"\]/],
   ];

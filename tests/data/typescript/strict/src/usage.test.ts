@@ -105,6 +105,9 @@ test("an unknown key in an untyped value is refused", async () => {
 
 test("a queue is paused, counted and scheduled from code", async () => {
   await using q = await connectMails(ADDRESS);
+  await q.mails.publish({ to: "nobody" });
+  const [mail] = await q.mails.fetch({ waitMs: 30_000 });
+  await mail?.rejectConfirmed("no such recipient");
   await q.mails.pause();
   await q.mails.publish({ to: "ada" }, { delayMs: 3_600_000 });
   assert.deepEqual(await q.mails.counts(), {
@@ -112,7 +115,7 @@ test("a queue is paused, counted and scheduled from code", async () => {
     delayed: 1,
     inFlight: 0,
     backingOff: 0,
-    dead: 0,
+    dead: 1,
     paused: true,
   });
   await q.mails.resume();
