@@ -180,6 +180,9 @@ pub fn generate_with(request: &Request, settings: &Settings) -> Result<Output, D
 /// feature.
 const RUNTIME_SINCE: &str = "0.1.1";
 
+/// Like [`RUNTIME_SINCE`], for generated Rust.
+const RUST_RUNTIME_SINCE: &str = "0.1.2";
+
 /// The oldest runtime whose macros can read the lock file. It is independent of [`RUNTIME_SINCE`],
 /// because `gen --locked` fails if the lock file would change.
 const LOCK_RUNTIME_SINCE: &str = "0.1.0";

@@ -162,8 +162,15 @@ fn announce(addresses: &Addresses) {
 /// Applies before it generates, so that a program that restarts on new code finds its contract.
 fn update(config: &Path, broker: &BrokerArgs) {
     let outcome = Project::load(config, broker).and_then(|project| {
-        register(&project.foreign_contracts(), broker)?;
-        in_development::run(config, broker)?;
+        // Apply first, so that a foreign queue is created in its declared mode. A filter on such a
+        // queue needs its contract, and so a second attempt.
+        let mut applied = in_development::run(config, broker);
+        let foreign = project.foreign_contracts();
+        if !foreign.is_empty() {
+            register(&foreign, broker)?;
+            applied = applied.or_else(|_| in_development::run(config, broker));
+        }
+        applied?;
         project.generate(Output::stderr())
     });
     if let Err(failure) = outcome {
@@ -172,9 +179,6 @@ fn update(config: &Path, broker: &BrokerArgs) {
 }
 
 fn register(contracts: &[SchemaRegister], broker: &BrokerArgs) -> Result<(), Failure> {
-    if contracts.is_empty() {
-        return Ok(());
-    }
     broker::block_on(async {
         let client = broker.connect().await?;
         for contract in contracts {

@@ -62,13 +62,21 @@ fn it_starts_with_an_invalid_file_and_ignores_the_settings_of_other_brokers() {
 
 #[test]
 fn foreign_contracts_come_from_the_lock() {
-    let project = Project::new("[[output]]\nlang = 'rust'\nout = 'src/queues'\n");
-    project.ok(&broker_with_orders().broker(), &[]);
-    let lock = project.read("qwerq.lock");
+    let broker = broker_with_orders();
+    for queue in [
+        "",
+        "[[queue]]\nname = 'orders'\nmode = 'stream'",
+        "[[queue]]\nname = 'orders'\ngroup = [{ name = 'audit', where = 'size(id) > 1' }]",
+    ] {
+        let project = Project::new(&format!("[[output]]\nlang = 'rust'\nout = 'q'\n{queue}"));
+        project.ok(&broker.broker(), &[]);
+        let lock = project.read("qwerq.lock");
 
-    let dev = Broker::dev(project.folder.path(), &[]);
-    contains_all(&done(&dev, &["contract", "list"]), &["shop.v1.Order"]);
-    assert_eq!(project.read("qwerq.lock"), lock);
+        let dev = Broker::dev(project.folder.path(), &[]);
+        contains_all(&project.read("dev.log"), &["0 written"]);
+        contains_all(&done(&dev, &["contract", "list"]), &["shop.v1.Order"]);
+        assert_eq!(project.read("qwerq.lock"), lock);
+    }
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use crate::support::broker::Broker;
 use crate::support::cli::contains_all;
 use crate::support::project::{NOBODY, Project, order};
 use crate::support::repository::git;
@@ -85,6 +86,23 @@ fn an_existing_go_output_keeps_its_copy_and_gets_the_fix() {
         project.ok(NOBODY, &[]);
         assert_eq!(project.path(COPY).exists(), has_copy);
     }
+}
+
+#[test]
+fn go_files_with_the_same_name_are_decided_separately() {
+    let broker = Broker::start(&[]);
+    let consumer = Project::new("[[output]]\nlang = 'go'\nout = 'queues'\n");
+    for (team, go_mod) in [("first", GO_MOD), ("second", REQUIRES)] {
+        let owner = Project::new(&format!("[[queue]]\nname = '{team}'\nmessage = '{team}.Event'"));
+        let text = format!("syntax = 'proto3'; package {team}; message Event {{}}");
+        let option = format!("option go_package = 'example.com/types/{team}';");
+        owner.write("events.proto", &(text + &option));
+        owner.run_in(".", 0, &["apply", "--broker", &broker.broker()]);
+        consumer.write("go.mod", go_mod);
+        consumer.ends(0, &broker.broker(), &[]);
+    }
+    let imports = ["example.com/shop/queues/first", "example.com/types/second"];
+    contains_all(&consumer.read("queues/queues.go"), &imports);
 }
 
 #[test]

@@ -154,7 +154,7 @@ fn code_and_lock_say_which_runtime_they_work_with() {
     let version = env!("CARGO_PKG_VERSION");
     // The oldest runtime that fits the code, which need not be that of this version.
     contains_all(&project.read("qwerq.lock"), &["runtime = \">=0.1.0, <0.2"]);
-    contains_all(&project.read("src/queues/mod.rs"), &[">=0.1.1, <0.2"]);
+    contains_all(&project.read("src/queues/mod.rs"), &[">=0.1.2, <0.2"]);
     // The other two bring their runtime along; what they need besides is stated.
     for out in &OUTPUTS[1..] {
         assert!(project.path(out).join("qwerq").is_dir());
@@ -280,6 +280,7 @@ fn nothing_is_installed_and_nobody_is_told() {
                 .filter(|(alias, path)| {
                     alias.trim().chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
                         && path.contains('.')
+                        && !path.contains(' ')
                 })
                 .map(|(_, path)| path)
                 .find(|path| {

@@ -12,7 +12,7 @@ use crate::{python, typescript};
 
 /// What is made of what comes before it: sources that are made of the protocol are compiled into
 /// the compiler, whose binary makes the rest.
-const STEPS: [(&str, &[&str]); 7] = [
+const STEPS: [(&str, &[&str]); 9] = [
     ("the protocol", &["--test", "protocol"]),
     ("the protocol for clients", &["--lib", "--test", "codegen", "--", "runtimes_wire"]),
     (
@@ -32,6 +32,8 @@ const STEPS: [(&str, &[&str]); 7] = [
     ("the table of rights", &["--test", "http", "rights::every_request"]),
     ("examples", &["--test", "gen", "committed::"]),
     ("what the compiler of Rust says", &["--test", "client_cargo", "ui::"]),
+    ("the messages of tsc", &["--test", "clients", "typescript_strict::compiler_messages"]),
+    ("the messages of mypy", &["--test", "clients", "python_types::mypy"]),
 ];
 
 /// Rewrites every committed expectation.

@@ -4,8 +4,8 @@
 //! The folder's `qwerq.toml` maps queues to messages. Without it, only message types are generated.
 //! Contracts read here have no fingerprint; the CLI adds it using the registry.
 //!
-//! `files` finds the inputs, `layout` and `buf` assign their import paths, `compiled` compiles them,
-//! and `queues` and `types` resolve duplicate definitions.
+//! `files` finds the inputs, `layout` and `buf` assign their import paths, `compiled` compiles
+//! them, and `queues` and `types` resolve duplicate definitions.
 
 mod buf;
 mod compiled;

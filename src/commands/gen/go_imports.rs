@@ -95,8 +95,7 @@ impl GoImports {
                 let mut imported = external.clone();
                 imported.retain(|path| before.go_imports.contains(&(name.into(), (*path).into())));
                 if !is_locked && imported != external {
-                    let copies = earlier_copies(target, before);
-                    let copied = &packages(&files, |file| copies.contains(&file.name)) - &imported;
+                    let copied = &earlier_copies(&files, target, before) - &imported;
                     imported.extend(resolvable(&files, &(&external - &copied), &target.out));
                 }
                 imported
@@ -165,10 +164,12 @@ fn resolvable<'f>(
     candidates: &BTreeSet<&'f str>,
     out: &Path,
 ) -> BTreeSet<&'f str> {
-    let by_name: BTreeMap<&str, &str> =
+    let mut by_name: BTreeMap<&str, &str> =
         files.iter().map(|file| (file.name.as_str(), file.package())).collect();
     let mut dependencies: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for file in files {
+        // Two contracts may each have a file of this name. Its importers follow it in its own set.
+        by_name.insert(&file.name, file.package());
         let imported = file.imports.iter().filter_map(|name| by_name.get(name.as_str()));
         dependencies.entry(file.package()).or_default().extend(imported);
     }
@@ -193,29 +194,40 @@ fn resolvable<'f>(
     found
 }
 
-/// Returns the .proto files that the output was generated from before.
-fn earlier_copies(target: &Target, before: &Lock) -> BTreeSet<String> {
+/// Returns the packages of `files` that the output was generated from before.
+fn earlier_copies<'f>(files: &'f [File], target: &Target, before: &Lock) -> BTreeSet<&'f str> {
+    // Each file's name, and a text that contains its `go_package`.
+    let mut earlier: Vec<(String, String)> = Vec::new();
     let manifest = target.out.join(MANIFEST);
     if let Ok(manifest) = text::file(&manifest) {
         let generated = manifest.lines().filter(|line| line.ends_with(".pb.go"));
-        return generated.filter_map(|path| source_of(&target.out.join(path))).collect();
+        earlier.extend(generated.filter_map(|path| source_of(&target.out.join(path))));
+    } else if !before.contracts().is_empty() && is_known_to_git(&manifest) {
+        let contracts = before.contracts().iter().filter(|contract| target.wants(&contract.queue));
+        let locked = decode(contracts.map(|contract| &contract.descriptor_set));
+        earlier.extend(locked.iter().map(|file| (file.name.clone(), file.package().to_owned())));
     }
-    if before.contracts().is_empty() || !is_known_to_git(&manifest) {
-        return BTreeSet::new();
+
+    let mut by_name: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for file in files {
+        by_name.entry(&file.name).or_default().insert(file.package());
     }
-    let contracts = before.contracts().iter().filter(|contract| target.wants(&contract.queue));
-    let files = decode(contracts.map(|contract| &contract.descriptor_set));
-    files.into_iter().map(|file| file.name).collect()
+    let names: BTreeSet<&str> = earlier.iter().map(|(name, _)| name.as_str()).collect();
+    packages(files, |file| match by_name[file.name.as_str()].len() {
+        1 => names.contains(file.name.as_str()),
+        _ => earlier.iter().any(|(_, text)| text.contains(file.package())),
+    })
 }
 
-/// Reads the name of the .proto file from the header of a .pb.go file.
-fn source_of(path: &Path) -> Option<String> {
+/// Reads the name of the .proto file and the embedded descriptor from a .pb.go file.
+fn source_of(path: &Path) -> Option<(String, String)> {
     let text = text::file(path).ok()?;
     let mut header = text.lines().filter_map(|line| line.strip_prefix("// "));
     let name = header.find_map(|line| {
         line.strip_prefix("source: ").or_else(|| line.strip_suffix(" is a deprecated file."))
-    });
-    name.map(str::to_owned)
+    })?;
+    let descriptor = text.split_once("_rawDesc = ").map_or("", |(_, rest)| rest);
+    Some((name.to_owned(), descriptor.to_owned()))
 }
 
 /// Returns whether Git ignores or tracks a missing file. Then its output is absent rather than new.

@@ -213,6 +213,11 @@ impl Plan {
         Foreign::new(&self.used, &own).contains(queue)
     }
 
+    /// Whether the project names a queue besides those that it declares a contract for.
+    pub(super) fn has_foreign_queues(&self) -> bool {
+        self.used.iter().any(|pattern| self.fetches(pattern, &Lock::default()))
+    }
+
     /// The lock, which must be there.
     pub(super) fn lock(&self) -> Result<Lock, Failure> {
         let lock = Lock::read(&self.folder).map_err(|error| lock_failure(&error))?;

@@ -43,7 +43,11 @@ impl FileStamps {
             Ok(plan) => {
                 let files = plan.proto_files().into_iter().flatten();
                 stamps.extend(files.map(|path| (path.clone(), stamp(&path))));
-                FileStamps { stamps, error: None, asks_broker: plan.asks_broker() }
+                FileStamps {
+                    stamps,
+                    error: None,
+                    asks_broker: plan.asks_broker() || plan.has_foreign_queues(),
+                }
             }
             Err(failure) => {
                 FileStamps { stamps, error: Some(failure.report()), asks_broker: false }

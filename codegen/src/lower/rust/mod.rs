@@ -150,7 +150,7 @@ impl Tree {
             let view = ModuleFile {
                 is_root: path.is_empty(),
                 contracts: crate::ir::clients::summary(&schema.contracts),
-                runtime: crate::runtime_range(),
+                runtime: crate::range_since(crate::RUST_RUNTIME_SINCE),
                 clients: if path.is_empty() { root.clients.clone() } else { String::new() },
                 client_modules: root.client_modules.clone(),
                 children: module
