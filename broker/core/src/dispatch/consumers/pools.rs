@@ -308,6 +308,7 @@ impl Pools {
             return;
         }
         let serials: Vec<_> = running.map(|lease| lease.serial).collect();
+        #[expect(clippy::iter_over_hash_type, reason = "the order of assertions has no effect")]
         for (id, pool) in &self.pools {
             let (mut members, mut held, mut demand) = (0, 0, 0);
             for (serial, member) in self.members.iter().filter(|(_, member)| member.pool == *id) {
