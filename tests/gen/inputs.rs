@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use prost::Message;
+
 use crate::support::broker::Broker;
 use crate::support::cli::contains_all;
 use crate::support::project::{NOBODY, Project, order};
@@ -82,6 +84,12 @@ fn an_existing_output_keeps_paths_that_buf_would_change() {
     }
 }
 
+#[derive(Message)]
+struct Image {
+    #[prost(bytes = "vec", repeated, tag = "1")]
+    files: Vec<Vec<u8>>,
+}
+
 #[test]
 fn an_image_gives_the_same_code_as_its_sources() {
     let sources = modules("");
@@ -89,7 +97,13 @@ fn an_image_gives_the_same_code_as_its_sources() {
     sources.ok(NOBODY, &[]);
 
     let project = Project::new(&format!("from = 'image.bin'\n{CONFIG}"));
-    fs::copy(sources.path("qwerq.descriptors.binpb"), project.path("image.bin")).expect("copied");
+    let set = fs::read(sources.path("qwerq.descriptors.binpb")).expect("it was written");
+    let mut image = Image::decode(set.as_slice()).expect("it is a descriptor set");
+    for file in &mut image.files {
+        // buf adds field 8042, here with `is_import: false`.
+        file.extend([0xd2, 0xf6, 0x03, 0x02, 0x08, 0x00]);
+    }
+    fs::write(project.path("image.bin"), image.encode_to_vec()).expect("the folder is writable");
     project.ok(NOBODY, &[]);
     for file in ["qwerq.lock", "queues/shop/order_pb.ts"] {
         assert_eq!(project.read(file), sources.read(file));

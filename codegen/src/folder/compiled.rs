@@ -21,6 +21,7 @@ use crate::{
     compile::{self, Breach, Compiled, Service, compile, compile_together},
     diagnostic::Diagnostic,
     raw_files::{FileName, OptionImports, RawFiles},
+    wire_fields,
 };
 
 /// A compiled file.
@@ -108,10 +109,12 @@ impl Files {
     /// Reads an image like a folder of its files, so that each contract gets only those it imports.
     pub(super) fn of_image(path: &Path) -> Result<Files, Diagnostic> {
         let compiled = compile(path, &[]).map_err(|error| error.0)?;
-        let run = Run::new(files_of(&compiled.descriptor_set), BTreeMap::new(), |_| None);
+        let marked = files_of(&compiled.descriptor_set);
+        let run =
+            Run::new(marked.iter().map(without_buf_extension).collect(), BTreeMap::new(), |_| None);
         let own_file = |name: String| {
             let at = *run.by_name.get(&name)?;
-            let marks = ImageFile::decode(run.files[at].raw.clone()).unwrap_or_default();
+            let marks = ImageFile::decode(marked[at].clone()).unwrap_or_default();
             let is_import = marks.buf_extension.is_some_and(|extension| extension.is_import);
             (!is_import).then(|| FolderFile {
                 name,
@@ -386,6 +389,15 @@ fn compile_batch(mut texts: Vec<&str>, includes: &[PathBuf]) -> Option<Compiled>
         texts.remove(at);
     }
     None
+}
+
+/// Removes [`ImageFile::buf_extension`], so that generated code embeds the same descriptor as that
+/// of `buf generate`.
+fn without_buf_extension(file: &Bytes) -> Bytes {
+    const BUF_EXTENSION: u32 = 8042;
+    let Some(fields) = wire_fields::split(file) else { return file.clone() };
+    let kept = fields.iter().filter(|field| field.number != BUF_EXTENSION);
+    kept.flat_map(|field| field.whole).copied().collect()
 }
 
 fn files_of(descriptor_set: &[u8]) -> Vec<Bytes> {
