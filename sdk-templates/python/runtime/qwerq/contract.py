@@ -150,7 +150,8 @@ def encode_message(
     if INCOMPLETE in payload:
         raise invalid(
             f"the {type_name(kind)} is or contains a message that was consumed as a subset, so its "
-            "other fields would be lost; forward `message.payload`, or build a new message"
+            "other fields would be lost; forward `message.payload`, or call the subset's "
+            "`DiscardUnknownFields()` to send it as it is"
         )
     return payload
 

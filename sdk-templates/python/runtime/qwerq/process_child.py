@@ -24,6 +24,7 @@ from .lease import Say
 from .process_host import Host
 from .process_main import main
 from .process_protocol import Call, Failure, Job, Outcome, Reply, Report
+from .report import warn
 
 __all__ = ["PROCESS_NAME", "Child"]
 
@@ -31,6 +32,9 @@ PROCESS_NAME = "qwerq-pool"
 
 EXIT_TIMEOUT = 5.0
 """Seconds that a dismissed child has to exit before it is killed."""
+
+SLOW_STARTUP = 60.0
+"""Seconds after which a child that is still starting is logged."""
 
 POLL_INTERVAL = 0.5
 """Seconds between checks that the child is alive. Its own children may keep the pipe open."""
@@ -70,7 +74,13 @@ class Child:
 
     async def ready(self) -> None:
         """Waits for the child's startup, and raises `ChildProcessError` if that fails."""
-        failure = (await self._next_outcome(" during startup")).failure
+        warning = f"process {self._process.pid} of a pool is still in its imports or initializer"
+        timer = self.loop.call_later(SLOW_STARTUP, warn, warning)
+        try:
+            failure = (await self._next_outcome(" during startup")).failure
+        finally:
+            timer.cancel()
+
         if failure is not None:
             self.dismiss()
             error = ChildProcessError(f"the handler's process cannot start: {failure.say.reason}")

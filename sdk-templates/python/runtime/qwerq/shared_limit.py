@@ -74,8 +74,10 @@ class SharedLimit:
     def _release(self) -> None:
         """Hands a slot directly to the first waiter, so that no newcomer overtakes it."""
         with self._lock:
-            if self._waiters:
-                first = self._waiters.popleft()
+            # A loop may have been closed without cancelling its tasks.
+            first = next((one for one in self._waiters if not one.get_loop().is_closed()), None)
+            if first is not None:
+                self._waiters.remove(first)
                 call_soon(first.get_loop(), first.set_result, None)
             else:
                 self._free += 1
