@@ -31,6 +31,7 @@ pub struct Everything {
 
 impl ::qwerq::MessageType for Everything {
     const NAME: &'static str = "conversation.v1.Everything";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 /// Nested message and enum types in `Everything`.
@@ -59,6 +60,7 @@ pub struct Nothing {}
 
 impl ::qwerq::MessageType for Nothing {
     const NAME: &'static str = "conversation.v1.Nothing";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, ::qwerq::prost::Message)]
@@ -100,6 +102,7 @@ pub struct Scalars {
 
 impl ::qwerq::MessageType for Scalars {
     const NAME: &'static str = "conversation.v1.Scalars";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, ::qwerq::prost::Message)]
@@ -141,6 +144,7 @@ pub struct Optionals {
 
 impl ::qwerq::MessageType for Optionals {
     const NAME: &'static str = "conversation.v1.Optionals";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, ::qwerq::prost::Message)]
@@ -187,6 +191,7 @@ pub struct Lists {
 
 impl ::qwerq::MessageType for Lists {
     const NAME: &'static str = "conversation.v1.Lists";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, ::qwerq::prost::Message)]
@@ -220,6 +225,7 @@ pub struct Maps {
 
 impl ::qwerq::MessageType for Maps {
     const NAME: &'static str = "conversation.v1.Maps";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, PartialEq, ::qwerq::prost::Message)]
@@ -253,6 +259,7 @@ pub struct WellKnown {
 
 impl ::qwerq::MessageType for WellKnown {
     const NAME: &'static str = "conversation.v1.WellKnown";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::qwerq::prost::Enumeration)]
@@ -267,6 +274,7 @@ pub enum Color {
 
 impl ::qwerq::EnumType for Color {
     const NAME: &'static str = "conversation.v1.Color";
+    const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
 impl Color {
