@@ -182,9 +182,15 @@ impl GroupDispatch {
     /// Forgets a settled message. Returns the time of its retry, if it was backing off.
     pub(crate) fn forget(&mut self, seq: Seq, group: &Group) -> Option<Millis> {
         self.forget_copy(seq);
-        self.avoided.remove(&seq);
-        self.bounces.remove(&seq);
-        self.excused.remove(&seq);
+        if !self.avoided.is_empty() {
+            self.avoided.remove(&seq);
+        }
+        if !self.bounces.is_empty() {
+            self.bounces.remove(&seq);
+        }
+        if !self.excused.is_empty() {
+            self.excused.remove(&seq);
+        }
         if let Some(filter) = &mut self.filter {
             filter.forget(seq);
         }

@@ -102,9 +102,9 @@ struct Member {
 pub(crate) struct Pools {
     pools: FxHashMap<PoolId, Pool>,
     members: FxHashMap<u64, Member>,
-    /// The member and the grant time of each settlement that is not in a window yet. An ack does
-    /// not carry the current time.
-    settled: Vec<(u64, Millis)>,
+    /// The member and grant time of settlements that are not in a window yet, and their count. An
+    /// ack does not carry the current time.
+    settled: Vec<((u64, Millis), u32)>,
     /// Pools that may have room for a waiting member.
     runnable: VecDeque<PoolId>,
 }
@@ -202,7 +202,9 @@ impl Pools {
         pool.load.held += 1;
         member.load.held += 1;
 
-        pool.line.remove(&(member.turn, serial));
+        if member.is_waiting {
+            pool.line.remove(&(member.turn, serial));
+        }
         member.turn = counter;
         member.is_waiting = pool.members > 1;
         if !member.is_waiting {
@@ -221,7 +223,9 @@ impl Pools {
         pool.load.held -= 1;
         pool.demand -= u32::from(member.load.has_free_slot());
 
-        pool.line.remove(&(member.turn, serial));
+        if member.is_waiting {
+            pool.line.remove(&(member.turn, serial));
+        }
         if is_settled {
             member.settled_turn = member.settled_turn.max(counter);
             member.turn = member.turn.max(counter);
@@ -237,7 +241,11 @@ impl Pools {
         if is_closed {
             self.leave(serial);
         } else if is_settled {
-            self.settled.push((serial, lease.granted_at));
+            let grant = (serial, lease.granted_at);
+            match self.settled.last_mut() {
+                Some((last, count)) if *last == grant => *count += 1,
+                _ => self.settled.push((grant, 1)),
+            }
         }
     }
 
@@ -256,8 +264,8 @@ impl Pools {
     /// Ends the wait of the next member whose pool has room, and returns it.
     #[inline]
     pub(crate) fn next_turn(&mut self, now: Millis) -> Option<SubscriptionKey> {
-        while let Some((serial, granted_at)) = self.settled.pop() {
-            self.count_settlement(serial, granted_at, now);
+        while let Some(((serial, granted_at), count)) = self.settled.pop() {
+            self.count_settlements(serial, granted_at, count, now);
         }
 
         while let Some(id) = self.runnable.pop_front() {
@@ -275,17 +283,17 @@ impl Pools {
         None
     }
 
-    fn count_settlement(&mut self, serial: u64, granted_at: Millis, now: Millis) {
+    fn count_settlements(&mut self, serial: u64, granted_at: Millis, count: u32, now: Millis) {
         let Some((member, pool)) = self.get_mut(serial) else { return };
         let held_ms = now.saturating_sub(granted_at);
         let is_network_bound =
             pool.round_trip_ms.is_some_and(|ms| ms >= DISTANT_MS && held_ms < 2 * ms);
-        let weight = if is_network_bound { DISTANT_WEIGHT } else { 1 };
+        let weight = if is_network_bound { count * DISTANT_WEIGHT } else { count };
 
         let span_ms = pool.span_ms();
         member.load.settled.add(now, span_ms, weight);
         pool.load.settled.add(now, span_ms, weight);
-        pool.settlements = pool.settlements.saturating_add(1);
+        pool.settlements = pool.settlements.saturating_add(count);
     }
 
     /// Whether a subscription should report when its handlers start, to measure the round trip.
