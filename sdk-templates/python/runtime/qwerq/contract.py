@@ -13,7 +13,7 @@ from typing import Any, Generic, Protocol, TypeVar, cast
 
 from .errors import invalid
 from .reads import cut, parts_of
-from .subset_mark import INCOMPLETE, hide_from_equality
+from .subset_mark import INCOMPLETE, MARKED_SERIALIZERS, hide_mark
 from .type_parameters import Body, Group, KeepsRecords, Records
 from .value_rules import check_message
 
@@ -143,8 +143,9 @@ def encode_message(
             given = f"the one of {type(message).__module__}; import it from {kind.__module__}"
         raise TypeError(f"{expects} {type_name(kind)}, not {given}")
     check_message(message)
+    with_marks = MARKED_SERIALIZERS.get(kind)
     try:
-        payload: bytes = message.SerializeToString()
+        payload: bytes = message.SerializeToString() if with_marks is None else with_marks(message)
     except Exception as error:
         raise invalid(f"the {type_name(kind)} cannot be encoded: {error}") from error
     if INCOMPLETE in payload:
@@ -161,7 +162,7 @@ def decoder(kind: type[M], reads: Sequence[str] | None = None) -> Callable[[byte
     descriptor = getattr(kind, "DESCRIPTOR", None)
     parts = None if reads is None else parts_of(descriptor, reads)
     if parts is not None:
-        hide_from_equality(descriptor, parts)
+        hide_mark(descriptor, parts)
 
     # Generated classes wrap their constructor to check its arguments. With a native protobuf
     # backend, an empty message needs no constructor.

@@ -12,7 +12,7 @@ from typing import Any, TypeAlias
 from . import varint
 from .codec import skip
 
-__all__ = ["Parts", "cut", "parts_of"]
+__all__ = ["Parts", "cut", "end_of_field", "parts_of"]
 
 Parts: TypeAlias = "dict[int, Parts | None]"
 """Maps each field number to its selected subfields, or to None for the whole field."""
@@ -76,7 +76,7 @@ def cut(payload: bytes, parts: Parts, mark: bytes = b"") -> bytes:
         tag, at = varint.read(payload, at)
         number, kind = tag >> 3, tag & 7
         value = at
-        at = _end_of_group(payload, at, number) if kind == 3 else skip(payload, at, tag)
+        at = end_of_field(payload, at, tag)
         if number not in parts:
             suffix = mark
             continue
@@ -90,6 +90,11 @@ def cut(payload: bytes, parts: Parts, mark: bytes = b"") -> bytes:
     return b"".join(kept) + suffix
 
 
+def end_of_field(payload: bytes, at: int, tag: int) -> int:
+    """Returns the offset after the value or group that starts at `at`."""
+    return _end_of_group(payload, at, tag >> 3) if tag & 7 == 3 else skip(payload, at, tag)
+
+
 def _end_of_group(payload: bytes, at: int, number: int) -> int:
     while True:
         tag, at = varint.read(payload, at)
@@ -97,4 +102,4 @@ def _end_of_group(payload: bytes, at: int, number: int) -> int:
             if tag >> 3 != number:
                 raise ValueError("an end-group tag has no matching start-group tag")
             return at
-        at = _end_of_group(payload, at, tag >> 3) if tag & 7 == 3 else skip(payload, at, tag)
+        at = end_of_field(payload, at, tag)

@@ -19,7 +19,7 @@ from support import REPOSITORY
 import qwerq
 from qwerq.addresses import Route, host_and_port, seeds_of
 from qwerq.backoff import Backoff, Reconnect
-from qwerq.contract import decoder
+from qwerq.contract import decoder, encode_message
 from qwerq.failure import reason_of
 from qwerq.message_id import MessageId
 from qwerq.reads import cut
@@ -142,6 +142,29 @@ def test_paths_lead_to_fields_by_the_messages_descriptor() -> None:
     )
     read = decoder(structs.Struct, ["fields.string_value"])(struct.SerializeToString())
     assert {key: value.string_value for key, value in read.fields.items()} == {"a": "x", "b": ""}
+
+
+def test_a_subset_reads_like_a_plain_message_but_cannot_be_sent() -> None:
+    kind = pytest.importorskip("google.protobuf.descriptor_pb2").FileDescriptorProto
+    to_json = pytest.importorskip("google.protobuf.json_format").MessageToJson
+    whole = kind(name="a.proto", package="p", message_type=[{"name": "M", "reserved_name": ["x"]}])
+    plain = kind(name="a.proto", message_type=[{"name": "M"}])
+    payload = plain.SerializeToString()
+
+    subset = decoder(kind, ["name", "message_type.name"])(whole.SerializeToString())
+    assert subset == plain and subset != whole
+    assert (str(subset), to_json(subset)) == (str(plain), to_json(plain))
+    assert subset.ListFields() == plain.ListFields()
+    assert (subset.SerializeToString(), subset.ByteSize()) == (payload, len(payload))
+
+    assert encode_message(kind, plain) == payload
+    for copy in (
+        subset,
+        pickle.loads(pickle.dumps(subset)),
+        kind(message_type=subset.message_type),
+    ):
+        with pytest.raises(qwerq.RefusedError, match="consumed as a subset"):
+            encode_message(kind, copy)
 
 
 def test_generated_code_finds_files_whose_names_are_outside_ascii() -> None:
