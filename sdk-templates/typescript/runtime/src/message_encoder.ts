@@ -21,7 +21,7 @@ const REUSED_BYTES_MAX = 256 * 1024;
 /** For each message type, a function that throws if a value rule is broken. See `value_rules`. */
 export const RULE_CHECKS: WeakMap<DescMessage, (message: Message) => void> = new WeakMap();
 
-/** The unknown keys that each logger has been warned of, by message type. */
+/** The keys that each logger has been warned of, by message type. */
 const LOGGED_KEYS = new WeakMap<Warner, Map<string, Set<string>>>();
 
 let idleWriter: Writer | undefined;
@@ -33,6 +33,7 @@ export type Encode = (message: unknown) => Uint8Array;
 export function encoder(schema: DescMessage, strict = false, logger: Warner = console): Encode {
   const convert = conversionTo(schema);
   const unknownKey = strict ? refuseKey : logKey.bind(undefined, logger);
+  const possibleSubset = logSubset.bind(undefined, logger);
 
   return (given) => {
     // A handler that replies with a type like Empty need not return anything.
@@ -42,7 +43,10 @@ export function encoder(schema: DescMessage, strict = false, logger: Warner = co
     idleWriter = undefined;
 
     try {
-      planOf(schema).write({ writer, unknownKey, depth: 0 }, convert?.(message) ?? message);
+      planOf(schema).write(
+        { writer, unknownKey, possibleSubset, depth: 0 },
+        convert?.(message) ?? message,
+      );
     } catch (error) {
       throw error instanceof ValueError ? refusal(schema, error) : error;
     }
@@ -75,6 +79,22 @@ function refuseKey(schema: DescMessage, key: string): never {
 }
 
 function logKey(logger: Warner, schema: DescMessage, key: string): void {
+  logOnce(logger, schema, key, "an unknown key is not sent", () => describeKey(schema, key));
+}
+
+function logSubset(logger: Warner, schema: DescMessage, field: string): void {
+  const why = (): string =>
+    `a ${schema.typeName} is sent without ${field}, which this program does not read; to forward a whole message, publish its \`payload\``;
+  logOnce(logger, schema, field, "a message may be a copy of a subset", why);
+}
+
+function logOnce(
+  logger: Warner,
+  schema: DescMessage,
+  key: string,
+  event: string,
+  why: () => string,
+): void {
   const types = LOGGED_KEYS.get(logger) ?? new Map<string, Set<string>>();
   const keys = types.get(schema.typeName) ?? new Set<string>();
   const shortKey = key.length > PATH_BYTES_MAX ? limited(key, PATH_BYTES_MAX) : key;
@@ -85,7 +105,7 @@ function logKey(logger: Warner, schema: DescMessage, key: string): void {
 
   // The client's own log would fold `line1` and `line2` into one warning.
   const log = new Log(logger);
-  log.warn("an unknown key is not sent", { why: describeKey(schema, key) });
+  log.warn(event, { why: why() });
   log.flush();
 }
 

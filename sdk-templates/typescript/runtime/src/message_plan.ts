@@ -6,7 +6,7 @@ import type { DescEnum, DescField, DescMessage, DescOneof, UnknownField } from "
 import { ScalarType } from "@bufbuild/protobuf";
 import { WireType } from "@bufbuild/protobuf/wire";
 
-import { UNREAD, missingFromSubset } from "./reads.js";
+import { UNREAD, missingFromCopy, missingFromSubset } from "./reads.js";
 import { type WriteScalar, scalarCodec } from "./scalars.js";
 import { ValueError, below, classOf, mismatch } from "./value_error.js";
 import { conversionTo } from "./well_known.js";
@@ -24,6 +24,8 @@ export interface Encoding {
   readonly writer: Writer;
   /** Called for each key that is not a field. It may throw a ValueError. */
   readonly unknownKey: (schema: DescMessage, key: string) => void;
+  /** Called for a message that may be a copy of a subset, with a field that it lacks. */
+  readonly possibleSubset: (schema: DescMessage, field: string) => void;
   depth: number;
 }
 
@@ -65,6 +67,7 @@ export class MessagePlan {
     this.#keys = new Set([
       "$typeName",
       "$unknown",
+      UNREAD,
       ...schema.members.map((member) => member.localName),
     ]);
     this.#fields = [...schema.fields]
@@ -94,6 +97,15 @@ export class MessagePlan {
     this.#checkKeys(encoding, message);
 
     const isMessage = message["$typeName"] === this.#schema.typeName;
+    if (message[UNREAD] !== undefined) {
+      checkWhole(this.#schema, message);
+    } else if (isMessage) {
+      const missing = missingFromCopy(this.#schema, message);
+      if (missing !== undefined) {
+        encoding.possibleSubset(this.#schema, missing);
+      }
+    }
+
     encoding.depth += 1;
     // A proto2 message inherits the defaults of its unset fields. The inherited getters of any
     // other object, such as an ORM entity, return real values.
@@ -126,9 +138,7 @@ export class MessagePlan {
       if (this.#keys.has(key)) {
         continue;
       }
-      if (key === UNREAD) {
-        checkWhole(this.#schema, message);
-      } else if (message[key] !== undefined && typeof message[key] !== "function") {
+      if (message[key] !== undefined && typeof message[key] !== "function") {
         encoding.unknownKey(this.#schema, key);
       }
     }

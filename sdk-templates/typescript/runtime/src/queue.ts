@@ -131,13 +131,13 @@ export class Queue<D extends DescMessage, Result = unknown> {
   consume(options: ConsumeOptions = {}): Subscription<MessageShape<D>> {
     const all = { ...this.#reads(), ...options };
     const client = all.needs === undefined ? this.#client : this.#clientWith("wait");
-    return client.consume(this.contract.queue, all, this.#fingerprint, decoder(this.#schema, all.reads));
+    return client.consume(this.contract.queue, all, this.#fingerprint, decoder(this.#schema, all.reads, this.contract.strict));
   }
 
   /** Pulls up to `max` messages, waiting up to `waitMs` for the first one. */
   fetch(options: FetchOptions = {}): Promise<Delivery<MessageShape<D>>[]> {
     const all = { ...this.#reads(), ...options };
-    return this.#client.fetch(this.contract.queue, all, this.#fingerprint, decoder(this.#schema, all.reads));
+    return this.#client.fetch(this.contract.queue, all, this.#fingerprint, decoder(this.#schema, all.reads, this.contract.strict));
   }
 
   /** The queue's dead letters, oldest first: `for await (const letter of queue.deadLetters({ group: "billing" }))`. */
@@ -266,11 +266,11 @@ export function makeQueue<D extends DescMessage>(client: Client, schema: D, cont
 }
 
 /** Turns payloads into messages, with the fields that `reads` names or with all; what is none throws a DecodeError. */
-export function decoder<D extends DescMessage>(schema: D, reads?: readonly string[]): Decode<MessageShape<D>> {
+export function decoder<D extends DescMessage>(schema: D, reads?: readonly string[], strict = false): Decode<MessageShape<D>> {
   const parts = partsOf(schema, reads);
   return (payload, what) => {
     try {
-      return parts === undefined ? fromBinary(schema, payload) : decodeSubset(schema, payload, parts);
+      return parts === undefined ? fromBinary(schema, payload) : decodeSubset(schema, payload, parts, strict);
     } catch (cause) {
       throw new DecodeError(what, schema.typeName, cause);
     }

@@ -50,14 +50,20 @@ type Dropped = Map<Parts, Set<number>>;
 
 type Fields = Record<string, unknown>;
 
-/** The key under which a subset lists the fields that it lacks. Unlike a symbol, it survives both a spread and `structuredClone`. */
+/** The key under which a subset lists the fields that it lacks. */
 export const UNREAD = "$unread";
 
-/** Decodes the fields that are read, and marks each message that has lost others. */
-export function decodeSubset<D extends DescMessage>(schema: D, payload: Uint8Array, parts: Parts): MessageShape<D> {
+/** The fields that the latest incomplete message of each type has lacked. */
+const LATEST_UNREAD = new WeakMap<DescMessage, readonly string[]>();
+
+/**
+ * Decodes the fields that are read, and marks each message that has lost others. An `enumerable` mark survives a spread and `structuredClone`,
+ * but it also shows in `Object.keys` and in deep comparisons.
+ */
+export function decodeSubset<D extends DescMessage>(schema: D, payload: Uint8Array, parts: Parts, enumerable: boolean): MessageShape<D> {
   const dropped: Dropped = new Map();
   const message = fromBinary(schema, cut(payload, parts, dropped));
-  markUnread(schema, message, parts, dropped);
+  markUnread(schema, message, parts, dropped, enumerable);
   return message;
 }
 
@@ -67,10 +73,16 @@ export function missingFromSubset(schema: DescMessage, message: Readonly<Fields>
   const unread: string[] = Array.isArray(message[UNREAD]) ? message[UNREAD] : [];
   return unread
     .filter((name) => isSameType || schema.members.some(({ localName }) => localName === name))
-    .find((name) => !Object.hasOwn(message, name) || isEmpty(message[name]));
+    .find((name) => isUnset(message, name));
 }
 
-function isEmpty(value: unknown): boolean {
+/** If an unmarked message may be a copy of a subset, returns a field that both lack. */
+export function missingFromCopy(schema: DescMessage, message: Readonly<Fields>): string | undefined {
+  return LATEST_UNREAD.get(schema)?.find((name) => isUnset(message, name));
+}
+
+function isUnset(message: Readonly<Fields>, name: string): boolean {
+  const value = Object.hasOwn(message, name) ? message[name] : undefined;
   if (typeof value === "object" && value !== null) {
     return classOf(value) !== "Date" && Object.values(value).every((member) => member === undefined);
   }
@@ -78,7 +90,7 @@ function isEmpty(value: unknown): boolean {
   return !value || value === "0";
 }
 
-function markUnread(schema: DescMessage, value: unknown, parts: Parts, dropped: Dropped): void {
+function markUnread(schema: DescMessage, value: unknown, parts: Parts, dropped: Dropped, enumerable: boolean): void {
   if (!isMessage(value, schema)) {
     return;
   }
@@ -90,14 +102,16 @@ function markUnread(schema: DescMessage, value: unknown, parts: Parts, dropped: 
       return (field?.oneof ?? field)?.localName ?? String(number);
     });
     // JSON.stringify leaves the mark out.
-    message[UNREAD] = Object.defineProperty(names, "toJSON", { value: () => undefined });
+    Object.defineProperty(names, "toJSON", { value: () => undefined });
+    Object.defineProperty(message, UNREAD, { value: names, enumerable, configurable: true });
+    LATEST_UNREAD.set(schema, names);
   }
 
   for (const field of schema.fields) {
     const inside = field.fieldKind === "map" ? parts.get(field.number)?.get(2) : parts.get(field.number);
     if (inside !== undefined && field.message !== undefined) {
       for (const nested of valuesOf(message, field)) {
-        markUnread(field.message, nested, inside, dropped);
+        markUnread(field.message, nested, inside, dropped, enumerable);
       }
     }
   }

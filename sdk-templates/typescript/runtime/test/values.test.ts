@@ -215,10 +215,10 @@ test("an_unknown_key_is_logged_once_or_refused_in_strict_mode", () => {
   assert.equal(lines.length, 256);
 });
 
-test("a_subset_is_refused_unless_it_is_whole", () => {
+test("a_strict_subset_is_refused_unless_it_is_whole", () => {
   const child = { bool: true, int32: 2 };
   const payload = encode({ string: "a", int64: 5, childList: [child], childMap: { k: child } });
-  const read = (...reads: string[]): Fields => decoder(ALL, reads)(payload, "the message");
+  const read = (...reads: string[]): Fields => decoder(ALL, reads, true)(payload, "the message");
 
   const subset = read("string", "child_list", "child_map");
   for (const copy of [subset, { ...subset }, structuredClone(subset)]) {
@@ -229,6 +229,27 @@ test("a_subset_is_refused_unless_it_is_whole", () => {
   const { childList, childMap } = read("child_list.bool", "child_map.bool");
   assert.throws(() => encode({ childList }), { path: "childList[0].int32" });
   assert.throws(() => encode({ childMap }), { path: 'childMap["k"].int32' });
+});
+
+test("an_ordinary_subset_has_no_visible_mark_and_its_copy_is_logged", () => {
+  const schema = allFields("proto3");
+  const lines: string[] = [];
+  const lenient = encoder(schema, false, { warn: (line) => lines.push(line) });
+  const subset = decoder(schema, ["string"])(lenient({ string: "a", int64: 5 }), "the message");
+  const expected = create(schema, { string: "a" });
+  assert.deepEqual(subset, expected);
+  assert.equal(inspect(subset), inspect(expected));
+
+  assert.throws(() => lenient(subset), { path: "int64" });
+  lenient({ string: "a" });
+  lenient({ ...subset, int64: 6 });
+  assert.equal(lines.join(), "");
+  lenient({ ...subset });
+  lenient(structuredClone(subset));
+  assert.match(
+    lines.join("\n"),
+    /^qwerq: a message may be a copy of a subset: .* without int64.*$/,
+  );
 });
 
 test("the_fields_of_a_newer_version_are_forwarded", () => {
