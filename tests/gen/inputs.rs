@@ -84,6 +84,26 @@ fn an_existing_output_keeps_paths_that_buf_would_change() {
     }
 }
 
+#[test]
+fn a_project_without_outputs_registers_the_same_names_as_without_buf() {
+    let (queue, output) = CONFIG.split_at(CONFIG.find("[[output]]").expect("it has an output"));
+    for (imports_other_module, expected) in [(false, &["orders/shop/order"][..]), (true, &BOTH[..])]
+    {
+        let owner = modules("");
+        owner.write("qwerq.toml", queue);
+        owner.write("buf.yaml", BUF_V2);
+        if !imports_other_module {
+            owner.write("orders/shop/order.proto", &order(""));
+        }
+        let broker = Broker::start(&[]);
+        owner.run_in(".", 0, &["apply", "--broker", &broker.broker()]);
+
+        let consumer = Project::new(output);
+        consumer.ok(&broker.broker(), &[]);
+        assert_eq!(generated(&consumer), expected);
+    }
+}
+
 #[derive(Message)]
 struct Image {
     #[prost(bytes = "vec", repeated, tag = "1")]

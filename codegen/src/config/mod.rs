@@ -49,6 +49,8 @@ pub struct Config {
     queues: Vec<QueueConfig>,
     /// Lock files and manifests besides those that the file itself implies.
     earlier_runs: Vec<PathBuf>,
+    /// Whether the configuration that this one is inside of has an `[[output]]`.
+    outer_has_outputs: bool,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -133,6 +135,7 @@ impl Config {
                 outputs,
                 queues,
                 earlier_runs: Vec::new(),
+                outer_has_outputs: false,
             }));
         }
         mistakes.sort_by_key(|mistake| mistake.at);
@@ -186,6 +189,11 @@ impl Config {
         manifests.chain(lock).chain(self.earlier_runs.iter().cloned()).collect()
     }
 
+    /// Returns whether the project has an `[[output]]`, and so a lock that records its file names.
+    pub(crate) fn has_outputs(&self) -> bool {
+        self.outer_has_outputs || !self.outputs.is_empty()
+    }
+
     /// Adds an output folder that the file does not list, so that its import paths are preserved.
     #[must_use]
     pub fn writing_to(mut self, out: &Path) -> Config {
@@ -196,6 +204,7 @@ impl Config {
     /// Applies the file selection of `outer`, whose `from` folder contains this configuration.
     #[must_use]
     pub fn inside(mut self, outer: &Config) -> Config {
+        self.outer_has_outputs = outer.has_outputs();
         self.earlier_runs.extend(outer.earlier_runs());
         if outer.source_list().is_some() {
             self.keys.from.clone_from(&outer.keys.from);

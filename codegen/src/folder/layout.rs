@@ -13,6 +13,9 @@ use super::buf::Workspace;
 use super::files::{self, name_of};
 use crate::{config::Config, diagnostic::Diagnostic};
 
+const USE_BUF_HELP: &str = "to use buf's import paths, list its module folders as `from` in \
+    qwerq.toml, and update your imports";
+
 /// A .proto file or descriptor set.
 #[derive(Debug)]
 pub(super) struct Input {
@@ -33,6 +36,9 @@ pub(super) struct Layout {
     pub(super) buf_deps: Vec<String>,
     pub(super) buf_files: Vec<PathBuf>,
     pub(super) warnings: Vec<Diagnostic>,
+    /// Whether buf gives some files other names, none of which an earlier run has recorded.
+    pub(super) has_new_names: bool,
+    ignores_buf: bool,
     /// Workspace modules outside `from`, which are searched last.
     sibling_modules: Vec<PathBuf>,
     /// Files that buf does not build.
@@ -47,7 +53,33 @@ impl Layout {
         includes: &[PathBuf],
         config: &Config,
     ) -> Result<Layout, Diagnostic> {
-        let mut layout = Layout::default();
+        Layout::fill(Layout::default(), dir, includes, config)
+    }
+
+    /// Like [`Layout::of`], but all import paths are relative to `dir`, as in version 0.1.1.
+    pub(super) fn without_buf(
+        dir: &Path,
+        includes: &[PathBuf],
+        config: &Config,
+    ) -> Result<Layout, Diagnostic> {
+        let warning = Diagnostic::warning(
+            "buf.yaml is ignored, because other projects may rely on the current import paths",
+        );
+        let warnings = vec![warning.help(USE_BUF_HELP)];
+        Layout::fill(
+            Layout { ignores_buf: true, warnings, ..Layout::default() },
+            dir,
+            includes,
+            config,
+        )
+    }
+
+    fn fill(
+        mut layout: Layout,
+        dir: &Path,
+        includes: &[PathBuf],
+        config: &Config,
+    ) -> Result<Layout, Diagnostic> {
         match config.source_list() {
             Some(list) => list.iter().try_for_each(|entry| layout.add(&dir.join(entry), config))?,
             None => layout.add(dir, config)?,
@@ -64,7 +96,6 @@ impl Layout {
         layout.has_excluded = !layout.inputs.iter().all(is_wanted);
         layout.inputs.retain(is_wanted);
         layout.skipped.retain(is_wanted);
-        layout.check_names()?;
         Ok(layout)
     }
 
@@ -82,7 +113,7 @@ impl Layout {
         let inputs: Vec<Input> = found.files.into_iter().map(named).collect();
 
         let absolute = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
-        match Workspace::find(&absolute)? {
+        match Workspace::find(&absolute)?.filter(|_| !self.ignores_buf) {
             Some(workspace) => self.add_workspace(dir, &absolute, workspace, inputs, config),
             None => self.inputs.extend(inputs),
         }
@@ -120,14 +151,13 @@ impl Layout {
                 input.name,
                 buf_name(input)
             ));
-            self.warnings.push(warning.help(
-                "to use buf's import paths, list its module folders as `from` in qwerq.toml, and \
-                 update your imports",
-            ));
+            self.warnings.push(warning.help(USE_BUF_HELP));
             self.inputs.extend(inputs);
             return;
         }
 
+        self.has_new_names = inputs.iter().any(|input| buf_name(input) != input.name)
+            && !buf_names.iter().any(|name| used.contains(&key(name)));
         for input in inputs {
             let path = absolute.join(&input.name);
             let is_built = modules.iter().any(|module| module.contains(&path));
@@ -144,7 +174,7 @@ impl Layout {
     }
 
     /// Rejects two files with one import path, because one would hide the other.
-    fn check_names(&self) -> Result<(), Diagnostic> {
+    pub(super) fn check_names(&self) -> Result<(), Diagnostic> {
         let mut paths = BTreeMap::new();
         for Input { path, name } in &self.inputs {
             if let Some(other) = paths.insert(name, path).filter(|other| *other != path) {

@@ -68,7 +68,7 @@ pub fn read(dir: &Path, includes: &[PathBuf]) -> Result<Folder, Diagnostics> {
 /// # Errors
 /// As [`read`].
 pub fn read_with(dir: &Path, includes: &[PathBuf], config: &Config) -> Result<Folder, Diagnostics> {
-    let (files, warnings) = compile(dir, includes, config)?;
+    let (files, warnings) = compile(dir, includes, config, true)?;
     let mut folder = contracts(&files, dir, config, warnings)?;
     let mut found = Diagnostics(files.broken.iter().cloned().map(with_exclude).collect());
     let chosen: BTreeSet<&str> = config
@@ -94,7 +94,7 @@ pub fn read_queues(
     includes: &[PathBuf],
     config: &Config,
 ) -> Result<Folder, Diagnostics> {
-    let (files, warnings) = compile(dir, includes, config)?;
+    let (files, warnings) = compile(dir, includes, config, false)?;
     let mut folder = contracts(&files, dir, config, warnings)?;
     let broken = files.broken.iter().cloned().map(with_exclude);
     folder
@@ -135,11 +135,13 @@ fn normal(name: &str) -> &str {
     name.trim_start_matches("./")
 }
 
-/// Returns the compiled files, and warnings about their layout.
+/// Returns the compiled files, and warnings about their layout. `needs_all` is set if the caller
+/// fails on any broken file.
 fn compile(
     dir: &Path,
     includes: &[PathBuf],
     config: &Config,
+    needs_all: bool,
 ) -> Result<(Files, Vec<Diagnostic>), Diagnostics> {
     if dir.is_file() {
         let mut files = Files::of_image(dir)?;
@@ -148,6 +150,18 @@ fn compile(
     }
 
     let mut layout = Layout::of(dir, includes, config)?;
+    // Without an output, nothing records the file names that a broker and its consumers know. So a
+    // project that compiles without buf.yaml keeps the names that earlier versions gave it.
+    if layout.has_new_names && !config.has_outputs() && config.source_list().is_none() {
+        let plain = Layout::without_buf(dir, includes, config)?;
+        let files = Files::compile(&plain);
+        let is_complete = !needs_all || files.broken.is_empty();
+        if is_complete && contracts(&files, dir, config, Vec::new()).is_ok() {
+            return Ok((files, plain.warnings));
+        }
+    }
+
+    layout.check_names()?;
     let mut files = Files::compile(&layout);
     let mut missing = named_types(config);
     missing.retain(|name| !name.starts_with("google.protobuf.") && !files.define(name));
