@@ -239,8 +239,8 @@ impl<M: prost::Message + Default> Queue<M> {
         Ok(Message::new(message.encode_to_vec()))
     }
 
-    /// Encodes a whole batch. If the caller's iterator lived across an await, the compiler could not
-    /// prove that the future is `Send`.
+    /// Encodes a whole batch. If the caller's iterator lived across an await, the compiler could
+    /// not prove that the future is `Send`.
     pub(crate) fn encode_all<'m, C>(
         &self,
         items: impl IntoIterator<Item: Into<Outgoing<'m, M>>>,

@@ -114,8 +114,8 @@ impl Running {
         }
     }
 
-    /// Waits for a message and, under a shared limit, until `request` has a slot for it. The message
-    /// stays buffered meanwhile, so that the broker can recall it. Cancel safe.
+    /// Waits for a message and, under a shared limit, until `request` has a slot for it. The
+    /// message stays buffered meanwhile, so that the broker can recall it. Cancel safe.
     async fn next(&mut self, request: &mut SlotRequest) -> Option<Result<Delivery, Error>> {
         while let Some(limit) = &self.worker.limit {
             if let Err(error) = self.subscription.refill().await? {
