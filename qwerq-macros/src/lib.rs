@@ -58,8 +58,7 @@ use proc_macro::TokenStream;
 ///
 /// - `message = ".."`: the expected message type. Defaults to the contract's.
 /// - `subset`: lets a consumer omit fields that it does not read. The generated constant `READS`
-///   lists the remaining fields. Once decoding the struct has dropped a field, the client refuses
-///   to send it.
+///   lists the remaining fields. The client refuses to send a struct that omits a field.
 /// - `body = Order`: makes a unit struct stand for the queue, whose messages have the existing type
 ///   `Order`. Use it to publish one type to several queues.
 /// - `reply = Quote`: the reply type of a request/reply queue. Implements `qwerq::CallContract`.

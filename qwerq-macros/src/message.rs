@@ -75,6 +75,13 @@ pub(crate) fn bind(
     for field in &mut item.fields {
         field.attrs.retain(|attribute| !is_qwerq(attribute));
     }
+    let description = definition.filter(|_| errors.is_empty()).map(|definition| {
+        let outline = definition
+            .scope()
+            .declared(&definition.of.name, |field| checked.reads.contains(&field.name));
+        let omitted_field = subset::for_struct(&members, definition.of, &checked.reads);
+        quote!(#outline #omitted_field)
+    });
     let mut extra_items = checked.assertions;
     let name = definition.map_or(assumed, |definition| &definition.of.name);
     if is_inferred && definition.is_some() && errors.is_empty() {
@@ -92,16 +99,6 @@ pub(crate) fn bind(
         }
         extra_items.extend(Derive::Message.replace(&mut item.attrs, &item.ident));
     }
-    let description = definition.filter(|_| errors.is_empty()).map(|definition| {
-        let outline = definition
-            .scope()
-            .declared(&definition.of.name, |field| checked.reads.contains(&field.name));
-        let (module, dropped) =
-            subset::watch_decoding(&mut item, definition.of, &checked.reads).unzip();
-        extra_items.extend(module);
-        let omitted_field = subset::for_struct(&members, definition.of, dropped);
-        quote!(#outline #omitted_field)
-    });
     let ident = &item.ident;
     if subset && let Some(definition) = definition {
         let (reads, all) = (&checked.reads, definition.of.fields.len());

@@ -1,93 +1,26 @@
 //! Generates `omitted_field`, with which the client finds a subset inside an outgoing message.
-//!
-//! A program may build and publish subsets of its own. A struct has no room to record where it came
-//! from, so its type is refused from the moment that decoding it has dropped a field.
 
 use proc_macro2::TokenStream;
-use quote::{format_ident, quote, quote_spanned};
-use syn::ItemStruct;
-use syn::ext::IdentExt;
+use quote::{quote, quote_spanned};
 use syn::spanned::Spanned;
 
-use crate::derivation::{Derive, attribute, is_prost};
 use crate::lock::schema::{Field, Message};
 use crate::member::Member;
 use crate::prost_attribute::ProstType;
 use crate::rust_type::{RustType, Wrapper};
 
-/// Makes a struct that has only the fields `reads` of `message` record when it drops another one.
-/// Returns a module to emit beside the struct, and an expression for the dropped field's name.
-///
-/// prost's derive passes unknown fields to `skip_field`. The module stands in for the prost crate
-/// and wraps that function, so it sees every decode, including those in user code.
-pub(crate) fn watch_decoding(
-    item: &mut ItemStruct,
-    message: &Message,
-    reads: &[String],
-) -> Option<(TokenStream, TokenStream)> {
-    let (numbers, names): (Vec<_>, Vec<_>) = message
-        .fields
-        .iter()
-        .filter(|field| !reads.contains(&field.name))
-        .map(|field| (field.number, &field.name))
-        .unzip();
-    if numbers.is_empty() || !Derive::Message.is_among(&item.attrs) {
-        return None;
-    }
-    // A path that shares its attribute with other options cannot be replaced.
-    let mut kept = item.attrs.iter().filter(|own| is_prost(own) && !sets_prost_path(own));
-    if kept.any(|own| quote!(#own).to_string().contains("prost_path")) {
-        return None;
-    }
-
-    let module = format_ident!("__qwerq_prost_{}", item.ident.unraw());
-    let path = module.to_string();
-    item.attrs.retain(|own| !sets_prost_path(own));
-    item.attrs.push(attribute(&quote!(#[prost(prost_path = #path)])));
-
-    let definition = quote! {
-        #[allow(non_snake_case)]
-        mod #module {
-            pub(crate) use ::qwerq::prost::*;
-
-            pub(crate) static DROPPED: ::std::sync::OnceLock<&str> = ::std::sync::OnceLock::new();
-
-            pub(crate) mod encoding {
-                pub(crate) use ::qwerq::prost::encoding::*;
-
-                pub(crate) fn skip_field(
-                    wire_type: WireType,
-                    tag: u32,
-                    buf: &mut impl ::qwerq::prost::bytes::Buf,
-                    ctx: DecodeContext,
-                ) -> Result<(), ::qwerq::prost::DecodeError> {
-                    ::qwerq::prost::encoding::skip_field(wire_type, tag, buf, ctx)?;
-                    let name = match tag {
-                        #(#numbers => #names,)*
-                        _ => return Ok(()),
-                    };
-                    let _ = super::DROPPED.set(name);
-                    Ok(())
-                }
-            }
-        }
-    };
-    Some((definition, quote!(#module::DROPPED.get().map(::std::string::ToString::to_string))))
-}
-
-fn sets_prost_path(attribute: &syn::Attribute) -> bool {
-    is_prost(attribute)
-        && attribute
-            .parse_args::<syn::MetaNameValue>()
-            .is_ok_and(|pair| pair.path.is_ident("prost_path"))
-}
-
-/// Generates the method for a struct. `dropped` is the expression from [`watch_decoding`].
+/// Generates the method for a struct that has the fields `reads` of `message`.
 pub(crate) fn for_struct(
     members: &[Member<'_>],
     message: &Message,
-    dropped: Option<TokenStream>,
+    reads: &[String],
 ) -> TokenStream {
+    if let Some(Field { name, .. }) =
+        message.fields.iter().find(|field| !reads.contains(&field.name))
+    {
+        return method(&quote!(::core::option::Option::Some(::std::string::String::from(#name))));
+    }
+
     let searches = members.iter().enumerate().filter_map(|(index, member)| {
         let index = syn::Index::from(index);
         let place = member.ident.map_or_else(|| quote!(self.#index), |ident| quote!(self.#ident));
@@ -104,8 +37,7 @@ pub(crate) fn for_struct(
         };
         Some(quote!(.or_else(|| #values.find_map(#search))))
     });
-    let dropped = dropped.unwrap_or_else(|| quote!(::core::option::Option::None));
-    method(&quote!(#dropped #(#searches)*))
+    method(&quote!(::core::option::Option::None #(#searches)*))
 }
 
 /// Generates the method for the enum of a oneof in `message`.

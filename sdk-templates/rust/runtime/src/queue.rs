@@ -233,7 +233,7 @@ impl<M: prost::Message + Default> Queue<M> {
             .collect())
     }
 
-    /// Encodes a message, unless it is or contains a subset that may have lost fields.
+    /// Encodes a message, unless it is or contains a subset.
     pub(crate) fn encode(&self, message: &M) -> Result<Message, Error> {
         require_whole((self.omitted)(message))?;
         Ok(Message::new(message.encode_to_vec()))

@@ -133,8 +133,8 @@ impl<M: prost::Message + Default, R: prost::Message + Default> ResultQueue<M, R>
     /// annotated with `#[qwerq::consumer]` returns the result instead.
     ///
     /// # Errors
-    /// See [`Delivery::ack_with`]. A `subset` that may have lost fields fails with
-    /// `invalid-argument`, and dead-letters the message.
+    /// See [`Delivery::ack_with`]. A `subset` fails with `invalid-argument`, and dead-letters the
+    /// message.
     pub fn ack(&self, mut message: Typed<M>, result: &R) -> Result<(), Error> {
         let contract = self.contract().known_fingerprint();
         let encoded = AckResult { contract, ..AckResult::encode(result, self.omitted) };

@@ -23,7 +23,7 @@ pub trait MessageType {
     #[doc(hidden)]
     const OUTLINE: Outline = &[];
 
-    /// Returns the path of a field that decoding has dropped from a `subset` type in this value.
+    /// Returns the path of a field that this value omits because it is or contains a `subset`.
     #[doc(hidden)]
     fn omitted_field(&self) -> Option<String> {
         None
@@ -61,7 +61,7 @@ pub trait OneofType {
     #[doc(hidden)]
     const OUTLINE: Outline = &[];
 
-    /// Returns the path of a field that decoding has dropped from a `subset` type in this value.
+    /// Returns the path of a field that this value omits because it is or contains a `subset`.
     #[doc(hidden)]
     fn omitted_field(&self) -> Option<String> {
         None

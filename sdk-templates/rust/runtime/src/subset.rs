@@ -1,4 +1,4 @@
-//! Refuses to send a `subset` struct once decoding it has dropped a field in this process.
+//! Refuses to send a `subset` struct, whose omitted fields would arrive empty.
 
 use qwerq_proto::ErrorCode;
 
@@ -6,7 +6,7 @@ use crate::error::Error;
 use crate::schema_type::MessageType;
 use crate::status::Status;
 
-/// A function that returns the path of a field that a message's type has dropped, at any depth.
+/// A function that returns the path of a field that a message's Rust type omits, at any depth.
 pub type OmittedField<M> = fn(&M) -> Option<String>;
 
 /// Returns a function that finds an omitted field inside a value of the field `name`.

@@ -1,4 +1,4 @@
-//! A decoded `subset` struct is never sent as if it were the whole message.
+//! A `subset` struct is never sent as if it were the whole message.
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -7,33 +7,7 @@ use std::time::Duration;
 use qwerq::testing::{self, StandIn};
 use qwerq::{Failure, Message, PublishOptions, QueueOutbox, ScheduleOptions, Settlement, Status};
 
-use crate::shop::{Page, QuoteRequest, ReportRequest, month};
-
-fn decoded<M: prost::Message + Default>(payload: &[u8]) -> M {
-    M::decode(payload).expect("a valid payload")
-}
-
-#[tokio::test]
-async fn a_subset_is_published_until_decoding_it_drops_a_field() {
-    #[qwerq::queue("orders.paid", subset, schema = "tests/contracts")]
-    #[derive(prost::Message)]
-    struct Payment {
-        #[prost(string, tag = "1")]
-        order_id: String,
-    }
-
-    let (client, _) = StandIn::new().connect().await;
-    let payments = client.queue::<Payment>();
-    payments.publish(&Payment { order_id: "a".to_owned() }).await.unwrap();
-    payments.publish(&decoded(b"\n\x01a")).await.unwrap();
-    assert_refused(payments.publish(&decoded(b"\n\x01a\x10\x02")).await, "cents");
-}
-
-#[qwerq::queue("orders.created", subset, schema = "tests/contracts")]
-#[derive(PartialEq)]
-struct Order {
-    id: String,
-}
+use crate::shop::{Order, Page, QuoteRequest, ReportRequest, month, order};
 
 #[track_caller]
 fn assert_refused<T: Debug>(result: Result<T, impl ToString>, path: &str) {
@@ -46,7 +20,7 @@ async fn every_publish_refuses_a_subset_but_forwards_a_payload() {
     let (client, outbox) = StandIn::new().connect().await;
     let orders = client.queue::<Order>();
     let pages = client.queue::<Page>();
-    let order: Order = decoded(b"\n\x03o-1\x12\x01c");
+    let order = order("o-1");
     let page = Page { number: 1 };
     let minute = Duration::from_secs(60);
     let lost = "customer_id";
@@ -108,10 +82,10 @@ proptest::proptest! {
     #[test]
     fn a_message_is_refused_exactly_if_it_contains_a_subset(lines in 0..3, has_address: bool) {
         let delivery = match has_address {
-            true => Delivery::Address(decoded(b"\n\x01s")),
+            true => Delivery::Address(Address::default()),
             false => Delivery::Pickup("desk".to_owned()),
         };
-        let lines = (0..lines).map(|_| decoded(b"\x10\x01")).collect();
+        let lines = (0..lines).map(|_| Line::default()).collect();
         let order = Outer { lines, delivery: Some(delivery), ..Outer::default() };
 
         let row = QueueOutbox::<Outer>::new().row(&order);
@@ -128,7 +102,7 @@ struct Report {}
 
 #[qwerq::consumer("reports", schema = "tests/reports")]
 async fn build(_: ReportRequest) -> Result<Report, Failure> {
-    Ok(decoded(b"\x08\x01"))
+    Ok(Report {})
 }
 
 #[tokio::test]
@@ -152,15 +126,15 @@ trait Pricing {
 
 impl Pricing for () {
     async fn quote(&self, _: Article) -> Result<Quote, Status> {
-        Ok(decoded(b"\x08\x01"))
+        Ok(Quote {})
     }
 }
 
 #[tokio::test]
 async fn a_subset_is_neither_a_request_nor_a_reply() {
     let (client, _) = StandIn::new().connect().await;
-    assert_refused(client.service::<Article>().call(&decoded(b"\x10\x01")).await, "quantity");
-    assert_refused(PricingClient::new(&client).quote(decoded(b"\x10\x01")).await, "quantity");
+    assert_refused(client.service::<Article>().call(&Article::default()).await, "quantity");
+    assert_refused(PricingClient::new(&client).quote(Article::default()).await, "quantity");
 
     let prices = testing::service(PricingServer::new(()));
     let reply: Result<Quote, _> = prices.call("pricing.quote", &QuoteRequest::default()).await;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use crate::shop::{Order, Quote, QuoteRequest, order};
+use crate::shop::{Order, Page, Quote, QuoteRequest, order};
 use qwerq::testing::{self, Fate, Parcel};
 use qwerq::{
     CallInfo, Client, Ctx, ErrorCode, Failure, FromCtx, Headers, IntoFailure, Message, MessageId,
@@ -360,9 +360,9 @@ async fn a_handler_that_publishes_and_calls_needs_no_broker_either() {
         (Some(Duration::from_secs(5)), Some("milk"))
     );
 
-    let queue = client.queue::<Order>();
-    queue.publish(&order("typed")).await.unwrap();
-    assert_eq!(outbox.published()[2].decode::<Order>().unwrap(), order("typed"));
+    let queue = client.queue::<Page>();
+    queue.publish(&Page { number: 7 }).await.unwrap();
+    assert_eq!(outbox.published()[2].decode::<Page>().unwrap(), Page { number: 7 });
     let unsupported = client.queue_info("orders.created").await.unwrap_err();
     assert_eq!(unsupported.code(), Some(ErrorCode::Unsupported));
     let nobody = client.call("other", Message::new(""), Duration::ZERO).await.unwrap_err();
