@@ -62,6 +62,9 @@ fn mistakes_in_a_workspace_name_their_files() {
     project.write("buf.yaml", "version: v2\nmodules: [\n");
     contains_all(&project.ends(1, NOBODY, &[]), &["buf.yaml:", "invalid YAML"]);
 
+    project.write("buf.yaml", &format!("{BUF_V2}- path: billing\n"));
+    contains_all(&project.ends(0, NOBODY, &[]), &["warning", "billing does not exist"]);
+
     project.write("buf.yaml", BUF_V2);
     project.write("orders/acme/money.proto", "syntax = 'proto3';");
     contains_all(&project.ends(1, NOBODY, &[]), &["common/acme/money.proto", "same import path"]);

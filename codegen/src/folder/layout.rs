@@ -133,6 +133,14 @@ impl Layout {
         let Workspace { mut modules, deps, files } = workspace;
         self.buf_deps.extend(deps);
         self.buf_files.extend(files);
+        for module in modules.iter().filter(|module| !module.root.is_dir()) {
+            let what = format!("the buf module {} does not exist", module.root.display());
+            let warning = Diagnostic::warning(what).help("correct its path in buf's configuration");
+            if !self.warnings.contains(&warning) {
+                self.warnings.push(warning);
+            }
+        }
+
         // A module may be nested in another that excludes it.
         modules.sort_by_key(|module| std::cmp::Reverse(module.root.components().count()));
 
