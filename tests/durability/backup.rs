@@ -255,7 +255,7 @@ fn a_bad_file_is_refused_with_the_place_and_no_broker_starts_on_an_unfinished_re
     let mut damaged = file.clone();
     damaged[2_000_000] ^= 4;
     contains_all(&refused(&damaged, &["--check"]), &["damaged at byte 140"]);
-    contains_all(&refused(&file[..2_000_000], &into), &["cut", "byte 2000000"]);
+    contains_all(&refused(&file[..2_000_000], &into), &["truncated", "byte 2000000"]);
 
     let serve = serve();
     assert_eq!(serve.status.code(), Some(1));
