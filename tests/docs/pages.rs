@@ -200,19 +200,30 @@ fn the_first_five_minutes_in_python_go_as_their_page_shows() {
 fn the_pages_install_what_the_tests_bring_along() {
     let pinned = fs::read_to_string(root().join("sdk-templates/typescript/runtime/package.json"))
         .expect("the runtime is there");
-    for page in ["README.md", "docs/quickstart.md"] {
-        let text = fs::read_to_string(root().join(page)).expect("the page is there");
-        let line = text
-            .lines()
-            .find_map(|line| line.strip_prefix("npm install "))
-            .expect("it installs packages");
-        for package in line.split(' ') {
-            let (name, major) =
-                package.rsplit_once('@').expect("a version that will not change under the reader");
-            assert!(
-                pinned.contains(&format!("\"{name}\": \"{major}.")),
-                "{page}: the tests run with another {name} than {major}"
-            );
+    let check = |source: &str, name: &str, major: &str| {
+        assert!(
+            pinned.contains(&format!("\"{name}\": \"{major}.")),
+            "{source}: the tests run with another {name} than {major}"
+        );
+    };
+
+    let text = fs::read_to_string(root().join("docs/quickstart.md")).expect("the page is there");
+    let line = text.lines().find_map(|line| line.strip_prefix("npm install "));
+    for package in line.expect("it installs packages").split(' ') {
+        let (name, major) =
+            package.rsplit_once('@').expect("a version that will not change under the reader");
+        check("docs/quickstart.md", name, major);
+    }
+
+    // The README installs the packages that `init` lists.
+    let project = Project::empty();
+    project.run_in(".", 0, &["init", "--lang", "typescript"]);
+    let manifest: serde_json::Value =
+        serde_json::from_str(&project.read("package.json")).expect("it is JSON");
+    for section in ["dependencies", "devDependencies"] {
+        for (name, range) in manifest[section].as_object().expect("it lists packages") {
+            let major = range.as_str().and_then(|range| range.strip_prefix('^')?.split('.').next());
+            check("README.md", name, major.expect("a range within one major version"));
         }
     }
 }
