@@ -257,10 +257,14 @@ fn known_content_becomes_active_again_after_the_check_with_its_names_and_text_re
     register(&broker, &first);
     register(&broker, &second);
     let commented = Protos::order("// An order.\nmessage Order { int32 qty = 2; string id = 1; }");
+    let refused = schema(&broker, "register", "orders", &commented, "shop.Order", &[]);
+    assert!(stderr(&refused).contains("[reserved-number-released]"), "{}", stderr(&refused));
     assert_eq!(versions(&broker), ["1", "2 active"]);
-    let rollback = schema(&broker, "register", "orders", &commented, "shop.Order", &[]);
-    assert!(rollback.status.success(), "{}", stderr(&rollback));
-    assert!(stdout(&rollback).contains("[reserved-number-released]"), "{}", stdout(&rollback));
+    assert!(
+        schema(&broker, "register", "orders", &commented, "shop.Order", &["--force"])
+            .status
+            .success()
+    );
     assert_eq!(
         versions(&broker),
         ["1 active", "2"],

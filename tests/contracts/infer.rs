@@ -87,7 +87,7 @@ fn the_messages_of_a_queue_give_a_contract_and_stay_where_they_are() {
         let output = infer(&broker, queue);
         assert_eq!(stdout(&output), PROTO);
         let parts = [
-            "takes all 3 samples",
+            "accepts all 3 samples",
             "write int64 for a field",
             "null is left out: note\n",
             "left out: lines, tags\n",
@@ -240,7 +240,7 @@ fn a_sample_that_no_contract_takes_is_named_and_can_be_left_out() {
         let output = infer(&broker, &[&path, "--skip-invalid"]);
         contains_all(
             &(stdout(&output) + &stderr(&output)),
-            &["optional bool last", "1 of 3", "takes all 2 samples"],
+            &["optional bool last", "1 of 3", "accepts all 2 samples"],
         );
     }
     done(&broker, &["publish", "bytes", "--hex", "0aff"]);

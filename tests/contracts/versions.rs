@@ -4,7 +4,6 @@
 use std::process::Output;
 
 use crate::support::broker::Broker;
-use crate::support::cli::done;
 use crate::support::raw::Raw;
 use bytes::Bytes;
 use qwerq_proto::{Opcode, wire};
@@ -144,27 +143,13 @@ fn a_retired_version_refuses_its_publishers_until_it_is_active_again() {
 }
 
 #[test]
-fn a_rollback_may_undo_an_added_field() {
+fn a_rollback_is_checked_like_a_registration() {
     let broker = Broker::start(&[]);
     register(&broker, FIRST);
     register(&broker, SECOND);
-    let text = run(&broker, &["rollback", "--version", "1"]);
-    assert!(text.contains("warning: shop.Order.note"), "{text}");
-    register(&broker, SECOND);
-    register(&broker, FIRST);
-    assert_eq!(history(&broker), [(1, true, false), (2, false, false)]);
-}
-
-#[test]
-fn a_rollback_that_misreads_newer_messages_needs_force() {
-    let broker = Broker::start(&[]);
-    register(&broker, SECOND);
-    done(&broker, &["queue", "update", "orders", "--compatibility", "none"]);
-    register(&broker, &SECOND.replace("string note", "int64 note"));
-    done(&broker, &["queue", "update", "orders", "--compatibility", "wire"]);
     let text = refusal(&broker, &["rollback", "--version", "1"]);
     assert!(
-        text.contains("[field-type-incompatible]") && text.contains("shop.Order.note"),
+        text.contains("[field-number-not-reserved]") && text.contains("shop.Order.note"),
         "{text}"
     );
     assert_eq!(history(&broker), [(1, false, false), (2, true, false)]);
@@ -176,7 +161,7 @@ fn a_rollback_that_misreads_newer_messages_needs_force() {
         "once more is no error"
     );
     assert!(refusal(&broker, &["rollback", "--version", "9"]).contains("it has 1 to 2"));
-    run(&broker, &["rollback", "--version", "2", "--force"]);
+    run(&broker, &["rollback", "--version", "2"]);
     assert_eq!(history(&broker), [(1, false, false), (2, true, false)]);
 }
 

@@ -9,6 +9,7 @@ use qwerq_codegen::config::matches;
 use qwerq_codegen::lock::Lock;
 
 use super::contracts::{self, Input};
+use super::target::Target;
 use crate::broker::{self, BrokerArgs};
 use crate::output;
 
@@ -30,8 +31,15 @@ impl Foreign {
     }
 
     /// Adds the foreign contracts and their groups to `input`. Uses only the lock if `broker` is
-    /// `None`.
-    pub(super) fn add_to(&self, input: &mut Input, lock: &Lock, broker: Option<&BrokerArgs>) {
+    /// `None`. A missing contract is reported if one of `targets` lists the queue; any other may
+    /// simply be untyped.
+    pub(super) fn add_to(
+        &self,
+        input: &mut Input,
+        lock: &Lock,
+        targets: &[Target],
+        broker: Option<&BrokerArgs>,
+    ) {
         if self.patterns.is_empty() {
             return;
         }
@@ -69,7 +77,9 @@ impl Foreign {
         }
         let is_missing =
             |pattern: &&str| !input.contracts.iter().any(|known| matches(pattern, &known.queue));
-        let missing: Vec<_> = self.patterns.iter().map(String::as_str).filter(is_missing).collect();
+        let listed =
+            self.patterns.iter().filter(|it| targets.iter().any(|of| of.queues.contains(it)));
+        let missing: Vec<_> = listed.map(String::as_str).filter(is_missing).collect();
         if !missing.is_empty() {
             output::note(format!("note: found no contract for {}: {why}", missing.join(", ")));
         }

@@ -169,7 +169,7 @@ impl Plan {
                 let mut input = contracts::of_folder(dir, includes, queues, all_types, &before)?;
                 let own: Vec<&str> = input.sources.keys().map(String::as_str).collect();
                 let broker = (!self.is_offline).then_some(broker);
-                Foreign::new(&self.used, &own).add_to(&mut input, &before, broker);
+                Foreign::new(&self.used, &own).add_to(&mut input, &before, &self.targets, broker);
                 input
             }
             Source::Broker | Source::Lock => broker::block_on(contracts::of_broker(

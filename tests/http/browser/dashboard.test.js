@@ -615,7 +615,8 @@ test("a contract is checked by pasting it, registered, compared, rolled back and
   await page.getByRole("link", { name: "All versions" }).click();
   await page.getByRole("button", { name: "Roll back to v1" }).click();
   await confirm(page, "contract");
-  await notice(page, "Version 1 is active.");
+  // Version 1 lacks a field that version 2 has, and the rule wants it reserved.
+  await page.locator("output[data-kind=bad]").getByText("breaks the rule").waitFor();
   await page.getByRole("button", { name: "Copy" }).first().click();
   await page.getByRole("button", { name: /Copied|Selected/ }).waitFor();
   await page.goto("/queues/contract/contract");

@@ -91,10 +91,6 @@ fn a_new_version_is_checked_compared_activated_and_retired() {
             .is_some_and(|text| text.contains("+  uint64 quantity = 2; string note = 9;")),
         "{diff}"
     );
-    post(&broker, "/api/v1/schemas/orders/versions/1/activate", &json!({})).ok();
-    let mut forced = broken;
-    forced["force"] = json!(true);
-    post(&broker, "/api/v1/schemas/orders", &forced).ok();
     post(&broker, "/api/v1/schemas/orders/versions/1/activate", &json!({}))
         .problem(409, "schema-incompatible");
     post(

@@ -247,9 +247,9 @@ impl Planner<'_> {
                     .contains(&finding.rule.as_str())
             });
         }
-        // Brokers before 0.1.2 accept a rollback only by force.
+        // The broker checks a known version like a new one, so an allowed rollback is forced.
         let needs_force = known.is_some() && change.findings.iter().any(is_break);
-        if known.is_some() {
+        if known.is_some() && !self.is_forced {
             allow_rollback(&mut change.findings);
         }
         let (breaks, is_forced) =

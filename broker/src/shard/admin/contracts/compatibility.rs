@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use qwerq_contracts::compatibility::{
-    Candidate, Reader, Verdict, allow_rollback, describe, is_break, is_stricter_rule,
+    Candidate, Reader, Verdict, describe, is_break, is_stricter_rule,
 };
 use qwerq_core::Queue;
 use qwerq_core::options::{Against, Level, Rules};
@@ -92,9 +92,6 @@ impl Planner<'_> {
         let mut findings = verdict.findings(&versions, queue.options.compatibility);
         // Only the value rules of the active version hold for publishers today.
         findings.retain(|finding| !is_stricter_rule(finding) || finding.version == versions[0]);
-        if known.is_some() {
-            allow_rollback(&mut findings);
-        }
         findings.splice(0..0, verdict.reused_fields(&rolled_back, queue.options.compatibility));
         let by_rule = findings.iter().any(is_break);
         let broken = readers.check(verdict, queue, &mut findings, now);
