@@ -130,7 +130,7 @@ mod tests {
             let (mut stream, _) = listener.accept().expect("a connection");
             let mut request = [0; 1024];
             let length = stream.read(&mut request).expect("a request");
-            assert!(request[..length].starts_with(b"GET /readyz HTTP/1.1\r\nHost: 127.0.0.1:"));
+            assert!(request[..length].starts_with(b"GET /readyz HTTP/1.1\r\nhost: 127.0.0.1:"));
             stream.write_all(answer.as_bytes()).expect("an answer sent");
         });
         address

@@ -119,7 +119,7 @@ fn a_set_that_does_not_hold_together_is_refused_by_name() {
             "`shop.Order.lines` in `shop.proto`: the message has two fields with the number 1",
         ),
         (field(|field| field.number = Some(0)), "the number 0 must be between 1 and 536870911"),
-        (field(|field| field.number = Some(-1)), "the number -1 is not in"),
+        (field(|field| field.number = Some(-1)), "the number -1 must be between"),
         (field(|field| field.r#type = Some(99)), "there is no type 99"),
         (field(|field| field.label = Some(9)), "there is no label 9"),
         (field(|field| field.oneof_index = Some(3)), "its oneof does not exist"),
