@@ -50,7 +50,7 @@ fn it_starts_with_an_invalid_file_and_ignores_the_settings_of_other_brokers() {
     let address = other.broker();
     let environment = [("QWERQ_BROKER", address.as_str()), ("QWERQ_DATA_DIR", "real")];
     let dev = Broker::dev(project.folder.path(), &environment);
-    contains_all(&project.read("dev.log"), &["qwerq.toml:1"]);
+    until_contains(&project, "dev.log", "qwerq.toml:1");
 
     project.write("qwerq.toml", RUST_FROM_PROTO);
     until("the client is generated", || project.path(TYPES).exists());

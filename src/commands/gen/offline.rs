@@ -8,6 +8,7 @@ use qwerq_proto::wire::SchemaRegister;
 use super::contracts::Input;
 use super::emission::Emission;
 use super::plan::{self, Plan};
+use super::repository::registration;
 use crate::broker::BrokerArgs;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -30,9 +31,8 @@ impl Project {
 
     /// Returns the contracts of other projects' queues, which come from the lock.
     pub(crate) fn foreign_contracts(&self) -> Vec<SchemaRegister> {
-        let mut contracts = self.input.candidates();
-        contracts.retain(|contract| !self.input.sources.contains_key(&contract.queue));
-        contracts
+        let Input { contracts, sources, .. } = &self.input;
+        contracts.iter().filter(|it| !sources.contains_key(&it.queue)).map(registration).collect()
     }
 
     /// Writes the outputs and the lock, and reports the changes to `output`.
