@@ -247,7 +247,7 @@ fn what_does_not_go_together_is_wrong_usage() {
         (&["dlq", "redrive", "-q", "q", "--to", "r", "--all-groups"], "cannot be used with"),
         (&["dlq", "list", "-q", "q", "--reason", "bad-luck"], "max-deliveries"),
         (&["dlq", "list", "-q", "q", "--since", "yesterday"], "10m for ten minutes ago"),
-        (&["dlq", "list", "-q", "q", "--id", "7"], "26 letters"),
+        (&["dlq", "list", "-q", "q", "--id", "7"], "26 Crockford base32"),
         (&["group", "seek", "g", "-q", "q"], "--from"),
     ] {
         contains_all(&fails(&broker, 2, args), &[part]);

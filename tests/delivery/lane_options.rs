@@ -156,7 +156,7 @@ fn a_wrong_path_is_refused_and_changes_nothing() {
     for (path, said) in [
         ("custmer.id", "did you mean `customer.id`?"),
         ("customer", "is a message"),
-        ("$.region", "dots"),
+        ("$.region", "dot-separated"),
         (&long, "256"),
     ] {
         contains_all(
