@@ -125,9 +125,8 @@ pub(super) fn run(args: &VerifyArgs) -> Result<(), Failure> {
             "the broker's contracts break the code generated from qwerq.lock",
         )
         .next_step(if pushes {
-            "run `qwer-q gen push --check` to see whether the local contracts can be registered; \
-             otherwise copy the broker's contracts into the repository, regenerate the code, and \
-             deploy it"
+            "register the local contracts if `qwer-q gen push --check` accepts them; otherwise \
+             copy the broker's contracts into the repository, regenerate the code, and deploy it"
         } else {
             "run `qwer-q gen`, correct what no longer compiles, and deploy it"
         })),
