@@ -240,8 +240,9 @@ async fn show(
     };
     let renews_list = current.is_some() && lists.iter().any(|list| list.renews);
 
-    let status =
-        visit.ask(op::Status, &wire::Status { queue: name.clone(), limit: TROUBLES }).await?;
+    let status = visit
+        .ask(op::Status, &wire::Status { queue: name.clone(), limit: TROUBLES, merge: false })
+        .await?;
     let here = current.map_or_else(
         || format!("/queues/{name}?state={}", query.parameters()),
         |state| listing.address(state),

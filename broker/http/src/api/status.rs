@@ -41,8 +41,11 @@ pub(crate) async fn list_troubles(
     Extension(caller): Extension<Arc<Caller>>,
     Query(query): Query<StatusQuery>,
 ) -> Result<Json<Status>, Problem> {
-    let request =
-        wire::Status { queue: query.queue.unwrap_or_default(), limit: query.limit.unwrap_or(0) };
+    let request = wire::Status {
+        queue: query.queue.unwrap_or_default(),
+        limit: query.limit.unwrap_or(0),
+        merge: false,
+    };
     let status = state.broker.status(&caller, &request).await?;
     Ok(Json(status.into()))
 }

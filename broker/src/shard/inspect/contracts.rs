@@ -118,5 +118,6 @@ pub(in crate::shard) fn version_on_wire(
         registered_by: record.registered_by.clone(),
         active: queue.schemas().active().is_some_and(|active| active.version == record.version),
         retired: queue.schemas().is_retired(record.version),
+        router: String::new(),
     }
 }

@@ -403,6 +403,7 @@ mod tests {
             unique_key: options.get_unique_key().unwrap_or_default().to_owned(),
             parts: options.get_parts().cloned().map(Box::new),
             part: options.get_part().cloned().map(Box::new),
+            contract: Bytes::new(),
         }
     }
 

@@ -157,6 +157,7 @@ impl ConsumeOptions {
             returns_results: false,
             shared_limit_id: 0,
             shared_limit: 0,
+            claims: false,
         }
     }
 }

@@ -19,7 +19,8 @@ impl Client {
         queue: Option<&str>,
         limit: u32,
     ) -> Result<wire::StatusResponse, Error> {
-        let request = wire::Status { queue: queue.unwrap_or_default().to_owned(), limit };
+        let request =
+            wire::Status { queue: queue.unwrap_or_default().to_owned(), limit, merge: false };
         self.ask(op::Status, &request).await
     }
 }
