@@ -2898,6 +2898,9 @@ pub struct ClusterMember {
     /// How long ago the node last answered the leader. If it never did: how long the leader has led. Only the leader knows it.
     #[prost(uint64, optional, tag = "9")]
     pub last_contact_ms: ::core::option::Option<u64>,
+    /// The name that the node was started with. Empty if it only has a number.
+    #[prost(string, tag = "10")]
+    pub name: ::prost::alloc::string::String,
 }
 /// CLUSTER_CHANGE: changes the members of the cluster, or its leader. Set one field. The broker replies with DONE when the change is
 /// complete: an added node has caught up and votes, a removed node is out, the other node leads.

@@ -45,6 +45,7 @@ impl Member {
             matched_index: self.matched_index,
             lag: self.lag,
             last_contact_ms: self.last_contact_ms,
+            name: String::new(),
         }
     }
 }
