@@ -1,9 +1,10 @@
-//! Maps each RPC of a service to its own request/reply queue.
+//! Maps each RPC of a service to its own queue, for calls or for jobs.
 //!
 //! A call has one request and one reply, so streaming RPCs are skipped and reported to the caller.
 
 use std::collections::BTreeMap;
 
+use heck::ToSnakeCase;
 use qwerq_proto::name;
 
 use crate::{compile::Service, diagnostic::Diagnostic};
@@ -83,6 +84,12 @@ impl ServiceQueues {
             ..left_out(service, &self.streaming)
         })
     }
+}
+
+/// Returns the default prefix of a service's queues: `pricing_desk` for `shop.v1.PricingDesk`.
+#[must_use]
+pub fn default_prefix(service: &str) -> String {
+    service.rsplit('.').next().unwrap_or(service).to_snake_case()
 }
 
 fn left_out(service: &str, streaming: &[String]) -> Diagnostic {

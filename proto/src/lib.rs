@@ -20,6 +20,7 @@ pub mod printable;
 pub mod queue_option;
 pub mod queue_update;
 pub mod rate;
+pub mod router;
 pub mod secret;
 pub mod size;
 pub mod tracked;
