@@ -5,9 +5,11 @@
 use std::collections::BTreeMap;
 
 use heck::ToSnakeCase;
+use prost::Message;
+use prost_types::FileDescriptorSet;
 use qwerq_proto::name;
 
-use crate::{compile::Service, diagnostic::Diagnostic};
+use crate::{compile::Service, diagnostic::Diagnostic, ir::qualified};
 
 /// The queues derived from a service.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -90,6 +92,15 @@ impl ServiceQueues {
 #[must_use]
 pub fn default_prefix(service: &str) -> String {
     service.rsplit('.').next().unwrap_or(service).to_snake_case()
+}
+
+/// Returns the name of the file in `descriptor_set` that defines `service`.
+#[must_use]
+pub fn defining_file(descriptor_set: &[u8], service: &str) -> Option<String> {
+    let mut files = FileDescriptorSet::decode(descriptor_set).ok()?.file.into_iter();
+    files
+        .find(|file| file.service.iter().any(|it| qualified(file.package(), it.name()) == service))?
+        .name
 }
 
 fn left_out(service: &str, streaming: &[String]) -> Diagnostic {

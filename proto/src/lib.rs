@@ -139,6 +139,10 @@ pub const LANE_RULE: &str = "lane-field";
 /// `force` cannot override it.
 pub const FIND_RULE: &str = "find-field";
 
+/// The id of the warning that a known client cannot read a new member of a oneof. It never refuses
+/// a version.
+pub const ONEOF_MEMBER_RULE: &str = "oneof-member-added";
+
 /// The compatibility rule id reported when a version of a contract refuses the message of a
 /// schedule. `force` cannot override it.
 pub const SCHEDULE_RULE: &str = "schedule-message";

@@ -5,6 +5,7 @@
 //! before both are complete.
 
 mod file;
+mod router;
 mod tree;
 
 use std::collections::BTreeMap;
@@ -22,7 +23,8 @@ use crate::failure::Failure;
 use crate::output::{Output, note};
 
 /// Text that `--help` prints after the flags.
-pub(super) const EXAMPLES: &str = "Exports options, active contracts, groups, schedules, and SQS \
+pub(super) const EXAMPLES: &str =
+    "Exports options, active contracts, job routers, groups, schedules, and SQS \
     attributes and tags. Does not export tokens, old versions, positions, pauses, per-lane \
     limits, and dead letter queues.
 
@@ -55,8 +57,8 @@ pub(crate) struct ExportArgs {
 pub(crate) fn run(args: &ExportArgs) -> Result<(), Failure> {
     let (queues, contracts) = broker::block_on(read(args))?;
     let folder = args.output.join(PROTO);
-    let tree = tree::of(&contracts, &names_in(&folder))?;
-    let (text, notes) = file::text(&queues, &contracts, &tree.chosen, args.all_options);
+    let tree = tree::of(&contracts, router::find(&queues, &contracts), &names_in(&folder))?;
+    let (text, notes) = file::text(&queues, &contracts, &tree, args.all_options);
     let in_folder = tree.files.into_iter().map(|(name, bytes)| (folder.join(name), bytes));
     // qwerq.toml comes last, so a folder that has it is complete.
     let mut files: Vec<_> =

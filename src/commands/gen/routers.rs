@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use crate::output;
 
 /// Returns the job types among `versions`. A broker before 0.1.2 reports them only in `labels`.
-pub(super) fn of_broker(versions: &[SchemaVersion], labels: &[wire::QueueLabels]) -> Routers {
+pub(crate) fn of_broker(versions: &[SchemaVersion], labels: &[wire::QueueLabels]) -> Routers {
     let job = |version: &SchemaVersion| {
         let service = if version.router.is_empty() {
             let of_queue = labels.iter().find(|labels| labels.queue == version.queue)?;

@@ -12,7 +12,10 @@ use qwerq_contracts::compatibility::{
 use qwerq_contracts::{Answer, Contract};
 use qwerq_core::options::{Against, Level, Rules};
 use qwerq_proto::wire::SchemaRegister;
-use qwerq_proto::{DEAD_LETTER_RULE, ErrorCode, FILTER_RULE, FIND_RULE, LANE_RULE, SCHEDULE_RULE};
+use qwerq_proto::{
+    DEAD_LETTER_RULE, ErrorCode, FILTER_RULE, FIND_RULE, LANE_RULE, ONEOF_MEMBER_RULE,
+    SCHEDULE_RULE,
+};
 use toml::Value;
 
 use super::{Change, Kind, Planner, Run, differences};
@@ -235,11 +238,18 @@ impl Planner<'_> {
             }
             // The broker also names the clients that a change breaks, but it judges by the rule
             // that the queue has now.
-            change.findings = match checked
-                .filter(|_| self.options.compatibility == self.options_before.compatibility)
-            {
-                Some(checked) => checked.findings,
-                None => self.compare(run, &versions, known).await?,
+            change.findings = match checked {
+                Some(checked)
+                    if self.options.compatibility == self.options_before.compatibility =>
+                {
+                    checked.findings
+                }
+                checked => {
+                    let mut findings = self.compare(run, &versions, known).await?;
+                    let of_broker = checked.into_iter().flat_map(|checked| checked.findings);
+                    findings.extend(of_broker.filter(|finding| finding.rule == ONEOF_MEMBER_RULE));
+                    findings
+                }
             };
             // The other parts of the plan clear these out of the way.
             change.findings.retain(|finding| {

@@ -42,6 +42,7 @@ impl Planner<'_> {
             change.diff = file_diffs((&stored.sources, version), (&new.sources, version)).concat();
         }
         self.plan.changes.push(change);
+        self.plan.refreshes_job = self.wanted.router.is_some();
         self.step(Phase::Finish, Step::Register(new.clone()));
         Ok(())
     }
