@@ -81,6 +81,6 @@ pub use row::RowChange;
 pub use schema::{SchemaFile, SchemaRecord, Schemas};
 pub use seen_clients::ClientKey;
 pub use state::{Changes, Space, State};
-pub use stored_leases::StoredLease;
+pub use stored_leases::{Claim, StoredLease};
 pub use stuck_sets::{MissingParts, StuckSets};
 pub use tie::{NewTie, Part, PartTally, Set, Tie, Ties};

@@ -39,6 +39,8 @@ pub(crate) struct NodeFlags {
     pub(crate) applied: AtomicU64,
     /// The format that the shard's state needs.
     pub(crate) format: AtomicU8,
+    /// It is about to transfer the leadership, and waits for its shard to drain.
+    pub(crate) draining: AtomicBool,
     /// It is transferring the leadership, and must not serve.
     pub(crate) yielding: AtomicBool,
     /// Its heartbeats are paused, so that another node can be elected.
@@ -193,6 +195,11 @@ impl<F: Files> Link<F> {
     /// Whether the cluster has other voters.
     pub(crate) fn has_replicas(&self) -> bool {
         self.lease.has_others()
+    }
+
+    /// Whether the shard should drain and then end its leadership.
+    pub(crate) fn is_handing_over(&self) -> bool {
+        self.flags.draining.load(Ordering::Acquire)
     }
 
     /// Whether the leader of `term` may serve right now.

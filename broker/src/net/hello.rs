@@ -73,7 +73,7 @@ pub(super) fn check(
         heartbeat_ms: u32::try_from(HEARTBEAT.as_millis()).expect("ten seconds"),
         session: session.0.to_string(),
         broker_version: env!("CARGO_PKG_VERSION").to_owned(),
-        claims: false,
+        claims: true,
         broker_id: String::new(),
     };
     Ok((who, ack))

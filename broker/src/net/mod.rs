@@ -213,6 +213,14 @@ impl Shared {
         timeout(CATCH_UP_TIMEOUT, passed).await.map(drop).map_err(|_| cluster.status().not_leader())
     }
 
+    /// Stops deliveries for good. Completes when all running jobs have finished or can be claimed.
+    pub(crate) async fn drain(&self) {
+        let (waiter, drained) = oneshot::channel();
+        self.send(Command::Drain(waiter));
+        // The shard signals by dropping the sender.
+        let _ = drained.await;
+    }
+
     pub(crate) fn new_outbox(&self) -> Arc<Outbox> {
         Arc::new(Outbox::new(&self.budget.answers))
     }

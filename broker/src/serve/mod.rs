@@ -16,7 +16,10 @@ use crate::cluster::{Cluster, ClusterConfig, Endpoints, FrontEnds, Node};
 use crate::config::Config;
 use crate::files::Reserve;
 use crate::front_end::{Broker, FrontEnd, HTTP, PROTOCOL_PORT, Task, Threads};
-use crate::limits::{DRAIN, DRAIN_MIN, FRONT_END_DRAIN, HAND_OVER, LAST_ANSWERS, LAST_FRAMES};
+use crate::limits::{
+    DRAIN, DRAIN_MIN, FINISH_JOBS, FINISH_JOBS_IN_CLUSTER, FRONT_END_DRAIN, HAND_OVER,
+    LAST_ANSWERS, LAST_FRAMES,
+};
 use crate::metrics::Metrics;
 use crate::net::{self, Phase};
 use crate::policies::Policies;
@@ -304,6 +307,11 @@ async fn serve_until_stopped(
     reserve.stop_waiting();
     shared.lifecycle.advance_to(Phase::Draining);
     let told = Instant::now();
+    let finish_jobs = if cluster.is_some() { FINISH_JOBS_IN_CLUSTER } else { FINISH_JOBS };
+    tokio::select! {
+        outcome = &mut shard_ended => return Err(failed(&config, outcome)),
+        _ = timeout(finish_jobs, shared.drain()) => {}
+    }
     if let Some(cluster) = &cluster {
         tokio::select! {
             outcome = &mut shard_ended => return Err(failed(&config, outcome)),

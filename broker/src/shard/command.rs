@@ -290,6 +290,8 @@ pub enum Command {
     Prefetched(qwerq_core::QueueId, super::storage::prefetch::Prefetched),
     /// Something is committed: by the cluster, or a batch that was in flight.
     Committed,
+    /// Stop deliveries before a shutdown. The shard drops the sender when it has drained.
+    Drain(oneshot::Sender<()>),
     /// Commit what there is and end.
     Stop,
 }
@@ -333,6 +335,7 @@ impl Command {
             | Command::Checkpointed(_)
             | Command::Prefetched(..)
             | Command::Committed
+            | Command::Drain(_)
             | Command::Stop => None,
         }
     }

@@ -19,6 +19,7 @@ use super::connections::large_replies::LargeReplies;
 use super::connections::reply::Reply;
 use super::dead_letters::postponed::Postponed;
 use super::delivery::DeliverFrames;
+use super::delivery::drain::Drain;
 use super::delivery::failed_attempts::FailedAttempts;
 use super::delivery::fetch::Fetches;
 use super::delivery::progress::Reports;
@@ -53,6 +54,7 @@ pub(super) struct Leader {
     pub(super) large_replies: LargeReplies,
     pub(super) frames: DeliverFrames,
     pub(super) transits: Transits,
+    pub(super) drain: Option<Drain>,
     pub(super) fetches: Fetches,
     pub(super) filters: Filters,
     pub(super) postponed: Postponed,
@@ -92,6 +94,7 @@ impl Leader {
             large_replies: LargeReplies::default(),
             frames: DeliverFrames::default(),
             transits: Transits::default(),
+            drain: None,
             fetches: Fetches::default(),
             filters: Filters::default(),
             postponed: Postponed::default(),

@@ -25,6 +25,7 @@ stored_kinds! {
         Purged = 16, since FIRST;
         Sought = 17, since FIRST;
         SettledThrough = 18, since FIRST;
+        Claimable = 26, since V0_1_2;
         DelayedKeysForgotten = 27, since V0_1_1;
         ExpiryPostponed = 29, since V0_1_2;
         SchemaRetired = 30, since FIRST;
@@ -89,6 +90,7 @@ impl Body {
             Body::FilteredOut(_) => EntryKind::FilteredOut,
             Body::Rerouted(_) => EntryKind::Rerouted,
             Body::Leased(_) => EntryKind::Leased,
+            Body::Claimable(_) => EntryKind::Claimable,
             Body::DelayedKeysForgotten { .. } => EntryKind::DelayedKeysForgotten,
             Body::TtlExtended { .. } => EntryKind::TtlExtended,
             Body::ExpiryPostponed { .. } => EntryKind::ExpiryPostponed,

@@ -294,6 +294,7 @@ impl State {
             Body::Finished(finished) => self.finished(now, *finished),
             Body::AttemptEnded(attempt) => self.attempt_ended(now, attempt),
             Body::Leased(leased) => self.leased(now, leased),
+            Body::Claimable(claimable) => self.claimable(now, claimable),
             Body::TtlExtended { queue, ttl_ms } => self.ttl_extended(now, queue, ttl_ms),
             Body::ExpiryPostponed { queue, seq, expires_at } => {
                 self.expiry_postponed(queue, seq, expires_at)

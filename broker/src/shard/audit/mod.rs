@@ -297,6 +297,7 @@ impl AuditLog<'_> {
             | Body::KeysForgotten { .. }
             | Body::DelayedKeysForgotten { .. }
             | Body::Leased(_)
+            | Body::Claimable(_)
             | Body::TtlExtended { .. }
             | Body::ExpiryPostponed { .. }
             | Body::WallClock { .. }

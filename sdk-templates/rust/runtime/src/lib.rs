@@ -44,8 +44,8 @@
 //!   ([`Client::dead_letters`], [`Client::redrive`]) and contracts are managed through [`Client`].
 //! - **Reconnecting.** The client reconnects with backoff and jitter, then resubscribes, so
 //!   consumer loops keep running. It retries unsent requests and publishes with an idempotency key;
-//!   others fail with [`Error::Disconnected`]. Leases end with their connection, and their messages
-//!   are redelivered.
+//!   others fail with [`Error::Disconnected`]. A message that a subscription has handed out keeps
+//!   its lease across a broker restart or a change of leader.
 //! - **Closing.** [`Client::close`] stops receiving, lets the program finish its work and waits for
 //!   the broker's confirmation. Messages that the program received but did not settle use up an
 //!   attempt. Prefetched messages do not.

@@ -53,6 +53,8 @@ pub(crate) struct Shared {
     cluster: AtomicBool,
     /// The most recent broker's version.
     pub(crate) broker_version: Unpoisoned<String>,
+    /// The number of connections that have ended.
+    pub(crate) disconnects: AtomicUsize,
     pub(crate) connection: watch::Sender<ConnectionState>,
     /// The result of the completed shutdown.
     closed_with: OnceLock<Result<(), Error>>,
@@ -136,6 +138,7 @@ impl Shared {
             calls_held: AtomicUsize::new(0),
             frame_room: AtomicUsize::new((MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES) as usize),
             cluster: AtomicBool::new(false),
+            disconnects: AtomicUsize::new(0),
             broker_version: Unpoisoned::new(String::new()),
             connection: watch::Sender::new(ConnectionState::Connected),
             closed_with: OnceLock::new(),

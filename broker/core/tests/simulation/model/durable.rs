@@ -110,7 +110,7 @@ impl Model {
             Body::ExpiryPostponed { .. } => {
                 unreachable!("no message of this model has a unique key")
             }
-            Body::Leased(_) | Body::TtlExtended { .. } => {
+            Body::Leased(_) | Body::Claimable(_) | Body::TtlExtended { .. } => {
                 unreachable!("`receipts/` simulates what front ends do")
             }
             Body::Cancelled { .. } => unreachable!("`delay_keys.rs` simulates cancels"),
