@@ -142,6 +142,8 @@ pub struct QueuesFile {
     pub queues: Vec<QueueView>,
     /// Services whose rpcs are queues.
     pub groups: Vec<GroupView>,
+    /// Services whose rpcs are jobs.
+    pub routers: Vec<RouterView>,
     /// The constants of declared groups.
     pub declared: Vec<crate::groups::GroupConstants>,
     /// Whether any queue has an outbox.
@@ -209,6 +211,23 @@ pub struct GroupView {
     pub class: String,
     /// The rpcs.
     pub rpcs: Vec<RpcView>,
+}
+
+/// The jobs of one service.
+#[derive(Debug)]
+pub struct RouterView {
+    /// The service's full name.
+    pub service: String,
+    /// The property.
+    pub name: String,
+    /// The property's type.
+    pub handle: String,
+    /// The interface with a queue for each job.
+    pub jobs_type: String,
+    /// The type with a handler for each job.
+    pub handlers_type: String,
+    /// The jobs.
+    pub jobs: Vec<RpcView>,
 }
 
 /// One rpc, which is a queue under a shorter name.
@@ -320,6 +339,8 @@ const RUNTIME: &[(&str, &str)] = &[
     ("responder.ts", include_str!("../typescript/runtime/src/responder.ts")),
     ("results.ts", include_str!("../typescript/runtime/src/results.ts")),
     ("retry_key.ts", include_str!("../typescript/runtime/src/retry_key.ts")),
+    ("router.ts", include_str!("../typescript/runtime/src/router.ts")),
+    ("router_handlers.ts", include_str!("../typescript/runtime/src/router_handlers.ts")),
     ("scalars.ts", include_str!("../typescript/runtime/src/scalars.ts")),
     ("schedules.ts", include_str!("../typescript/runtime/src/schedules.ts")),
     ("scope.ts", include_str!("../typescript/runtime/src/scope.ts")),
@@ -341,6 +362,7 @@ const RUNTIME: &[(&str, &str)] = &[
     ("transport.ts", include_str!("../typescript/runtime/src/transport.ts")),
     ("turns.ts", include_str!("../typescript/runtime/src/turns.ts")),
     ("unanswered.ts", include_str!("../typescript/runtime/src/unanswered.ts")),
+    ("unknown_members.ts", include_str!("../typescript/runtime/src/unknown_members.ts")),
     ("value_error.ts", include_str!("../typescript/runtime/src/value_error.ts")),
     ("value_rules.ts", include_str!("../typescript/runtime/src/value_rules.ts")),
     ("verdicts.ts", include_str!("../typescript/runtime/src/verdicts.ts")),

@@ -38,12 +38,14 @@ def raw(payload: bytes) -> bytes:
 class Source:
     """The queue name and decoder shared by the messages of a subscription or request."""
 
-    __slots__ = ("decode", "message_type", "queue")
+    __slots__ = ("check", "decode", "message_type", "queue")
 
     def __init__(self, queue: str, decode: Decode = raw, message_type: str = "message") -> None:
         self.queue = queue
         self.decode = decode
         self.message_type = message_type
+        # Called for each decoded message; see `unknown_members`.
+        self.check: Callable[[StoredMessage[Any]], None] | None = None
 
 
 class StoredMessage(Generic[T]):
@@ -124,6 +126,8 @@ class StoredMessage(Generic[T]):
                     error,
                 ) from error
             self._body = body
+            if source.check is not None:
+                source.check(self)
         result: T = body
         return result
 
