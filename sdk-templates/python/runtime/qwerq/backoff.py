@@ -10,6 +10,9 @@ __all__ = ["Backoff", "Reconnect"]
 GOOD_CONNECTION = 5.0
 """Seconds that a connection must last to reset the backoff."""
 
+HANDOVER_GAP = 1.0
+"""Seconds that a connection made without delay must last before the next one has no delay."""
+
 
 @dataclass(frozen=True)
 class Reconnect:
@@ -33,12 +36,15 @@ class Backoff:
         self._policy = policy
         self._doublings = 0
         self._failures = 0
+        self._skips_first_delay = False
 
     def next(self) -> float | None:
         """Returns the next delay in seconds, or None if the attempts are used up."""
         if self._policy.attempts is not None and self._failures >= self._policy.attempts:
             return None
         self._failures += 1
+        if self._skips_first_delay and self._failures == 1:
+            return 0.0
         longest = min(self._policy.first * 2**self._doublings, self._policy.longest)
         if longest < self._policy.longest:
             self._doublings += 1
@@ -48,7 +54,12 @@ class Backoff:
         """Resets the failure count. The delay resets only once the connection proves stable."""
         self._failures = 0
 
-    def lasted(self, seconds: float) -> None:
-        """Records how long a connection lasted, and resets the delay if it was stable."""
+    def lasted(self, seconds: float, *, is_handover: bool = False) -> None:
+        """Records how long a connection lasted, and resets the delay if it was stable.
+
+        If the broker has handed over, the first attempt has no delay.
+        """
+        is_looping = self._skips_first_delay and seconds < HANDOVER_GAP
+        self._skips_first_delay = is_handover and not is_looping
         if seconds >= GOOD_CONNECTION:
             self._doublings = 0

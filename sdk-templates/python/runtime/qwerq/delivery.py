@@ -142,9 +142,9 @@ class Message(StoredMessage[T]):
     """A delivered message, leased to this consumer until it is settled.
 
     Settle it with `ack`, `nack`, `snooze`, `reject` or `release`; a `Worker` does so automatically.
-    These methods do not wait for the broker. If the lease has ended, for example after a
-    disconnect, they have no effect and the message is redelivered. Use `ack_confirmed` or
-    `reject_confirmed` to detect that.
+    These methods do not wait for the broker. A subscription's lease survives a broker restart or
+    failover. If the lease has ended, they have no effect and the message is redelivered. Use
+    `ack_confirmed` or `reject_confirmed` to detect that.
 
     The client renews the lease until the message is settled or garbage collected, or `max_lease`
     has passed.

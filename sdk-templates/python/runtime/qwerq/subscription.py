@@ -1,6 +1,4 @@
-"""Consuming a queue: options, and the subscription that yields messages. It survives reconnects;
-its leases do not.
-"""
+"""Consuming a queue: options, and the subscription that yields messages across reconnects."""
 
 from __future__ import annotations
 
@@ -24,6 +22,7 @@ from .errors import ClosedError, QwerqError, invalid
 from .flow_control import PRIORITY_MAX
 from .lease import HELD, Lease
 from .shared_limit import SharedLimit
+from .survivors import Survivors
 from .unawaited import watched
 from .wire import ROLE_CONSUME, ROLE_TAIL, Call, Consume, ConsumeAck, Reads
 from .wire import StartAt as WireStartAt
@@ -158,8 +157,8 @@ class Opened:
 class Subscription(Generic[T]):
     """An asynchronous iterator of messages, returned by `Queue.consume`.
 
-    It resubscribes after a reconnect, and discards prefetched messages whose leases ended with the
-    old connection. Leaving the `async for` loop has the same effect as `drain`.
+    It resubscribes after a reconnect, and returns the old connection's prefetched messages to the
+    broker. Leaving the `async for` loop has the same effect as `drain`.
     """
 
     def __init__(
@@ -216,6 +215,8 @@ class Subscription(Generic[T]):
         self._has_turned = False
         self._careful = CAREFUL_COUNT
         self._is_halted = False
+        # Only handlers wait for survivors, because a loop could deadlock.
+        self._survivors: Survivors | None = None
         closed = connection.closed or (
             ClosedError() if connection.work.running.is_stopping else None
         )
@@ -310,7 +311,7 @@ class Subscription(Generic[T]):
 
     async def _buffered(self, count: int, wait: float) -> bool:
         """Waits for a message, then up to `wait` seconds for `count`. Returns False at the end."""
-        while (self._is_halted or not self._items) and not self._is_over:
+        while not self._can_take() and not self._is_over:
             await self._arrival(None)
         until = monotonic() + wait
         while len(self._items) < count and not self._is_over and monotonic() < until:
@@ -332,10 +333,10 @@ class Subscription(Generic[T]):
     def take(self) -> Message[T] | None:
         """Returns a prefetched message without waiting, or None if there is none."""
         items = self._items
-        while items and not self._is_halted:
+        while self._can_take():
             if self._careful or items[0].attempt > 1:
                 self._write_acks(items[0])
-                if not items:
+                if not self._can_take():
                     break
             message = items.popleft()
             lease = message._lease
@@ -353,6 +354,15 @@ class Subscription(Generic[T]):
             return message
         return None
 
+    def _can_take(self) -> bool:
+        """Returns whether a buffered message may start now. If so, it is the first one."""
+        if self._is_halted or not self._items:
+            return False
+        survivors = self._survivors
+        if survivors is None or not survivors.keys:
+            return True
+        return survivors.advance(self.group, self._items, self._wake_all)
+
     def _report_begun(self, lease: Lease) -> None:
         """Notifies the broker immediately, because the application may block next."""
         lease.grant.leases.report_begun(lease)
@@ -367,7 +377,7 @@ class Subscription(Generic[T]):
 
     async def more(self, limit: float) -> bool:
         """Waits up to `limit` seconds for messages. Returns False if the subscription ended."""
-        if (self._is_halted or not self._items) and not self._is_over:
+        if not self._can_take() and not self._is_over:
             await self._arrival(limit)
         return not self._is_over
 
@@ -399,9 +409,7 @@ class Subscription(Generic[T]):
     async def close(self) -> None:
         """Unsubscribes and ends all leases. Yielded but unsettled messages use up an attempt."""
         left = self.leave()
-        session = self._connection.session
-        if session is not None:
-            session.leases.give_back(self.number)
+        self._connection.work.leases.give_back(self.number)
         if left is not None:
             await left
 
@@ -571,6 +579,9 @@ class Subscription(Generic[T]):
                 taker.set_result(None)
                 count -= 1
 
+    def _wake_all(self) -> None:
+        self._wake_takers(len(self._takers))
+
     def _end(self, error: QwerqError | None) -> None:
         if self._is_over:
             return
@@ -581,7 +592,7 @@ class Subscription(Generic[T]):
             self._ready.set_exception(error or ClosedError())
         if not self._is_leaseless or error is None:
             self._items.clear()
-        self._wake_takers(len(self._takers))
+        self._wake_all()
 
 
 class _Loop(Generic[T]):

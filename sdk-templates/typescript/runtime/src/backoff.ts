@@ -3,6 +3,9 @@
 /** A connection that lasted so long was a good one; the waits start small again after it. */
 const GOOD_CONNECTION_MS = 5_000;
 
+/** A connection that was made without delay must last this long before the next one is. */
+const HANDOVER_GAP_MS = 1_000;
+
 /** What a client does when its connection is lost. */
 export interface ReconnectOptions {
   /** The first wait is between 0 and this. Default: 100 ms. */
@@ -20,6 +23,7 @@ export class Backoff {
   readonly #attempts: number;
   #doublings = 0;
   #failures = 0;
+  #skipsFirstWait = false;
 
   constructor(options: ReconnectOptions = {}) {
     this.#firstMs = options.firstMs ?? 100;
@@ -33,6 +37,9 @@ export class Backoff {
       return undefined;
     }
     this.#failures += 1;
+    if (this.#skipsFirstWait && this.#failures === 1) {
+      return 0;
+    }
     const longest = this.longestMs;
     this.#doublings += 1;
     return Math.random() * longest;
@@ -43,8 +50,9 @@ export class Backoff {
     this.#failures = 0;
   }
 
-  /** A connection ended after so long. */
-  lasted(ms: number): void {
+  /** A connection ended after so long. If the broker has handed over, the first attempt has no delay. */
+  lasted(ms: number, isHandover = false): void {
+    this.#skipsFirstWait = isHandover && (!this.#skipsFirstWait || ms >= HANDOVER_GAP_MS);
     if (ms >= GOOD_CONNECTION_MS) {
       this.#doublings = 0;
     }

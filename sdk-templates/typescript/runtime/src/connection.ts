@@ -8,14 +8,17 @@ import { ClosedError, ConnectError, DisconnectedError, ProtocolError, QwerqError
 import type { Agreed } from "./exchange.js";
 import { reasonOf } from "./failure.js";
 import { KeepAlive } from "./keep_alive.js";
+import { Leases } from "./lease.js";
 import { Log, type Warner } from "./log.js";
 import * as Opcode from "./opcode.js";
+import { RecentSettlements } from "./recent_settlements.js";
 import type { Receiver, Request, Work } from "./request.js";
 import { RetryKeys } from "./retry_key.js";
 import { leaderAddress } from "./addresses.js";
 import { Running, background } from "./shutdown.js";
 import { type Exit, Session } from "./session.js";
 import { atExit } from "./signals.js";
+import { Survivors } from "./survivors.js";
 import { Turns } from "./turns.js";
 
 /** How long the first connection waits for a cluster that has no leader. */
@@ -32,6 +35,9 @@ const CLOSE_TIMEOUT_MS = 5_000;
 
 /** The longest wait between two attempts to make the first connection. */
 const FIRST_PAUSE_MS_MAX = 1_000;
+
+/** The longest wait between two attempts while there are leases to claim. The broker reserves them only briefly. */
+const CLAIM_PAUSE_MS_MAX = 1_000;
 
 /** After a worker has stopped, how long an idle WebSocket stays open. */
 const IDLE_MS = 500;
@@ -78,15 +84,19 @@ export class Connection {
   #closeDone: ((error: QwerqError | undefined) => void) | undefined;
 
   constructor(options: ConnectionOptions, onClosed: (error: QwerqError) => void) {
+    const log = new Log(options.logger);
     this.work = {
       requests: new Set(),
       batchers: [],
       receivers: new Map(),
+      leases: new Leases(options.maxLeaseMs, log, () => this.#session?.wake(), () => this.#session?.sayNow()),
+      settlements: new RecentSettlements(),
+      survivors: new Survivors(() => this.work.receivers.forEach((receiver) => receiver.prune?.())),
       running: new Running(),
       calls: new Set(),
       closing: false,
       retryKeys: new RetryKeys(),
-      log: new Log(options.logger),
+      log,
       keepAlive: new KeepAlive(() => this.#isBusy),
     };
     onAbort(this.stop.signal, () => this.work.keepAlive.end());
@@ -292,7 +302,7 @@ export class Connection {
         }
       };
       watch(performance.now());
-      void Promise.all([publishes, this.#session?.confirm()]).then(() => {
+      void Promise.all([publishes, this.#session?.confirm() ?? this.work.leases.confirmUnsent()]).then(() => {
         clearTimeout(timer);
         resolve();
       });
@@ -332,7 +342,7 @@ export class Connection {
   #leave(since: number = performance.now()): void {
     this.work.closing = true;
     this.work.calls.forEach((call) => call.abort(new ClosedError()));
-    if (this.#session === undefined && !this.#hasWork) {
+    if (this.#session === undefined && !this.#hasUnsent) {
       this.#end(new ClosedError());
       return;
     }
@@ -342,6 +352,11 @@ export class Connection {
 
   get #isBusy(): boolean {
     return this.work.receivers.size > 0 || this.#hasWork || this.#session?.isBusy === true;
+  }
+
+  /** Unlike other work, unsent settlements do not keep the process alive after its worker has given up on them. */
+  get #hasUnsent(): boolean {
+    return this.#hasWork || this.work.leases.hasUnsent;
   }
 
   get #hasWork(): boolean {
@@ -365,9 +380,9 @@ export class Connection {
 
   #begin(link: Link): void {
     const began = performance.now();
-    const session = new Session(this.work, link.transport, link.decoder, link.agreed, this.#options.maxLeaseMs, (exit) => {
+    const session = new Session(this.work, link.transport, link.decoder, link.agreed, (exit) => {
       this.#session = undefined;
-      this.#backoff.lasted(performance.now() - began);
+      this.#backoff.lasted(performance.now() - began, exit.how === "goaway");
       // Whoever led last is the likeliest to lead again.
       const named = exit.how === "goaway" ? leaderAddress(link.address, exit.details) : this.#successor;
       this.#over(exit, named || link.address);
@@ -421,7 +436,7 @@ export class Connection {
     if (this.stop.signal.aborted) {
       return;
     }
-    if (exit.how === "closed" || (this.work.closing && !this.#hasWork)) {
+    if (exit.how === "closed" || (this.work.closing && !this.#hasUnsent)) {
       this.#end(new ClosedError());
       return;
     }
@@ -445,7 +460,9 @@ export class Connection {
     let last: QwerqError = new DisconnectedError(false);
     for (let pause = firstPauseMs ?? this.#backoff.next(); pause !== undefined; pause = this.#backoff.next()) {
       try {
-        await sleep(last instanceof Electing ? electionPause(pause, last) : pause, this.stop.signal);
+        const { held, hasUnsent } = this.work.leases;
+        const longest = held > 0 || hasUnsent ? CLAIM_PAUSE_MS_MAX : Infinity;
+        await sleep(Math.min(last instanceof Electing ? electionPause(pause, last) : pause, longest), this.stop.signal);
         const link = await connectAny(leader, this.#options.addresses, this.#options, this.stop.signal);
         this.#backoff.connected();
         this.#begin(link);
@@ -474,7 +491,8 @@ export class Connection {
     this.#closed = error;
     clearTimeout(this.#closeTimer);
     this.stop.abort(error);
-    let unsent = this.work.batchers.some(({ empty }) => !empty);
+    let unsent = this.work.leases.hasUnsent || this.work.batchers.some(({ empty }) => !empty);
+    this.work.leases.close();
     for (const batcher of this.work.batchers.splice(0)) {
       for (let batch = batcher.take(); batch !== undefined; batch = batcher.take()) {
         // What had been sent on an earlier connection may be stored, whatever became of the later ones.
