@@ -11,6 +11,8 @@ mod disturbances;
 mod go;
 // Go: the runtime as a module that programs depend on.
 mod go_module;
+// TypeScript and Python: routers, unknown oneof members, and jobs that outlast a restart.
+mod job_routers;
 // Outboxes of all languages, with the drivers of PostgreSQL.
 mod outbox;
 // Python: the generated client, and its types under mypy.

@@ -47,7 +47,8 @@ pub(super) fn views(
     };
     let queues: Vec<QueueView> = model.members.iter().map(|member| clients.queue(member)).collect();
     let groups = model.services.iter().map(|service| clients.group(model, service)).collect();
-    let routers: Vec<RouterView> = model.routers.iter().map(|router| clients.router(model, router, &queues)).collect();
+    let routers: Vec<RouterView> =
+        model.routers.iter().map(|router| clients.router(model, router, &queues)).collect();
     let constants =
         queues.iter().map(|queue| queue.constant.as_str()).collect::<Vec<_>>().join(", ");
     let runtime_import = match runtime {
@@ -200,7 +201,12 @@ impl Clients<'_> {
         }
     }
 
-    fn router(&mut self, model: &ClientModel<'_>, router: &Router<'_>, queues: &[QueueView]) -> RouterView {
+    fn router(
+        &mut self,
+        model: &ClientModel<'_>,
+        router: &Router<'_>,
+        queues: &[QueueView],
+    ) -> RouterView {
         let job = |job: &Job| {
             let Member { contract, words } = &model.members[job.member];
             JobView {

@@ -39,9 +39,6 @@ CLOSE_TIMEOUT = 5.0
 FIRST_PAUSE_MAX = 1.0
 """The longest wait between two attempts to make the first connection."""
 
-CLAIM_PAUSE_MAX = 1.0
-"""The longest retry delay while there are leases to claim, which the broker reserves briefly."""
-
 SLOW_PUBLISH = 5.0
 """Seconds after which an unanswered publish is logged."""
 
@@ -236,8 +233,10 @@ class Connection:
                 if leader is None:
                     self._end(ClosedError())
                     return
-                is_handover = session.ended.result().how == "goaway"
-                self._backoff.lasted(monotonic() - session.began, is_handover=is_handover)
+                self._backoff.lasted(monotonic() - session.began)
+                agreed = session.agreed
+                if agreed.has_claims or session.ended.result().how == "goaway":
+                    self._backoff.hurry(is_failover=agreed.has_claims and agreed.is_cluster)
                 session = self._begin(await self._reconnect(leader))
         except QwerqError as error:
             log.error("the client gives up: %s", printable(str(error)))
@@ -329,15 +328,7 @@ class Connection:
     async def _reconnect(self, leader: str) -> Link:
         """Reconnects with backoff, or raises the last error."""
         last: QwerqError = DisconnectedError(False)
-        while (pause := self._backoff.next()) is not None:
-            if isinstance(last, ConnectError) and last.electing is not None:
-                # The cluster is there, and an election takes a moment only.
-                pause = (
-                    max(last.electing, min(pause, ELECTION_PAUSE_MAX))
-                    + random.random() * last.electing
-                )
-            if len(self.work.leases) or self.work.leases.has_unsent:
-                pause = min(pause, CLAIM_PAUSE_MAX)
+        while (pause := self._next_pause(last)) is not None:
             await asyncio.sleep(pause)
             try:
                 link = await connect_any(leader, self._addresses, self._greeting)
@@ -349,6 +340,17 @@ class Connection:
             log.info("connected to %s again", link.address)
             return link
         raise last
+
+    def _next_pause(self, last: QwerqError) -> float | None:
+        """Returns the delay before the next attempt, or None if the attempts are used up."""
+        if (extra := self._backoff.extra()) is not None:
+            return extra
+        leases = self.work.leases
+        pause = self._backoff.next(has_claims=len(leases) > 0 or leases.has_unsent)
+        if pause is None or not isinstance(last, ConnectError) or last.electing is None:
+            return pause
+        # The cluster is there, and an election takes a moment only.
+        return max(last.electing, min(pause, ELECTION_PAUSE_MAX)) + random.random() * last.electing
 
     async def close(self) -> None:
         """Implements `Client.close`. Running handlers can publish and call until they finish."""

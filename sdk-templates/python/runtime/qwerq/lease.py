@@ -233,10 +233,7 @@ class Leases:
     """The leases of one client."""
 
     def __init__(
-        self,
-        running: Running,
-        max_lease: float,
-        changed: Callable[[], object] = lambda: None
+        self, running: Running, max_lease: float, changed: Callable[[], object] = lambda: None
     ) -> None:
         """Creates an empty table. `changed` is called when there is something to send or renew."""
         # Only this loop and thread may touch leases; other threads schedule their changes.
@@ -364,9 +361,7 @@ class Leases:
             raise unsupported("progress")
         if lease.throttle is None:
             # By its id, so that the lease and its throttle are no cycle for the garbage collector.
-            lease.throttle = Throttle(
-                self.loop, self.thread, partial(self._report, lease.id)
-            )
+            lease.throttle = Throttle(self.loop, self.thread, partial(self._report, lease.id))
         lease.throttle.report(progress)
 
     def _report(self, id: bytes, progress: Progress) -> None:
@@ -563,7 +558,9 @@ class Leases:
             lease.renewed_at = now
             lease.ends_at = now + length
             subscription = cast(int, lease.grant.source)
-            claim = Say(opcode.EXTEND_VISIBILITY, length_ms=milliseconds(length), claim=subscription)
+            claim = Say(
+                opcode.EXTEND_VISIBILITY, length_ms=milliseconds(length), claim=subscription
+            )
             self._write(claim, lease.id)
 
         # Of the other notes only `extend` is still needed, and it has to follow its lease's claim.

@@ -125,7 +125,11 @@ class Work:
 
     def has_any(self) -> bool:
         """Whether any request, publish or settlement is waiting to be sent."""
-        return bool(self.requests) or self.leases.has_unsent or any(queue.has_work() for queue in self.publish_queues)
+        return (
+            bool(self.requests)
+            or self.leases.has_unsent
+            or any(queue.has_work() for queue in self.publish_queues)
+        )
 
     def list(self, queue: PublishQueue, *, first: bool = False) -> None:
         """Marks the queue as having messages to send."""

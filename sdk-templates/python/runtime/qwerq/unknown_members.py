@@ -74,7 +74,9 @@ def _search(payload: bytes, descriptor: Any, parts: Parts | None) -> Iterator[st
             nested = fields[number].message_type
             if _reaches_oneof(nested):
                 _, at = varint.read(payload, at)
-                yield from _search(payload[at:end], nested, None if parts is None else parts[number])
+                yield from _search(
+                    payload[at:end], nested, None if parts is None else parts[number]
+                )
 
     for name, members in _oneofs(descriptor).items():
         if members.isdisjoint(present) and (parts is None or not members.isdisjoint(parts)):

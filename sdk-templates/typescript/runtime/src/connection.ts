@@ -36,9 +36,6 @@ const CLOSE_TIMEOUT_MS = 5_000;
 /** The longest wait between two attempts to make the first connection. */
 const FIRST_PAUSE_MS_MAX = 1_000;
 
-/** The longest wait between two attempts while there are leases to claim. The broker reserves them only briefly. */
-const CLAIM_PAUSE_MS_MAX = 1_000;
-
 /** After a worker has stopped, how long an idle WebSocket stays open. */
 const IDLE_MS = 500;
 
@@ -382,7 +379,7 @@ export class Connection {
     const began = performance.now();
     const session = new Session(this.work, link.transport, link.decoder, link.agreed, (exit) => {
       this.#session = undefined;
-      this.#backoff.lasted(performance.now() - began, exit.how === "goaway");
+      this.#backoff.lasted(performance.now() - began);
       // Whoever led last is the likeliest to lead again.
       const named = exit.how === "goaway" ? leaderAddress(link.address, exit.details) : this.#successor;
       this.#over(exit, named || link.address);
@@ -447,6 +444,10 @@ export class Connection {
     const why = exit.how === "lost" ? exit.why : new Error("the broker is going away");
     this.work.log.warn("the connection to the broker is lost", { why: reasonOf(why) });
     this.#tell({ state: "lost", why });
+    const { claims, cluster } = this.#agreed as Agreed;
+    if (claims || exit.how === "goaway") {
+      this.#backoff.hurry(claims && cluster);
+    }
     void this.#reconnect(leader);
   }
 
@@ -458,11 +459,9 @@ export class Connection {
   /** Comes back, or says why not. */
   async #reconnect(leader: string, firstPauseMs?: number): Promise<void> {
     let last: QwerqError = new DisconnectedError(false);
-    for (let pause = firstPauseMs ?? this.#backoff.next(); pause !== undefined; pause = this.#backoff.next()) {
+    for (let pause = firstPauseMs ?? this.#nextPause(last); pause !== undefined; pause = this.#nextPause(last)) {
       try {
-        const { held, hasUnsent } = this.work.leases;
-        const longest = held > 0 || hasUnsent ? CLAIM_PAUSE_MS_MAX : Infinity;
-        await sleep(Math.min(last instanceof Electing ? electionPause(pause, last) : pause, longest), this.stop.signal);
+        await sleep(pause, this.stop.signal);
         const link = await connectAny(leader, this.#options.addresses, this.#options, this.stop.signal);
         this.#backoff.connected();
         this.#begin(link);
@@ -481,6 +480,17 @@ export class Connection {
     }
     this.work.log.warn("the client gives up connecting, and closes", { why: last.message });
     this.#end(last);
+  }
+
+  /** The wait before the next attempt; `undefined` when there have been enough. */
+  #nextPause(last: QwerqError): number | undefined {
+    const extra = this.#backoff.extra();
+    if (extra !== undefined) {
+      return extra;
+    }
+    const { held, hasUnsent } = this.work.leases;
+    const pause = this.#backoff.next(held > 0 || hasUnsent);
+    return pause !== undefined && last instanceof Electing ? electionPause(pause, last) : pause;
   }
 
   /** There will be no further connection: tells everybody why. */

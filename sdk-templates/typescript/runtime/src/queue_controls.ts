@@ -76,7 +76,10 @@ export async function setPaused(
 }
 
 /** Counts the messages of a queue and of its dead letter queue. */
-export async function inspectQueue(client: Client, name: string): Promise<{ name: string; deadLetterQueue: string; counts: QueueCounts }> {
+export async function inspectQueue(
+  client: Client,
+  name: string,
+): Promise<{ name: string; deadLetterQueue: string; counts: QueueCounts }> {
   const info = await queueInfo(client, name);
   const controls = await client
     .request(

@@ -12,7 +12,9 @@ import {
 } from "./queue_controls.js";
 
 /** The constraint for a router's typed queues, which are keyed by job name. */
-export type JobQueues<Jobs> = { readonly [Name in keyof Jobs]: { readonly contract: ContractInfo } };
+export type JobQueues<Jobs> = {
+  readonly [Name in keyof Jobs]: { readonly contract: ContractInfo };
+};
 
 /** The totals of a router. `paused` is true if all of its queues are paused. */
 export interface RouterCounts extends QueueCounts {
@@ -42,7 +44,7 @@ export function makeRouter<Jobs extends JobQueues<Jobs>>(
   client: Client,
   jobs: Jobs,
 ): JobRouter<Jobs> {
-  const queues = Object.values<Jobs[keyof Jobs]>(jobs).map(({ contract }) => contract.queue);
+  const queues = Object.keys(jobs).map((name) => jobs[name as keyof Jobs].contract.queue);
   const setAllPaused = async (isPaused: boolean, options: PauseOptions = {}): Promise<void> => {
     const changes = queues.map((queue) => setPaused(client, queue, isPaused, options));
     await Promise.allSettled(changes);

@@ -99,5 +99,7 @@ function reachesOneof(schema: DescMessage | undefined, seen: Set<DescMessage>): 
     return false;
   }
   seen.add(schema);
-  return schema.oneofs.length > 0 || schema.fields.some(({ message }) => reachesOneof(message, seen));
+  return (
+    schema.oneofs.length > 0 || schema.fields.some(({ message }) => reachesOneof(message, seen))
+  );
 }

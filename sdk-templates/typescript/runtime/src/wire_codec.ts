@@ -58,7 +58,10 @@ function writeField(writer: BinaryWriter, field: DescField, property: unknown): 
 }
 
 /** Decodes a protocol message like `fromBinary`. Throws if the bytes are malformed. */
-export function fromWireBytes<D extends DescMessage>(schema: D, bytes: Uint8Array): MessageShape<D> {
+export function fromWireBytes<D extends DescMessage>(
+  schema: D,
+  bytes: Uint8Array,
+): MessageShape<D> {
   const message = create<DescMessage>(schema) as Fields;
   const reader = new BinaryReader(bytes);
   while (reader.pos < reader.len) {

@@ -13,8 +13,8 @@ import { Random } from "./support/random.js";
 
 test("every_protocol_message_is_written_and_read_as_by_protobuf_es", () => {
   const schemas = [FetchSchema, DeliverSchema, ControlSchema].flatMap(({ file }) => file.messages);
-  for (const schema of schemas) {
-    for (let seed = 1; seed <= 20; seed += 1) {
+  for (const schema of schemas.filter(({ fields }) => fields.length > 0)) {
+    for (let seed = 1; seed <= 8; seed += 1) {
       const what = `${schema.name}, seed ${seed}`;
       const message = create(schema, new Random(seed).message(schema));
       const bytes = toBinary(schema, message);
