@@ -21,7 +21,7 @@ from .durations import Duration, epoch_milliseconds, milliseconds
 from .errors import ClosedError, QwerqError, invalid
 from .flow_control import PRIORITY_MAX
 from .lease import HELD, Lease
-from .shared_limit import SharedLimit
+from .shared_limit import SharedLimit, wake
 from .survivors import Survivors
 from .unawaited import watched
 from .wire import ROLE_CONSUME, ROLE_TAIL, Call, Consume, ConsumeAck, Reads
@@ -54,10 +54,17 @@ PREFETCH_MAX = 65_536
 TURN = 0.001
 """Seconds after which a consumer yields to the event loop, so that I/O can proceed."""
 
+QUICK_CALL = 0.01
+"""Seconds after a shared limit's last call within which waiting for a slot counts as yielding.
+
+A longer call may have blocked the event loop, so pending recalls are read before the next one.
+"""
+
 CAREFUL_COUNT = 32
 """The number of messages, after startup or a redelivery, whose acks are flushed one by one.
 
-If one of them crashes the program, the earlier ones are then not redelivered.
+If one of them crashes the program, the earlier ones are then not redelivered. The handlers of a
+shared limit count the messages after startup together.
 """
 
 
@@ -201,7 +208,8 @@ class Subscription(Generic[T]):
         self._items: deque[Message[T]] = deque()
         self._takers: OrderedDict[Future[None], None] = OrderedDict()
         self._is_over = False
-        self._over: Future[None] = asyncio.get_running_loop().create_future()
+        # Completes when a shared limit grants a slot, or the subscription ends.
+        self._slot: Future[None] | None = None
         self._error: QwerqError | None = None
         self._ready: Future[Opened] = asyncio.get_running_loop().create_future()
         # Whoever iterates gets the error there.
@@ -214,6 +222,7 @@ class Subscription(Generic[T]):
         self._turn_due = 0.0
         self._has_turned = False
         self._careful = CAREFUL_COUNT
+        self._has_redelivery = False
         self._is_halted = False
         # Only handlers wait for survivors, because a loop could deadlock.
         self._survivors: Survivors | None = None
@@ -293,16 +302,25 @@ class Subscription(Generic[T]):
         The messages stay buffered until then, so that the broker can recall them. Once the
         subscription has ended, this raises its error or returns an empty list, and holds no slot.
         """
-        while await self._buffered(count, wait) and await limit._acquire(self._over):
+        while await self._buffered(count, wait):
+            self._slot = limit._acquire(self._connection._loop)
             messages: list[Message[T]] = []
             try:
+                if self._slot is not None:
+                    await self._slot
+                    if monotonic() < limit._last_call_at + QUICK_CALL:
+                        self._begin_turn()
                 if monotonic() >= self._turn_due:
                     await self._pass_turn()
+                if limit._calls >= CAREFUL_COUNT and not self._has_redelivery:
+                    self._careful = 0
                 messages.extend(islice(iter(self.take, None), count))
             finally:
                 if not messages:
-                    limit._release()
+                    limit._withdraw(self._slot)
             if messages:
+                limit._calls += 1
+                limit._last_call_at = monotonic()
                 return messages
 
         self._items.clear()
@@ -313,6 +331,7 @@ class Subscription(Generic[T]):
         """Waits for a message, then up to `wait` seconds for `count`. Returns False at the end."""
         while not self._can_take() and not self._is_over:
             await self._arrival(None)
+            self._begin_turn()
         until = monotonic() + wait
         while len(self._items) < count and not self._is_over and monotonic() < until:
             await self._arrival(until - monotonic())
@@ -370,6 +389,7 @@ class Subscription(Generic[T]):
             session.catch_up()
 
     def _write_acks(self, following: Message[T]) -> None:
+        self._has_redelivery |= following.attempt > 1
         self._careful = CAREFUL_COUNT if following.attempt > 1 else self._careful - 1
         session = self._connection.session
         if session is not None and session.leases.has_notes:
@@ -385,7 +405,7 @@ class Subscription(Generic[T]):
         """Waits up to `limit` seconds for a delivery or the end of the subscription."""
         taker = self._new_taker()
         try:
-            await asyncio.wait([taker], timeout=limit)
+            await (taker if limit is None else asyncio.wait([taker], timeout=limit))
         finally:
             self._takers.pop(taker, None)
 
@@ -586,7 +606,8 @@ class Subscription(Generic[T]):
         if self._is_over:
             return
         self._is_over = True
-        self._over.set_result(None)
+        if self._slot is not None:
+            wake(self._slot)
         self._error = error
         if not self._ready.done():
             self._ready.set_exception(error or ClosedError())

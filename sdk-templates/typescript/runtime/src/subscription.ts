@@ -22,7 +22,7 @@ const PREFETCH_BYTES_DEFAULT = 16 * 1024 * 1024;
 
 /**
  * So many messages wait for the settlements before them to be written, at the start of a subscription and from a redelivered message on. One of
- * them may be what ended the program the last time.
+ * them may be what ended the program the last time. The handlers of a shared limit count their first messages together.
  */
 const SUSPECTS = 32;
 
@@ -102,7 +102,8 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   /** What nobody has taken begins at `#next`. */
   #items: (Delivery<T> | undefined)[] = [];
   #next = 0;
-  #suspects = SUSPECTS;
+  #suspects = 0;
+  #started = 0;
   #waitsForTurn = false;
   /** Handlers take its messages, and nobody has chosen a prefetch. */
   #isAdaptive = false;
@@ -211,7 +212,8 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
 
   #needsTurn(message: Delivery<T>): boolean {
     const { turns, session } = this.#connection;
-    return !this.#over && (turns.due || ((this.#suspects > 0 || message.attempt > 1) && session?.leases.hasNotes === true));
+    const isStarting = (this.#options.gate?.started ?? this.#started) < SUSPECTS;
+    return !this.#over && (turns.due || ((isStarting || this.#suspects > 0 || message.attempt > 1) && session?.leases.hasNotes === true));
   }
 
   /** Ends the loop: as `drain`. A client that closes waits for what the program has taken, but not for the message at which the loop ended. */
@@ -355,6 +357,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
 
   #take(first: Delivery<T>, by: By): Delivery<T> {
     this.#shift();
+    this.#started += 1;
     this.#suspects = first.attempt > 1 ? SUSPECTS : Math.max(0, this.#suspects - 1);
     if (by === "program") {
       this.#inLoop = first.taken(this.#loop);
