@@ -240,3 +240,21 @@ fn what_needs_a_process_of_its_own_is_not_measured_on_a_slow_disk() {
         stderr(&output)
     );
 }
+
+#[test]
+fn benches_of_keys_delays_status_and_checkpoints_report_their_figures() {
+    let scenarios = ["dedup", "writes", "status", "checkpoint"].map(|name| ["--scenario", name]);
+    let load = ["--messages", "200", "--durability", "none"];
+    let value = figures(&[scenarios.as_flattened(), &load].concat());
+    for name in [
+        "dedup.publish_over_plain",
+        "dedup.ready_after_kill_ms",
+        "writes.keys.random_over_ordered",
+        "writes.delays.random_over_ordered",
+        "status.delayed_ms",
+        "status.backlog_ms",
+        "checkpoint.worst_ms",
+    ] {
+        assert!(value(name) > 0.0, "{name}");
+    }
+}

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use qwerq_core::schedule::Agenda;
-use qwerq_core::{Dispatch, Pending, QueueId, SetRetries, State, StuckSets};
+use qwerq_core::{Dispatch, IdCache, Pending, QueueId, SetRetries, State, StuckSets};
 
 use super::admin::dead_letters::redrive_cursors::RedriveCursors;
 use super::audit::backups::LastBackup;
@@ -62,6 +62,7 @@ pub(super) struct Leader {
     pub(super) more_due: bool,
     pub(super) rule_time: RuleTime,
     pub(super) cursors: Cursors,
+    pub(super) id_cache: IdCache,
     pub(super) backups: Backups,
     pub(super) eviction: Eviction,
     pub(super) clients: Clients,
@@ -101,6 +102,7 @@ impl Leader {
             more_due: false,
             rule_time: RuleTime::default(),
             cursors: Cursors::default(),
+            id_cache: IdCache::default(),
             backups: Backups::default(),
             eviction: Eviction::default(),
             clients: Clients::default(),

@@ -133,6 +133,10 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
         }
         Scenario::Monitoring
         | Scenario::Outage
+        | Scenario::Dedup
+        | Scenario::Writes
+        | Scenario::Status
+        | Scenario::Checkpoint
         | Scenario::Fairness
         | Scenario::Lanes
         | Scenario::Contracts

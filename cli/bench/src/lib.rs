@@ -14,6 +14,7 @@ mod cluster;
 mod compare;
 mod contracts;
 mod cores;
+mod dedup;
 mod fairness;
 mod figure;
 mod holding;
@@ -34,6 +35,7 @@ mod scenario;
 mod single;
 mod sqs;
 mod stalls;
+mod status;
 mod target;
 mod tls;
 
@@ -227,6 +229,7 @@ fn prepare(args: &BenchArgs, server: Server) -> Result<Bench, Failure> {
             rate: args.rate.map(f64::from),
             until,
             keeps_records: false,
+            extra: None,
         },
         sample: Sample::new(args.payload_bytes)?,
         contracts: match (args.contract, args.no_contract) {

@@ -178,6 +178,16 @@ impl BrokerProcess {
             .expect("it is ready, and has been started with --sqs-port")
     }
 
+    /// Returns the bytes that the broker has passed to write calls.
+    pub(crate) fn written_bytes(&self) -> Result<u64, Failure> {
+        let path = format!("/proc/{}/io", self.child.id());
+        let text = fs::read_to_string(&path)
+            .map_err(|error| Failure::failed(format!("cannot read {path}: {error}")))?;
+        text.lines()
+            .find_map(|line| line.strip_prefix("wchar: ")?.parse().ok())
+            .ok_or_else(|| Failure::failed(format!("{path} has no wchar")))
+    }
+
     /// A line of /proc/PID/status in bytes, such as `VmRSS` or `RssAnon`.
     pub(crate) fn memory_bytes(&self, name: &str) -> Result<u64, Failure> {
         let path = format!("/proc/{}/status", self.child.id());

@@ -70,6 +70,15 @@ pub(crate) enum Scenario {
     /// How long a publish waits while others disconnect, list, delete and so on, with 5 million
     /// messages and 100,000 queues
     Stalls,
+    /// How long a publish waits during a checkpoint after 50,000 queues have changed
+    Checkpoint,
+    /// Throughput with random idempotency keys against without; memory and restart with a million
+    /// keys
+    Dedup,
+    /// Bytes written with random idempotency keys and delays against ordered ones
+    Writes,
+    /// How long the status of a message takes beside 500,000 others
+    Status,
     /// Round trips with records of finished messages against those without, in alternating pairs
     Records,
     /// How long find takes among 5 million records, and the memory of a record
@@ -84,6 +93,10 @@ impl Scenario {
             Scenario::BareLog
                 | Scenario::Sizes
                 | Scenario::Stalls
+                | Scenario::Checkpoint
+                | Scenario::Dedup
+                | Scenario::Writes
+                | Scenario::Status
                 | Scenario::Records
                 | Scenario::Find
         )
@@ -103,6 +116,10 @@ impl Scenario {
                 | Scenario::Tls
                 | Scenario::Sqs
                 | Scenario::Stalls
+                | Scenario::Checkpoint
+                | Scenario::Dedup
+                | Scenario::Writes
+                | Scenario::Status
                 | Scenario::Find
         )
     }
@@ -198,6 +215,10 @@ impl Bench {
             Scenario::BareLog => self.bare_log(figures),
             Scenario::Sizes => self.sizes(figures).await,
             Scenario::Stalls => self.stalls(figures).await,
+            Scenario::Checkpoint => self.checkpoint(figures).await,
+            Scenario::Dedup => self.dedup(figures).await,
+            Scenario::Writes => self.writes(figures).await,
+            Scenario::Status => self.status(figures).await,
             Scenario::Records => self.records(figures).await,
             Scenario::Find => self.find(figures).await,
         }
@@ -537,6 +558,13 @@ impl Bench {
             let name = format!("stalls.{}", stall.during);
             figures.add(format!("{name}.worst_ms"), stall.worst_ms(), "ms");
             figures.add(format!("{name}.p99_ms"), stall.waits.percentile_us(99.0) / 1e3, "ms");
+        }
+        Ok(())
+    }
+
+    async fn checkpoint(&self, figures: &mut Figures) -> Result<(), Failure> {
+        for stall in stalls::of_changed_queues(&self.launch, self.stall_sizes()).await? {
+            figures.add("checkpoint.worst_ms", stall.worst_ms(), "ms");
         }
         Ok(())
     }

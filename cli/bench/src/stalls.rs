@@ -152,6 +152,24 @@ pub(crate) async fn run(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall>, Fai
     Ok(stalls)
 }
 
+/// Measures three checkpoints that each follow a publish to many queues.
+pub(crate) async fn of_changed_queues(
+    launch: &Launch,
+    sizes: Sizes,
+) -> Result<Vec<Stall>, Failure> {
+    let broker = BrokerProcess::start(launch)?;
+    let target = Target::of(&broker);
+    let mut clients = vec![use_queues(&target, 0..sizes.used).await?];
+    target.checkpoint().await?;
+
+    let mut stalls = Vec::new();
+    for _ in 0..3 {
+        clients.push(use_queues(&target, 0..sizes.used).await?);
+        stalls.push(during("checkpoint", &target, target.checkpoint()).await?);
+    }
+    Ok(stalls)
+}
+
 /// Measures on a new broker whose many queues get messages at a low rate, so that a checkpoint
 /// reads many small pieces.
 async fn beside_a_trickle(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall>, Failure> {

@@ -107,6 +107,7 @@ impl Entry {
                 put_varint(out, ids.len() as u64);
                 ids.iter().for_each(|id| out.extend_from_slice(&id.0));
             }
+            Body::RowsPacked => {}
             Body::ExpiryPostponed { queue, seq, expires_at } => {
                 put_varint(out, u64::from(queue.0));
                 put_varint(out, *seq);
@@ -258,6 +259,7 @@ impl Body {
                     .map(|_| from.array().map(crate::MessageId))
                     .collect::<Result<_, _>>()?,
             },
+            EntryKind::RowsPacked => Body::RowsPacked,
             EntryKind::ExpiryPostponed => Body::ExpiryPostponed {
                 queue: queue(from)?,
                 seq: from.varint()?,
@@ -455,6 +457,7 @@ mod tests {
             }),
             Body::DelayedKeysForgotten { queue: QueueId(1), ids: vec![crate::MessageId([7; 16])] },
             Body::TtlExtended { queue: QueueId(1), ttl_ms: 60_000 },
+            Body::RowsPacked,
             Body::ExpiryPostponed { queue: QueueId(1), seq: 7, expires_at: 60_000 },
             Body::Settle(Settle {
                 queue: QueueId(1),

@@ -69,6 +69,8 @@ pub enum Body {
         /// How long.
         ttl_ms: u64,
     },
+    /// Raises the format to 10, so that checkpoints store many keys or delays in one row.
+    RowsPacked,
     /// One stored message expires no sooner than this.
     ExpiryPostponed {
         /// Which queue.

@@ -32,6 +32,7 @@ mod filters;
 mod fleet;
 mod flow;
 mod interventions;
+mod packed_rows;
 #[path = "../support/random.rs"]
 mod random;
 mod receipts;

@@ -301,6 +301,7 @@ impl AuditLog<'_> {
             | Body::TtlExtended { .. }
             | Body::ExpiryPostponed { .. }
             | Body::WallClock { .. }
+            | Body::RowsPacked
             | Body::ClientSeen { .. }
             | Body::ClientsWatched
             | Body::Audited { .. }

@@ -289,7 +289,7 @@ pub(in crate::shard) fn refusal(rejection: &qwerq_core::Rejection) -> wire::Erro
             .detail("queue", queue)
             .detail("bytes", size)
             .detail("limit", max),
-        Rejection::DedupFull { queue, max } => {
+        Rejection::DedupFull { queue, max } | Rejection::KeyMemoryFull { queue, keys: max } => {
             ErrorCode::DedupFull.with(text).detail("queue", queue).detail("limit", max)
         }
         Rejection::StaleLease { .. } => ErrorCode::StaleLease.with(text),

@@ -3,6 +3,7 @@
 
 mod cancel;
 mod delayed;
+mod keys;
 pub(super) mod lane;
 mod new_queues;
 mod parts;
@@ -58,6 +59,8 @@ impl Shard {
                 return Ok(());
             }
         };
+        self.pack_rows_if_needed(context, queue);
+        self.update_key_memory();
         self.leader.clients.published(
             command.requester.session,
             queue,

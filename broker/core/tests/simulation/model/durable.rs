@@ -94,6 +94,7 @@ impl Model {
             }
             // It says nothing of messages.
             Body::ClientSeen { .. }
+            | Body::RowsPacked
             | Body::ClientsWatched
             | Body::Audited { .. }
             | Body::Skipped { .. } => Applied::Nothing,
