@@ -9,9 +9,6 @@ use crate::format::Format;
 use crate::queue::Queue;
 use crate::row::{self, RowChange};
 
-/// Up to this many single rows are cheap to rewrite, and keep the data readable by older releases.
-const SINGLE_ROWS_MAX: u64 = 10_000;
-
 impl State {
     /// Whether checkpoints write packed rows.
     #[must_use]
@@ -20,11 +17,11 @@ impl State {
         self.format >= Format::V0_1_2
     }
 
-    /// Whether a publish to `queue` should propose [`Body::RowsPacked`](crate::Body::RowsPacked).
+    /// Whether all keys, or the delayed messages of `queue`, take more than `max` single rows.
     #[must_use]
     #[inline]
-    pub fn should_pack_rows(&self, queue: &Queue) -> bool {
-        !self.packs_rows() && self.key_totals.keys.max(queue.delayed.count()) > SINGLE_ROWS_MAX
+    pub fn exceeds_single_rows(&self, queue: &Queue, max: u64) -> bool {
+        !self.packs_rows() && self.key_totals.keys.max(queue.delayed.count()) > max
     }
 
     pub(super) fn take_key_rows(&mut self, dirty: &Dirty, rows: &mut Vec<RowChange>) {

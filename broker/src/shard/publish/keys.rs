@@ -5,11 +5,18 @@ use qwerq_core::{Body, Format, KeyMemory, QueueId};
 use crate::shard::Shard;
 use crate::shard::context::RequestContext;
 
+/// Up to this many single rows are cheap to rewrite, and keep the data readable by older releases.
+const SINGLE_ROWS_MAX: u64 = 10_000;
+
+/// A cluster switches later, because it cannot return to an older format in place.
+const CLUSTER_SINGLE_ROWS_MAX: u64 = 250_000;
+
 impl Shard {
     /// Switches to packed rows once they pay off and every node can read them.
     pub(super) fn pack_rows_if_needed(&mut self, context: RequestContext, queue: QueueId) {
         let queue = self.state.queue(queue).expect("just found or created");
-        if self.state.should_pack_rows(queue)
+        let max = if self.in_cluster.is_some() { CLUSTER_SINGLE_ROWS_MAX } else { SINGLE_ROWS_MAX };
+        if self.state.exceeds_single_rows(queue, max)
             && self.formats(context).check(Format::V0_1_2, "packed rows").is_ok()
         {
             self.log.push(self.clock.now(), Body::RowsPacked);
