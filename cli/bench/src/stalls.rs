@@ -152,7 +152,7 @@ pub(crate) async fn run(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall>, Fai
     Ok(stalls)
 }
 
-/// Measures three checkpoints that each follow a publish to many queues.
+/// Measures checkpoints that each follow a publish to many queues.
 pub(crate) async fn of_changed_queues(
     launch: &Launch,
     sizes: Sizes,
@@ -163,9 +163,10 @@ pub(crate) async fn of_changed_queues(
     target.checkpoint().await?;
 
     let mut stalls = Vec::new();
-    for _ in 0..3 {
+    let rounds = if sizes == Sizes::FULL { 3 } else { 1 };
+    for _ in 0..rounds {
         clients.push(use_queues(&target, 0..sizes.used).await?);
-        stalls.push(during("checkpoint", &target, target.checkpoint()).await?);
+        stalls.push(during("checkpoint", &target, checkpoint(&target)).await?);
     }
     Ok(stalls)
 }

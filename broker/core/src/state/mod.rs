@@ -93,6 +93,8 @@ pub struct State {
 struct Dirty {
     /// See [`State::stage_rows`].
     staged: Vec<RowChange>,
+    /// The removed messages whose rows are staged.
+    staged_gone: Vec<(QueueId, Range<Seq>)>,
     queues: BTreeSet<QueueId>,
     groups: BTreeSet<(QueueId, GroupId)>,
     controls: BTreeSet<(QueueId, Option<GroupId>)>,
@@ -812,10 +814,12 @@ impl State {
         let ranges = |((id, space), set): ((QueueId, Space), IntervalSet)| {
             set.iter().map(|range| (id, space, range)).collect::<Vec<_>>()
         };
-        let live = gone.into_iter().map(|(id, seqs)| (id, Space::Live, seqs));
+        let dropped: BTreeSet<_> = dirty.dropped.iter().collect();
+        let gone = dirty.staged_gone.into_iter().chain(gone);
+        let live = gone.map(|(id, seqs)| (id, Space::Live, seqs));
         let removed = live
             .chain(dirty.removed.into_iter().flat_map(ranges))
-            .filter(|(id, ..)| queue(*id).is_some())
+            .filter(|(id, ..)| !dropped.contains(id))
             .collect();
         Changes { rows, removed, dropped: dirty.dropped }
     }

@@ -17,6 +17,8 @@ impl State {
         let by_groups = dirty.groups.range((from, GroupId(0))..).nth(limit).map(|(id, _)| *id);
         let end = QueueId(by_queues.into_iter().chain(by_groups).min()?.0 + 1);
 
+        let gone = dirty.gone.take(from..end);
+        dirty.chunks.extend(gone.chunks());
         for id in dirty.queues.extract_if(from..end, |_| true) {
             dirty.staged.extend(self.queues.get(&id).map(row::queue));
         }
@@ -31,6 +33,12 @@ impl State {
                 dirty.stale_handled.push(id);
             }
         }
+
+        let gone = gone.ranges();
+        let mut ties = Vec::new();
+        self.untie_removed(&gone, &mut ties);
+        self.dirty.staged.extend(ties);
+        self.dirty.staged_gone.extend(gone);
         Some(end)
     }
 }
