@@ -64,6 +64,15 @@ fn a_bench_of_stalls_has_the_waits_during_each_of_them() {
 }
 
 #[test]
+fn json_publishes_and_rest_reads_are_compared_with_another_binary() {
+    let flags = "--scenario json --scenario rest-reads --messages 64 --durability none --pairs 1";
+    let value = figures(&flags.split(' ').chain(["--compare", binary()]).collect::<Vec<_>>());
+    for name in ["json.rest", "json.rest_batch", "json.sqs", "json.sqs_batch", "rest_reads.queue"] {
+        assert!(value(&format!("compare.{name}.per_s_over_old")) > 0.0, "{name}");
+    }
+}
+
+#[test]
 fn a_backlog_after_an_outage_is_drained_whole() {
     let output = Command::new(binary())
         .args(["bench", "--scenario", "outage", "--durability", "none", "--json"])

@@ -146,7 +146,8 @@ fn small_order(note: usize) -> String {
     format!(r#"{{"quantity":"1","note":"{note}"}}"#)
 }
 
-fn compile(text: &str) -> Result<Vec<u8>, Failure> {
+/// Compiles the text of a .proto file to a descriptor set.
+pub(crate) fn compile(text: &str) -> Result<Vec<u8>, Failure> {
     let directory = tempfile::tempdir().map_err(|error| cannot_compile(&error))?;
     let path = directory.path().join("bench.proto");
     std::fs::write(&path, text).map_err(|error| cannot_compile(&error))?;

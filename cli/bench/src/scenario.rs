@@ -63,6 +63,10 @@ pub(crate) enum Scenario {
     Tls,
     /// Send, receive and delete in batches of ten over SQS, compared with REST
     Sqs,
+    /// Publish nested JSON of 1 KiB over REST and SQS, singly and in batches
+    Json,
+    /// Read a queue, the statistics and a page of messages over REST
+    RestReads,
     /// Baseline: a minimal TCP server that only appends and syncs messages
     BareLog,
     /// Publish messages of 16 B to 64 KiB, compared with raw disk throughput
@@ -115,6 +119,8 @@ impl Scenario {
                 | Scenario::Cluster
                 | Scenario::Tls
                 | Scenario::Sqs
+                | Scenario::Json
+                | Scenario::RestReads
                 | Scenario::Stalls
                 | Scenario::Checkpoint
                 | Scenario::Dedup
@@ -212,6 +218,12 @@ impl Bench {
             Scenario::Cluster => self.cluster(figures).await,
             Scenario::Tls => self.tls(figures).await,
             Scenario::Sqs => self.sqs(figures).await,
+            Scenario::Json => crate::json::publishes(&self.launch, &self.load)
+                .await
+                .map(|all| figures.add_all(all)),
+            Scenario::RestReads => {
+                crate::json::reads(&self.launch, &self.load).await.map(|all| figures.add_all(all))
+            }
             Scenario::BareLog => self.bare_log(figures),
             Scenario::Sizes => self.sizes(figures).await,
             Scenario::Stalls => self.stalls(figures).await,
