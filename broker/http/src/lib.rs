@@ -27,6 +27,7 @@ mod openapi;
 mod problem;
 pub mod proto_text;
 mod readiness;
+mod router_totals;
 mod trouble;
 mod ws;
 

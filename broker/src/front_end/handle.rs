@@ -257,9 +257,9 @@ impl Broker {
         caller: &Caller,
         stats: &Stats,
         checked: &[Checked],
-        limit: usize,
+        request: &wire::Status,
     ) -> Result<wire::StatusResponse, wire::Error> {
-        self.shared.status_from(caller, stats, checked, limit).await
+        self.shared.status_from(caller, stats, checked, request).await
     }
 
     /// For each queue its backlog in the last hour: at most 30 values, the oldest first. A queue

@@ -5,6 +5,7 @@
 //! of all queues from their statistics, which is cheap. Then the shard looks for the causes of the
 //! worst few, in `shard/inspect/diagnosis/causes/`. See `trouble.rs`.
 
+mod alert;
 mod broker;
 mod check;
 mod publishers;
@@ -14,6 +15,7 @@ mod skipped;
 mod surroundings;
 mod trouble;
 
+pub(crate) use alert::{Alert, CommonCause, Finding};
 pub(crate) use broker::{cluster_text, of_broker};
 pub use check::{Checked, check};
 pub(crate) use check::{LATELY_MS, troubles};

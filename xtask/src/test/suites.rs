@@ -45,6 +45,8 @@ pub(super) enum Slow {
     Load,
     /// It takes a cluster through many failures in a row.
     Failures,
+    /// It waits until a fixed time limit of the broker has passed.
+    Waits,
     /// It runs cargo.
     Cargo,
     /// It packs a client and installs the package.
@@ -107,6 +109,7 @@ const SLOW: &[(Slow, &[&str])] = &[
             "clients::typescript::the_packed_runtime_",
         ],
     ),
+    (Slow::Waits, &["http::routers::a_stopped_worker"]),
     (Slow::WebServer, &["clients::python_web::"]),
     (Slow::Database, &["cli::outbox::", "clients::outbox::", "docs::shop::"]),
     (Slow::Sdk, &["sqs::sdks::"]),

@@ -25,7 +25,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct StatusQuery {
-    /// Only those of this queue.
+    /// Only those of this queue or router.
     queue: Option<String>,
     /// How many of the worst ones: 20 by default, and at most 1,000.
     limit: Option<u32>,

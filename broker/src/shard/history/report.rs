@@ -86,7 +86,7 @@ impl Shard {
                     kind: mark.kind.word().to_owned(),
                     queue: queue.to_owned(),
                     text: mark.words(),
-                    more: 0,
+                    more: mark.more,
                 })
             });
         Ok(wire::HistoryResponse {
