@@ -77,7 +77,7 @@ fn status_merges_problems_with_one_cause_before_it_applies_the_limit() {
 #[test]
 fn a_token_sees_only_its_job_types_and_cannot_pause_them() {
     let broker = with_router(3);
-    let admin = done(&broker, &["token", "create", "root", "--admin"]);
+    let admin = done(&broker, &["token", "create", "root", "--admin", "--yes"]);
     let rights = ["--look", "photos.job0", "--look", "photos.job1", "--auth-token", admin.trim()];
     let token = done(&broker, &[&["token", "create", "viewer"], &rights[..]].concat());
 

@@ -118,7 +118,7 @@ pub(super) async fn entries(visit: &mut Visit, folds: Vec<Fold<'_>>) -> Vec<Entr
         for ((queue, checked), backlog) in queues.iter().zip(&backlogs).take(pager::ROWS) {
             let mut row = queue_row(visit, queue, checked, backlog);
             if router.is_some() {
-                let mean_ms = queue.handler_ms.checked_div(queue.settlements);
+                let mean_ms = queue.handler_ms.checked_div(queue.settlements).filter(|ms| *ms > 0);
                 row.about = mean_ms
                     .map_or_else(String::new, |_| format!("{} each", chart::handler_time(mean_ms)));
             }
