@@ -23,6 +23,8 @@ mod python_types;
 mod python_web;
 // TypeScript and Python: status, progress, results, unique keys and parts.
 mod results;
+// Rust and Go: job routers.
+mod routers;
 // Rust: pulling, leases, readers, groups, dead letters.
 mod rust;
 // Rust: the crate that programs depend on.

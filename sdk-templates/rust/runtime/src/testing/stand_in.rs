@@ -22,6 +22,7 @@ use crate::flow_control::FlowOptions;
 use crate::id::MessageId;
 use crate::log::Log;
 use crate::message::{Headers, Message, PublishOptions};
+use crate::router::jobs::Jobs;
 use crate::serving::{Method, Serve};
 use crate::testing::kept::Kept;
 use crate::testing::{Fate, TestWorker};
@@ -120,6 +121,11 @@ impl StandIn {
     /// Creates a stand-in that accepts publishes and has no services or workers.
     pub fn new() -> StandIn {
         StandIn::default()
+    }
+
+    /// Adds a [worker](StandIn::worker) for each job type of a router.
+    pub fn jobs<R>(self, jobs: Jobs<R>) -> StandIn {
+        jobs.into_workers().map(TestWorker::new).fold(self, StandIn::worker)
     }
 
     /// Adds a service that answers calls.
