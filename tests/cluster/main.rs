@@ -40,6 +40,8 @@ mod parts;
 mod records;
 // A majority that is lost for good.
 mod recovery;
+// Long jobs keep their leases through restarts and failovers.
+mod running_jobs;
 // Schedules when the leader changes.
 mod schedules;
 // All of it in random order, under load.
