@@ -331,10 +331,13 @@ pub(crate) const LEADER_HEARTBEAT: Duration = Duration::from_millis(150);
 /// to the leader instead.
 pub(crate) const CATCH_UP_TIMEOUT: Duration = LEADER_HEARTBEAT.saturating_mul(10);
 
-/// The shortest election timeout, which begins when the leader's lease has ended.
+/// How long a candidate waits for votes. A voter needs two syncs, possibly on a slow disk.
+pub(crate) const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The time that a node leaves to another candidate before it campaigns itself.
 pub(crate) const ELECTION_MIN: Duration = Duration::from_millis(500);
 
-/// The longest election timeout. A follower also refuses its vote for so long after each request of
+/// The election timeout. A follower also refuses its vote for so long after each request of
 /// its leader.
 pub(crate) const ELECTION_MAX: Duration = Duration::from_millis(1_000);
 

@@ -175,6 +175,10 @@ fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
             counted(more, "more trouble is", "more troubles are")
         ))?;
     }
+    // A broker whose own disk is stalled cannot read the values for the last line.
+    if status.data_format == 0 && status.troubles.iter().any(|it| it.kind == "disk-stalled") {
+        return output.flush();
+    }
     if status.total > 0 {
         output.line("")?;
     }

@@ -80,7 +80,7 @@ pub(super) fn check(
 }
 
 /// Whether a client asks only about the cluster, so that a follower may serve it.
-fn is_for_any_node(hello: &wire::Hello) -> bool {
+pub(super) fn is_for_any_node(hello: &wire::Hello) -> bool {
     hello.features.iter().any(|feature| feature == ANY_NODE)
 }
 

@@ -21,8 +21,8 @@ use crate::limits::{
 };
 use crate::metrics::Sender;
 use crate::session::{
-    Caller, Claim, Encoded, MemoryPermit, Operation, PublishPermit, Request, Requester, Window,
-    action_of, lists, publish,
+    Caller, Claim, Encoded, MemoryPermit, Operation, Outbox, PublishPermit, Request, Requester,
+    Window, action_of, lists, publish,
 };
 use crate::shard::{
     ActivateCommand, Check, Command, FieldLanes, FilterErrors, Protected, PublishCommand,
@@ -49,11 +49,19 @@ pub(crate) struct Client {
     /// The name that it gives itself.
     name: Excerpt,
     time_slice: TimeSlice,
+    /// For the one reply that cannot wait for the shard; see `answer_status`.
+    outbox: Arc<Outbox>,
 }
 
 impl Client {
-    pub(crate) fn new(session: SessionId, caller: Arc<Caller>, name: &str) -> Client {
+    pub(crate) fn new(
+        session: SessionId,
+        caller: Arc<Caller>,
+        name: &str,
+        outbox: &Arc<Outbox>,
+    ) -> Client {
         Client {
+            outbox: Arc::clone(outbox),
             session,
             caller,
             window: Arc::default(),
@@ -296,7 +304,7 @@ async fn carry_out(
         Request::Status(request) => {
             let (requester, status) = incoming.read(request)?;
             // Boxed, so that the future of every other request stays small.
-            Box::pin(answer_status(shared, requester, &client.caller, status)).await;
+            Box::pin(answer_status(shared, requester, client, status)).await;
             return Ok(());
         }
         Request::Hello(_) => {
@@ -344,11 +352,16 @@ async fn wait_for_large_reply(
 async fn answer_status(
     shared: &Arc<Shared>,
     requester: Requester,
-    caller: &Caller,
+    client: &Client,
     status: wire::Status,
 ) {
     shared.budget.answers.until_not_full().await;
-    reply(shared, op::Status, requester, &shared.status(caller, &status).await);
+    if let Some(stalled) = shared.status_while_stalled() {
+        let id = requester.request_id;
+        client.outbox.append(|out| encode_frame(out, Opcode::StatusResponse, id, &stalled));
+        return client.outbox.wake();
+    }
+    reply(shared, op::Status, requester, &shared.status(&client.caller, &status).await);
 }
 
 /// Sends the reply or the error of a request that the connection has handled itself.

@@ -11,7 +11,7 @@ use qwerq_proto::{ErrorCode, Opcode, excerpt, name, wire};
 
 use super::Shared;
 use crate::cluster::{Cluster, Role};
-use crate::metrics::{GroupsOf, QueueStats, Stats};
+use crate::metrics::{GroupsOf, QueueStats, Stats, now_ms};
 use crate::session::{Caller, action_of};
 use crate::shard::queue_not_found;
 use crate::token::Right;
@@ -69,6 +69,25 @@ impl Shared {
         (!jobs.is_empty()).then_some(stats)
     }
 
+    /// The answer to STATUS while the shard is blocked on a stalled disk. A follower that knows a
+    /// leader has none, because that leader reports the disk.
+    pub(super) fn status_while_stalled(&self) -> Option<wire::StatusResponse> {
+        let disk = Some(self.metrics.disk.report()).filter(|disk| disk.is_stalled)?;
+        let cluster = self.cluster.as_ref().map(Cluster::status);
+        if cluster.as_ref().is_some_and(|it| it.role != Role::Leader && it.leader.is_some()) {
+            return None;
+        }
+
+        let troubles = troubles::of_disks(&disk, &self.config.data_dir, cluster.as_ref());
+        Some(wire::StatusResponse {
+            total: troubles.len() as u64,
+            troubles,
+            at_ms: now_ms(),
+            cluster: cluster.as_ref().map(troubles::cluster_text).unwrap_or_default(),
+            ..wire::StatusResponse::default()
+        })
+    }
+
     /// Answers STATUS.
     ///
     /// # Errors
@@ -78,6 +97,9 @@ impl Shared {
         caller: &Caller,
         request: &wire::Status,
     ) -> Result<wire::StatusResponse, wire::Error> {
+        if let Some(stalled) = self.status_while_stalled() {
+            return Ok(stalled);
+        }
         let queue = request.queue.as_str();
         let follows = self
             .cluster
@@ -136,7 +158,9 @@ impl Shared {
         request: &wire::Status,
     ) -> Result<wire::StatusResponse, wire::Error> {
         let cluster = self.cluster.as_ref().map(Cluster::status);
-        let mut of_broker = troubles::of_broker(stats, cluster.as_ref(), &self.metrics);
+        let disk = self.metrics.disk.report();
+        let mut of_broker = troubles::of_disks(&disk, &self.config.data_dir, cluster.as_ref());
+        of_broker.extend(troubles::of_broker(stats, cluster.as_ref(), &self.metrics));
         if cluster.is_none_or(|cluster| cluster.role == Role::Leader) {
             of_broker.extend(
                 self.surroundings()

@@ -8,6 +8,7 @@
 mod alert;
 mod broker;
 mod check;
+mod disk_health;
 mod publishers;
 pub(crate) mod remedy;
 mod report;
@@ -19,6 +20,7 @@ pub(crate) use alert::{Alert, CommonCause, Finding};
 pub(crate) use broker::{cluster_text, of_broker};
 pub use check::{Checked, check};
 pub(crate) use check::{LATELY_MS, troubles};
+pub(crate) use disk_health::of_disks;
 pub(crate) use publishers::describe_publishers;
 pub use remedy::shell_word;
 pub(crate) use report::Report;

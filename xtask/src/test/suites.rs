@@ -100,7 +100,7 @@ const SLOW: &[(Slow, &[&str])] = &[
         ],
     ),
     (Slow::LastRelease, &["cluster::upgrade::", "durability::stored::an_older_version_opens"]),
-    (Slow::Failures, &["cluster::together::"]),
+    (Slow::Failures, &["cluster::slow_disks::", "cluster::together::"]),
     (
         Slow::Packages,
         &[

@@ -131,6 +131,14 @@ impl HardState {
         }
     }
 
+    /// Whether the only change from `before` is that the vote has made a leader. That needs no
+    /// sync, because a restart forgets it anyway.
+    pub(crate) fn only_confirms_leader(&self, before: &HardState) -> bool {
+        let mut restarted = self.clone();
+        restarted.forget_leader();
+        self != before && restarted == *before
+    }
+
     /// The journal's index of the oldest entry that is kept.
     pub(crate) fn kept_from(&self) -> Option<u64> {
         self.purged.map(|purged| journal_index(purged.index) + 1)

@@ -21,7 +21,7 @@ use std::thread::JoinHandle;
 use bytes::Bytes;
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader, StorageIOError};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 
 use super::hard_state::{HardState, HardStateError};
 use super::lagging_nodes::LaggingNodes;
@@ -89,6 +89,8 @@ struct Shared {
     node_id: u64,
     cache: Mutex<Cache>,
     synced: watch::Sender<Synced>,
+    /// Signals that entries were appended, which may not be synced yet.
+    grown: Notify,
     disk_bytes: AtomicU64,
     /// The disk is low, so the journal keeps no spare segments.
     is_low: AtomicBool,
@@ -215,6 +217,7 @@ impl<F: Files> Log<F> {
             node_id,
             cache: Mutex::new(cache),
             synced: watch::Sender::new(Synced::Through(last)),
+            grown: Notify::new(),
             disk_bytes: AtomicU64::new(journal.disk_bytes()),
             is_low: AtomicBool::default(),
             thread: Mutex::default(),
@@ -274,6 +277,17 @@ impl<F: Files> Log<F> {
     /// The last entry.
     pub(crate) fn last(&self) -> Option<LogId> {
         self.shared.cache().last
+    }
+
+    /// Waits until the log has an entry after `log_id`.
+    pub(crate) async fn grows_beyond(&self, log_id: Option<LogId>) {
+        loop {
+            let grown = self.shared.grown.notified();
+            if self.last() > log_id {
+                return;
+            }
+            grown.await;
+        }
     }
 
     /// A checkpoint through the journal's record `index` is durable, and has messages in the
@@ -516,6 +530,7 @@ impl<F: Files> RaftLogStorage<Raft> for Log<F> {
             entries.iter().for_each(|entry| cache.push(entry.clone()));
             self.are_own(&cache, &entries)
         };
+        self.shared.grown.notify_waiters();
         let (done, early) = if own { (None, Some(callback)) } else { (Some(callback), None) };
         self.jobs.send(Job::Append { entries, done }).map_err(|_| on_write(&LogError::Stopped))?;
         if let Some(early) = early {
@@ -783,9 +798,12 @@ impl<F: Files> Writer<F> {
     }
 
     fn change(&mut self, change: Box<dyn FnOnce(&mut HardState) + Send>) -> Result<(), LogError> {
-        let mut hard_state = self.shared.cache().hard_state.clone();
+        let before = self.shared.cache().hard_state.clone();
+        let mut hard_state = before.clone();
         change(&mut hard_state);
-        hard_state.save(&self.files)?;
+        if !hard_state.only_confirms_leader(&before) {
+            hard_state.save(&self.files)?;
+        }
         self.shared.cache().hard_state = hard_state;
         Ok(())
     }

@@ -34,6 +34,7 @@ pub(super) struct Covered {
     pub(super) duplicates: u64,
     pub(super) leaderships: u64,
     pub(super) deposed: u64,
+    pub(super) transfers: u64,
     pub(super) outlived: u64,
     pub(super) crashes: u64,
     pub(super) cuts: u64,
@@ -57,7 +58,7 @@ impl Covered {
     /// What every run of many seeds must have seen. A turn that outlives its leadership is not
     /// among it: Raft takes proposals in order, so that takes a term that is lost and won again
     /// between two of its steps. The rule for it is held by the tests of `leadership.rs`.
-    fn counts(&self) -> [(&'static str, u64); 23] {
+    fn counts(&self) -> [(&'static str, u64); 24] {
         [
             ("acknowledged", self.acknowledged),
             ("deliveries", self.deliveries),
@@ -66,6 +67,7 @@ impl Covered {
             ("duplicates", self.duplicates),
             ("leaderships", self.leaderships),
             ("deposed", self.deposed),
+            ("transfers", self.transfers),
             ("crashes", self.crashes),
             ("cuts", self.cuts),
             ("pauses", self.pauses),
@@ -93,6 +95,7 @@ impl Covered {
         self.duplicates += other.duplicates;
         self.leaderships += other.leaderships;
         self.deposed += other.deposed;
+        self.transfers += other.transfers;
         self.outlived += other.outlived;
         self.crashes += other.crashes;
         self.cuts += other.cuts;

@@ -108,6 +108,7 @@ fn status(node_id: u64) -> ClusterStatus {
         waits: None,
         state: None,
         members: Vec::new(),
+        details: Default::default(),
     }
 }
 

@@ -39,7 +39,6 @@ use crate::limits::{ATTACHMENT_BYTES_MAX, BATCH_ITEM_BYTES, KEY_BYTES_MAX, MOVED
 use crate::policies::contract_required;
 use crate::replay::MovedMessage;
 use crate::session::check_headers;
-use crate::store::Write;
 use lane::{assign_lanes, check_lane};
 use rules::enforce_rules;
 use ties::{Tied, UniqueItem};
@@ -278,9 +277,7 @@ impl Shard {
                 ))
                 .detail("queue", queue));
         }
-        if !self.has_room_for(Write::Publish) {
-            return Err(storage_full());
-        }
+        self.check_disk_for_publish()?;
         if let Some(queue) = self.state.queue_named(queue) {
             return Ok(Some(queue.id));
         }
@@ -515,12 +512,6 @@ fn invalid_message(
         },
         stored,
     }
-}
-
-fn storage_full() -> wire::Error {
-    let text = "the disk is almost full; consume or purge messages, or free some space, then \
-        publish again";
-    ErrorCode::StorageFull.with(text).retry_after_ms(1_000)
 }
 
 /// An atomic publish is stored in one batch or not at all.

@@ -312,13 +312,13 @@ impl Shard {
     pub(super) fn depose(&mut self) {
         let in_cluster = self.in_cluster.as_mut().expect("only a shard of a cluster comes here");
         in_cluster.leadership.end();
+        let connections = self.sessions.count();
+        let sessions: Vec<_> = self.sessions.take_all().collect();
+        in_cluster.link.set_closing(sessions.iter().map(|session| &session.outbox));
         in_cluster.link.set_serving(None);
-        tracing::warn!(
-            connections = self.sessions.count(),
-            "this node does not lead any more; its connections are closed"
-        );
+        tracing::warn!(connections, "this node does not lead any more; its connections are closed");
         let error = not_leader(self.parts.cluster.as_ref());
-        for session in self.sessions.take_all() {
+        for session in sessions {
             // The frames of this turn may come from a state that another leader has changed since.
             session.outbox.forget_held();
             redirect(&session.outbox, &error);

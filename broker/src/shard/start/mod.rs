@@ -189,12 +189,15 @@ impl Shard {
         commands: Receiver<Command>,
         node: &Node,
     ) -> Result<Shard, StartError> {
+        // A snapshot may be about to replace the files.
+        parts.metrics.disk.forget_files();
         let hard_state = match node.prepare()? {
             Some(hard_state) => hard_state,
             None => begin_cluster(&parts, node)?,
         };
         let (hard_state, found) = match open(&parts, OpenAs::Member(&hard_state)) {
             Err(error) if error.is_damage() => {
+                parts.metrics.disk.forget_files();
                 let hard_state = node.heal(hard_state, &error)?;
                 let found = open(&parts, OpenAs::Member(&hard_state))?;
                 (hard_state, found)
@@ -314,6 +317,7 @@ fn open(parts: &Parts, opening: OpenAs<'_>) -> Result<Recovered, StartError> {
     let mut state = load(&store)?;
     let files = DiskFiles::open(&config.data_dir.join("journal"))
         .map(|files| files.slowed(config.sync_delay).with_reserve(Arc::clone(&parts.reserve)))
+        .map(|files| files.monitored(Arc::clone(&parts.metrics.disk)))
         .map_err(|source| Fault::Io {
             action: format!("opening {}", config.data_dir.join("journal").display()),
             source,
@@ -346,6 +350,7 @@ fn open(parts: &Parts, opening: OpenAs<'_>) -> Result<Recovered, StartError> {
     last_run::report(journal.found());
     let store = Arc::new(compact_if_mostly_empty(parts, store, store_options, &journal)?);
     parts.reserve.refill();
+    parts.metrics.disk.expect_same_file(config.data_dir.join("store").join(store::FILE));
     Ok(Recovered { store, state, journal, locations, bytes, last })
 }
 

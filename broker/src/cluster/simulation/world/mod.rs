@@ -1,5 +1,6 @@
 //! One run: a cluster with clients, a phase of faults, a phase of recovery, and the final checks.
 
+mod handover;
 mod lease;
 mod removal;
 
@@ -48,7 +49,7 @@ pub(super) struct World {
     next_node: u64,
     /// Scheduled ends of faults, by true time.
     returns: Vec<(Duration, Return)>,
-    /// A change of the members is under way.
+    /// A membership change or a leadership transfer is under way.
     changing: Arc<AtomicBool>,
     fails: bool,
 }
@@ -175,6 +176,7 @@ impl World {
     }
 
     fn look_after_nodes(&mut self) {
+        self.check_single_lease();
         for at in 0..self.nodes.len() {
             self.nodes[at].serve_disk();
             if let Some(why) = self.nodes[at].is_over() {
@@ -285,7 +287,7 @@ impl World {
         {
             return self.lose_what_is_not_synced(slow);
         }
-        match dice(|rng| rng.below(100)) {
+        match dice(|rng| rng.below(120)) {
             0..15 => self.cut(id),
             15..18 => {
                 self.ledger.note(id, "has a full disk");
@@ -345,7 +347,8 @@ impl World {
                     spawn_on(id, async move { drop(rpc::elect(&end.raft, &end.flags).await) });
                 }
             }
-            _ => self.change_members(),
+            88..100 => self.change_members(),
+            _ => self.disturb_a_transfer(),
         }
     }
 
