@@ -183,7 +183,7 @@ impl Watched {
                         self.node,
                         format!("delivers message {number} to session {}", session.0),
                     );
-                    self.ledger.delivers(self.node, number);
+                    self.ledger.delivers(self.node, number, &message.lease_id);
                     self.ledger.limits(|limits| {
                         limits.delivers(number, &message, session, since, world_time())
                     });

@@ -1,5 +1,6 @@
 //! Leadership transfers and elections, and the rule that two nodes never serve at once.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -58,7 +59,7 @@ impl World {
         let successor = dice(|rng| rng.pick(&others));
         self.ledger.note(leader, format!("transfers its leadership to node {successor}"));
         let transport = Sender { node: leader, net: self.net.clone() };
-        let (ledger, done) = (self.ledger.clone(), Finish(self.changing.clone()));
+        let (ledger, done) = (self.ledger.clone(), Finish(Arc::clone(&self.changing)));
         spawn_on(leader, async move {
             let _done = done;
             let transfer = Transfer {

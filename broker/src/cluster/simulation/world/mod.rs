@@ -1,5 +1,6 @@
 //! One run: a cluster with clients, a phase of faults, a phase of recovery, and the final checks.
 
+mod claims;
 mod handover;
 mod lease;
 mod removal;
@@ -79,6 +80,9 @@ pub(super) fn run(seed: u64, prints: bool, fails: bool) -> (Covered, Vec<String>
     let mut world = World::new(prints, fails, seed % 4 == 3);
     if seed % 3 == 2 {
         world.ledger.enlarge();
+    }
+    if fails && seed % 4 == 1 {
+        spawn_on(WORLD, world.clients.clone().run_long_jobs());
     }
     world.inject_faults();
     if fails {
