@@ -27,5 +27,5 @@ async def mistakes(worker: qwerq.Worker, q: strict.Queues) -> None:
 
     worker.implement(strict.PHOTOS, Incomplete())  # type: ignore[abstract]
     worker.implement(strict.JOB, Complete())  # type: ignore[misc]
-    worker.implement(strict.PHOTOS, Complete(), group="other")  # type: ignore[arg-type]
+    worker.implement(strict.PHOTOS, Complete(), group="other")  # type: ignore[misc]
     await q.photos.pause(group="other")  # type: ignore[arg-type]
