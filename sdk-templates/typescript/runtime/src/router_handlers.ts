@@ -29,7 +29,7 @@ type HandlerOf<Q> =
 
 type StrictResult<M, R> = M extends Message ? Processed<M | Complete<M, R>> : Returned;
 
-/** `unknown` if the handlers `H` return no unknown fields to strict queues, or else the problems. */
+/** `unknown` if the handlers `H` return no unknown fields to strict queues, else the problems. */
 export type CheckHandlers<H, Jobs> = [Problems<H, Jobs>] extends [never]
   ? unknown
   : Problems<H, Jobs>;
