@@ -1,6 +1,8 @@
 """Compares 20 workers on a router of 60 job types with the same workers on a single queue.
 
-python bench/router.py localhost:9876
+    python bench/router.py localhost:9876
+
+The workers share one process, so with very short jobs this measures the CPU time per job.
 """
 
 from __future__ import annotations
@@ -81,8 +83,8 @@ async def measure(address: str, types: int, jobs: int, seconds: float) -> float:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("address")
-    parser.add_argument("--jobs", type=int, default=30_000)
-    parser.add_argument("--milliseconds", type=float, default=1, help="the duration of a job")
+    parser.add_argument("--jobs", type=int, default=6_000)
+    parser.add_argument("--milliseconds", type=float, default=50, help="the duration of a job")
     args = parser.parse_args()
 
     rates: dict[int, list[float]] = {1: [], TYPES: []}

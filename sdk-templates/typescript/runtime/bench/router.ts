@@ -1,5 +1,6 @@
 // Compares 20 workers on a router of 60 job types with the same workers on a single queue:
 // `QWERQ_BROKER=localhost:9876 npm run bench:router [JOBS] [MILLISECONDS_PER_JOB]`.
+// The workers share one process, so with very short jobs this measures the CPU time per job.
 
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -11,8 +12,8 @@ import { BROKER, compare } from "./rounds.js";
 const TYPES = 60;
 const WORKERS = 20;
 const OPTIONS = { concurrency: 4 };
-const JOBS = Number(process.argv[2] ?? 60_000);
-const JOB_MS = Number(process.argv[3] ?? 1);
+const JOBS = Number(process.argv[2] ?? 6_000);
+const JOB_MS = Number(process.argv[3] ?? 50);
 
 /** Returns how many jobs a second the workers take from a backlog in this many queues. */
 async function measure(types: number): Promise<number> {
