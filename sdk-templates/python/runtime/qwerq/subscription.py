@@ -314,7 +314,9 @@ class Subscription(Generic[T]):
                     await self._pass_turn()
                 if limit._calls >= CAREFUL_COUNT and not self._has_redelivery:
                     self._careful = 0
-                messages.extend(islice(iter(self.take, None), count))
+                # The end of the subscription ends the wait without granting a slot.
+                if not self._is_over:
+                    messages.extend(islice(iter(self.take, None), count))
             finally:
                 if not messages:
                     limit._withdraw(self._slot)
