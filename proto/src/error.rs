@@ -41,7 +41,9 @@ impl Class {
 }
 
 macro_rules! codes {
-    ($($name:ident = $value:literal, $text:literal, $doc:literal $(, clears: $clears:literal)?;)*) => {
+    ($(
+        $name:ident = $value:literal, $text:literal, $doc:literal $(, clears: $clears:literal)?;
+    )*) => {
         /// A stable error code.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         #[repr(u32)]
@@ -144,8 +146,8 @@ codes! {
     SchemaViolation = 1101, "schema-violation", "The payload breaks the queue's contract.";
     ContractRequired = 1102, "contract-required", "Strict mode: the queue has no contract.",
         clears: true;
-    SchemaNotFound = 1103, "schema-not-found", "The queue has no contract, or not that version of it.",
-        clears: true;
+    SchemaNotFound = 1103, "schema-not-found", "The queue has no contract, or not that version \
+        of it.", clears: true;
     SchemaInvalid = 1104, "schema-invalid", "The descriptor set is not valid.";
     SchemaIncompatible = 1105, "schema-incompatible", "The new version breaks the queue's compatibility rule.";
     ContractUnknown = 1106, "contract-unknown", "Strict mode: the broker does not know the \

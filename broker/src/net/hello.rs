@@ -74,7 +74,7 @@ pub(super) fn check(
         session: session.0.to_string(),
         broker_version: env!("CARGO_PKG_VERSION").to_owned(),
         claims: true,
-        broker_id: String::new(),
+        broker_id: shared.broker_id.get().cloned().unwrap_or_default(),
     };
     Ok((who, ack))
 }

@@ -59,6 +59,8 @@ pub(crate) struct Shared {
     pub(crate) config: Arc<Config>,
     /// The valid tokens.
     pub(crate) tokens: Arc<Tokens>,
+    /// The id of the stored data. The shard sets it before it serves clients.
+    pub(crate) broker_id: Arc<OnceLock<String>>,
     /// Counters.
     pub(crate) metrics: Arc<Metrics>,
     /// Compiled contracts.
@@ -119,6 +121,7 @@ impl Shared {
         Shared {
             config,
             tokens,
+            broker_id: Arc::default(),
             metrics,
             registry,
             policies,

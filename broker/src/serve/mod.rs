@@ -266,6 +266,7 @@ async fn serve_until_stopped(
         policies,
         calls: Arc::clone(&calls),
         tokens: Arc::clone(&tokens),
+        broker_id: Arc::clone(&shared.broker_id),
         tracer: tracer.clone(),
         back: commands.clone(),
         reserve: Arc::clone(&reserve),

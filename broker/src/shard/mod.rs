@@ -12,6 +12,7 @@
 
 mod admin;
 mod audit;
+mod broker_id;
 mod clients;
 mod command;
 mod commit;

@@ -68,6 +68,7 @@ pub(super) fn parts(node: u64, dir: &Path, back: Sender<Command>, has_limits: bo
     let queue_defaults = if has_limits { limited(queue_defaults) } else { queue_defaults };
     let (changes, _) = tokio::sync::mpsc::unbounded_channel();
     Parts {
+        broker_id: Arc::default(),
         config: Arc::new(Config { queue_defaults, ..Config::in_tests(dir) }),
         calls: Arc::new(Calls::new(
             Arc::clone(&registry),

@@ -56,6 +56,8 @@ pub(in crate::shard) struct PublishReply {
     /// What is given back when it is answered.
     pub(in crate::shard) place: Option<PublishPermit>,
     pub(in crate::shard) schema_version: u32,
+    /// Overrides `schema_version` for each item, unless it is empty.
+    pub(in crate::shard) item_versions: Vec<u32>,
     pub(in crate::shard) contract_unknown: bool,
     pub(in crate::shard) items: Vec<ItemReply>,
     /// When the request arrived.

@@ -60,12 +60,7 @@ impl Shard {
         };
         self.pack_rows_if_needed(context, queue);
         self.update_key_memory();
-        self.leader.clients.published(
-            command.requester.session,
-            queue,
-            &command.publish.contract,
-            self.clock.now(),
-        );
+        self.note_publisher(queue, &command);
         let target = self.state.queue(queue).expect("just found or created");
         let checked = self.check_again(queue, &mut command).and_then(|()| {
             enforce_rules(&self.parts, &mut self.leader.rule_time, target, &mut command)
@@ -126,6 +121,7 @@ impl Shard {
                     }
                     Some(error) => Err(error),
                 };
+                let version = command.version_of(position);
                 position += 1;
                 items.push(match outcome {
                     Err(error) => ItemReply::Refused(Box::new(error)),
@@ -163,18 +159,13 @@ impl Shard {
                         let tie =
                             tied.filter(|tied| !tied.tie.is_none()).map(|tied| Box::new(tied.tie));
                         if let Some(field) = &find_field {
-                            head.properties.find = field.hashes(
-                                id,
-                                command.schema_version,
-                                &item.payload,
-                                &item.ordering_key,
-                            );
+                            head.properties.find =
+                                field.hashes(id, version, &item.payload, &item.ordering_key);
                         }
                         let (due, attachment) = (head.due, &item.attachment);
                         head.size += added
                             + u32::try_from(attachment.len()).expect("an attachment is bounded");
-                        let content =
-                            content(item, id, self.clock.wall_at(now), command.schema_version);
+                        let content = content(item, id, self.clock.wall_at(now), version);
                         writer.item_of_publish(
                             self.log.buffer(),
                             head,
@@ -211,6 +202,17 @@ impl Shard {
         }
         self.reply_publish(&mut command, items);
         Ok(())
+    }
+
+    /// Records the contract versions that the publisher uses.
+    fn note_publisher(&mut self, queue: QueueId, command: &PublishCommand) {
+        let (session, now) = (command.requester.session, self.clock.now());
+        if command.item_versions.is_empty() {
+            return self.leader.clients.published(session, queue, &command.publish.contract, now);
+        }
+        for item in &command.publish.items {
+            self.leader.clients.published(session, queue, command.contract_of(item), now);
+        }
     }
 
     /// Whether an item that breaks the contract becomes a dead letter instead of being refused. One
@@ -426,6 +428,7 @@ impl Shard {
             requester: command.requester,
             place: command.place.take(),
             schema_version: command.schema_version,
+            item_versions: std::mem::take(&mut command.item_versions),
             contract_unknown: command.contract_unknown,
             items,
             received: command.received,
@@ -479,7 +482,7 @@ fn invalid_message(
     let item = &command.publish.items[position];
     let mut stored = Vec::new();
     stored::attachment(&mut stored, &item.attachment);
-    content(item, id, now, command.schema_version).encode(&mut stored);
+    content(item, id, now, command.version_of(position)).encode(&mut stored);
     let detail = |name: &str| error.details.get(name).map_or("", String::as_str);
     let place = if error.details.contains_key("rule") { "rule" } else { "offset" };
     let text = format!(
@@ -488,7 +491,7 @@ fn invalid_message(
         error.message,
         detail("path"),
         detail(place),
-        command.schema_version
+        command.version_of(position)
     );
     let cause = Cause {
         stack: "",

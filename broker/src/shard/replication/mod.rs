@@ -230,6 +230,7 @@ impl Shard {
         };
         self.log.push(clock.now(), Body::Epoch { epoch });
         self.log.push(clock.now(), Body::ClientsWatched);
+        self.propose_broker_id(clock.now());
         let proposal = self.log.proposal(clock.now(), term, serial).expect("there is an entry");
         self.link().propose(proposal.0);
     }
@@ -290,6 +291,7 @@ impl Shard {
         self.clock = Clock::after(&self.state);
         self.parts.registry.clear();
         self.parts.policies.clear();
+        self.announce_broker_id();
         self.planner(RequestContext::BROKER).restore_contracts()?;
         self.leader.begin(
             &self.state,

@@ -4,8 +4,8 @@
 
 mod last_run;
 
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender};
+use std::sync::{Arc, OnceLock};
 
 use qwerq_contracts::registry::Registry;
 use qwerq_core::{Body, Dispatch, MessageIds, State};
@@ -82,6 +82,7 @@ pub(crate) struct Parts {
     pub(crate) policies: Arc<Policies>,
     pub(crate) calls: Arc<Calls>,
     pub(crate) tokens: Arc<Tokens>,
+    pub(crate) broker_id: Arc<OnceLock<String>>,
     pub(crate) tracer: Option<Arc<Tracer>>,
     /// The channel on which background threads send their results to the shard.
     pub(crate) back: Sender<Command>,
@@ -178,7 +179,9 @@ impl Shard {
         let epoch = shard.state.epoch() + 1;
         shard.log.push(shard.clock.now(), Body::Epoch { epoch });
         shard.log.push(shard.clock.now(), Body::ClientsWatched);
+        shard.propose_broker_id(shard.clock.now());
         shard.commit()?;
+        shard.announce_broker_id();
         shard.leader.begin(&shard.state, Dispatch::new(&shard.state, runtime::random()));
         shard.begin_history("the broker started");
         Ok(shard)

@@ -535,6 +535,7 @@ async fn hello(
             // Must be set before the first publish on this connection.
             shared.set_cluster(agreed.cluster);
             shared.broker_version.lock().clone_from(&ack.broker_version);
+            shared.broker_id.lock().clone_from(&ack.broker_id);
             debug!(session = ack.session, broker = ack.broker_version, "connected");
             Ok(Link { address: address.to_owned(), stream, input, agreed })
         }

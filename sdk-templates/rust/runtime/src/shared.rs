@@ -55,6 +55,8 @@ pub(crate) struct Shared {
     pub(crate) broker_version: Unpoisoned<String>,
     /// The number of connections that have ended.
     pub(crate) disconnects: AtomicUsize,
+    /// The id of the most recently connected broker. Empty if it has none.
+    pub(crate) broker_id: Unpoisoned<String>,
     pub(crate) connection: watch::Sender<ConnectionState>,
     /// The result of the completed shutdown.
     closed_with: OnceLock<Result<(), Error>>,
@@ -140,6 +142,7 @@ impl Shared {
             cluster: AtomicBool::new(false),
             disconnects: AtomicUsize::new(0),
             broker_version: Unpoisoned::new(String::new()),
+            broker_id: Unpoisoned::new(String::new()),
             connection: watch::Sender::new(ConnectionState::Connected),
             closed_with: OnceLock::new(),
             retry_keys: RetryKeys::new(),
