@@ -407,6 +407,7 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("opcode.go", include_str!("../go/runtime/opcode.go")),
     ("outbox.go", include_str!("../go/runtime/outbox.go")),
     ("outbox_row.go", include_str!("../go/runtime/outbox_row.go")),
+    ("outbox_transaction.go", include_str!("../go/runtime/outbox_transaction.go")),
     ("partial.go", include_str!("../go/runtime/partial.go")),
     ("parts.go", include_str!("../go/runtime/parts.go")),
     ("progress.go", include_str!("../go/runtime/progress.go")),

@@ -323,6 +323,7 @@ const RUNTIME: &[(&str, &str)] = &[
     ("opcode.ts", include_str!("../typescript/runtime/src/opcode.ts")),
     ("otel.ts", include_str!("../typescript/runtime/src/otel.ts")),
     ("outbox.ts", include_str!("../typescript/runtime/src/outbox.ts")),
+    ("outbox_insert.ts", include_str!("../typescript/runtime/src/outbox_insert.ts")),
     ("outbox_row.ts", include_str!("../typescript/runtime/src/outbox_row.ts")),
     ("parts.ts", include_str!("../typescript/runtime/src/parts.ts")),
     ("progress.ts", include_str!("../typescript/runtime/src/progress.ts")),

@@ -187,7 +187,7 @@ pub use hooks::{HandlerFuture, Hooks, Next, PublishEnd, Publishing};
 pub use id::{MessageId, ParseIdError};
 pub use message::{Durability, Headers, Message, PublishOptions, Published};
 pub use message_control::{FailedAttempt, MessageInfo, MessageList, MessageState, MessageStates};
-pub use outbox::{OutboxInsert, QueueOutbox};
+pub use outbox::{CheckedInsert, OutboxInsert, QueueOutbox};
 pub use parts::{AfterParts, PartCounts, PartsError, PublishedParts};
 pub use progress::Progress;
 pub use publish_all::{BatchError, Outgoing};
