@@ -2,7 +2,7 @@
 //! during it, a backup, a repair, and the way back.
 
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use qwerq_broker::store::{Store, StoreOptions};
@@ -76,6 +76,15 @@ fn back_up(broker: &Broker, to: &Path) {
     done(broker, &["backup", "--to", to.to_str().expect("a plain name")]);
 }
 
+/// Restores a backup into a new directory beside it.
+fn restore(backup: &Path) -> PathBuf {
+    let data = backup.with_file_name("restored");
+    let mut command = Command::new(binary());
+    command.args(["restore", "--from"]).arg(backup).arg("--data-dir").arg(&data);
+    assert!(command.finish().status.success());
+    data
+}
+
 fn count_rows(data: &Path) -> u64 {
     let store = Store::open(&data.join("store"), StoreOptions::default()).expect("it is stopped");
     let mut rows = 0;
@@ -110,11 +119,7 @@ fn keys_and_delays_of_an_older_version_survive_the_migration_and_the_way_back() 
     assert!(count_rows(&data) < 100);
     doctor(&data, &[], 0);
 
-    let restored = home.path().join("restored");
-    let mut restore = Command::new(binary());
-    restore.args(["restore", "--from"]).arg(home.path().join("backup"));
-    assert!(restore.arg("--data-dir").arg(&restored).finish().status.success());
-    let broker = Broker::start_by(Vec::new(), restored);
+    let broker = Broker::start_by(Vec::new(), restore(&home.path().join("backup")));
     check_keys(&broker, &first);
     check_status(&broker, &first);
 
@@ -131,10 +136,12 @@ fn a_repair_loses_only_the_keys_of_the_damaged_row() {
     back_up(&broker, &home.path().join("backup"));
     broker.kill();
 
-    let (file, at) = places(&broker.data().join("store"), b"payment-12000").remove(0);
+    // A restored directory has no journal from which the doctor could rebuild the row.
+    let data = restore(&home.path().join("backup"));
+    let (file, at) = places(&data.join("store"), b"payment-12000").remove(0);
     spoil(&file, at as u64, 0xff);
-    contains_all(&doctor(broker.data(), &["--repair"], 0).to_string(), &["idempotency keys"]);
-    broker.restart();
+    contains_all(&doctor(&data, &["--repair"], 0).to_string(), &["idempotency keys"]);
+    let broker = Broker::start_by(Vec::new(), data);
     check_status(&broker, &first);
     let lost = publish(&broker, 0..13_000).iter().filter(|again| !again.duplicate).count();
     assert!((1..=1_024).contains(&lost), "{lost} keys");

@@ -183,7 +183,7 @@ impl Probe {
 /// What the scan of one chunk has found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidates {
-    /// The first sequence of the chunk. The scan goes on below it.
+    /// The lowest sequence that was scanned. The scan goes on below it.
     pub from: Seq,
     /// The stored messages that may match, in order.
     pub seqs: Vec<Seq>,

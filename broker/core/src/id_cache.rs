@@ -16,11 +16,17 @@ use crate::properties::Properties;
 use crate::queue::Queue;
 use crate::state::{Space, State};
 
-/// A chunk with fewer messages is not worth its 2 KiB.
+/// A chunk with fewer messages is not worth its 3 KiB.
 const CACHED_MESSAGES_MIN: usize = 8;
 
 /// Tags are compared in groups of this size without branches, which the compiler vectorises.
 const LANES: usize = 128;
+
+/// The size of a chunk's Bloom filter. It rules out seven of eight chunks.
+const FILTER_BYTES: usize = 1_024;
+
+/// The most candidates that one call returns. A search that is interrupted asks for the rest again.
+const CANDIDATES_MAX: usize = 16;
 
 /// The cached tags of all queues.
 #[derive(Debug, Default)]
@@ -31,12 +37,13 @@ pub struct IdCache {
 #[derive(Debug)]
 struct Tags {
     known: Presence,
+    filter: [u8; FILTER_BYTES],
     tags: [u16; BLOCK_SLOTS],
 }
 
 impl Default for Tags {
     fn default() -> Tags {
-        Tags { known: Presence::default(), tags: [0; BLOCK_SLOTS] }
+        Tags { known: Presence::default(), filter: [0; FILTER_BYTES], tags: [0; BLOCK_SLOTS] }
     }
 }
 
@@ -44,11 +51,18 @@ impl Tags {
     fn set(&mut self, slot: usize, hashes: FindHashes) {
         self.known.insert(slot);
         self.tags[slot] = hashes.id_tag();
+        let (byte, mask) = filter_bit(self.tags[slot]);
+        self.filter[byte] |= mask;
     }
 
     /// Returns the slots that have this tag, and those in `live` that have none.
     fn candidates(&self, live: Presence, wanted: u16) -> Presence {
         let mut slots = live.without(self.known);
+        let (byte, mask) = filter_bit(wanted);
+        if self.filter[byte] & mask == 0 {
+            return slots;
+        }
+
         for (group, tags) in self.tags.as_chunks::<LANES>().0.iter().enumerate() {
             if tags.iter().fold(false, |found, tag| found | (*tag == wanted)) {
                 let matches = (0..LANES).filter(|at| tags[*at] == wanted);
@@ -119,7 +133,9 @@ impl IdCache {
 
         let probe = Probe::for_id(id);
         let mut seqs = Vec::new();
-        for number in slots.seqs(chunk).flatten().filter(|number| numbers.contains(number)) {
+        let mut from = chunk * CHUNK;
+        let ranges: Vec<_> = slots.seqs(chunk).collect();
+        for number in ranges.into_iter().flatten().rev().filter(|number| numbers.contains(number)) {
             let Some(properties) = properties(queue, space, number) else { continue };
             if let Some(tags) = tags.as_mut().filter(|_| properties.find.are_some()) {
                 tags.set(split(number).1, properties.find);
@@ -127,8 +143,13 @@ impl IdCache {
             if probe.may_match(properties) {
                 seqs.push(number);
             }
+            if seqs.len() == CANDIDATES_MAX {
+                from = number;
+                break;
+            }
         }
-        Some(Candidates { from: chunk * CHUNK, seqs })
+        seqs.reverse();
+        Some(Candidates { from, seqs })
     }
 
     /// Frees the chunks that have few or no messages left.
@@ -138,6 +159,10 @@ impl IdCache {
             live.is_some_and(|live| live.count() >= CACHED_MESSAGES_MIN)
         });
     }
+}
+
+fn filter_bit(tag: u16) -> (usize, u8) {
+    (usize::from(tag / 8) % FILTER_BYTES, 1 << (tag % 8))
 }
 
 fn live_slots(queue: &Queue, space: Space, chunk: u64) -> Presence {
