@@ -44,7 +44,7 @@ fn a_json_row_is_read_with_the_version_of_its_insert() {
     scene.insert_json("a", r#"{"cents": 2}"#);
     scene.register("a", &format!("{second} bool paid = 4;"));
     scene.insert_json("a", r#"{"paid": true}"#);
-    scene.tell("contract rollback a --version 2");
+    scene.tell("contract rollback a --version 2 --force");
     scene.insert_json("a", "{}");
 
     scene.until_left(&scene.relay(), 0);
