@@ -147,7 +147,7 @@ impl File {
         let mut groups: Vec<_> = jobs.iter().map(|job| group_keys(job)).collect();
 
         let shared = JobOptions::shared(&options);
-        let settings = [shared.clone(), take_common(sqs.iter_mut().collect())].concat();
+        let settings = [shared.clone(), take_common(&mut sqs)].concat();
         self.text.push('\n');
         self.text.push_str(&router.table(chosen, settings));
         self.groups(take_common_groups(&mut groups));

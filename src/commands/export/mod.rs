@@ -23,8 +23,7 @@ use crate::failure::Failure;
 use crate::output::{Output, note};
 
 /// Text that `--help` prints after the flags.
-pub(super) const EXAMPLES: &str =
-    "Exports options, active contracts, job routers, groups, schedules, and SQS \
+pub(super) const EXAMPLES: &str = "Exports options, active contracts, groups, schedules, and SQS \
     attributes and tags. Does not export tokens, old versions, positions, pauses, per-lane \
     limits, and dead letter queues.
 

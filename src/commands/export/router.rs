@@ -50,7 +50,7 @@ impl Router {
     }
 }
 
-/// The options of one job type.
+/// The options of one job type, or of one of its groups.
 pub(super) struct JobOptions {
     /// The options that a standalone table would list.
     pub(super) listed: Keys,
@@ -70,6 +70,7 @@ impl JobOptions {
                 shared.push(option.clone());
             }
         }
+        shared.sort_by_key(|(key, _)| jobs[0].all.iter().position(|(other, _)| other == key));
         shared
     }
 
@@ -84,23 +85,29 @@ impl JobOptions {
 }
 
 /// Removes the keys that have the same value in all `tables`, and returns them.
-pub(super) fn take_common(mut tables: Vec<&mut Keys>) -> Keys {
-    let mut common = tables.first().map(|keys| keys.to_vec()).unwrap_or_default();
+pub(super) fn take_common(tables: &mut [Keys]) -> Keys {
+    let mut common = tables.first().cloned().unwrap_or_default();
     common.retain(|key| tables.iter().all(|keys| keys.contains(key)));
     tables.iter_mut().for_each(|keys| keys.retain(|key| !common.contains(key)));
     common
 }
 
-/// Returns the groups that all jobs have, and leaves each job only what it adds to them.
+/// Returns the groups that all jobs have, and leaves each job only its differences.
 pub(super) fn take_common_groups(jobs: &mut [BTreeMap<String, Keys>]) -> BTreeMap<String, Keys> {
     let mut names: Vec<String> = jobs.iter().take(1).flat_map(BTreeMap::keys).cloned().collect();
     names.retain(|name| jobs.iter().all(|groups| groups.contains_key(name)));
 
     let mut common = BTreeMap::new();
     for name in names {
-        let keys =
-            take_common(jobs.iter_mut().filter_map(|groups| groups.get_mut(&name)).collect());
-        common.insert(name, keys);
+        let of_job = |groups: &BTreeMap<String, Keys>| JobOptions {
+            listed: groups[&name].clone(),
+            all: groups[&name].clone(),
+        };
+        let shared = JobOptions::shared(&jobs.iter().map(of_job).collect::<Vec<_>>());
+        for keys in jobs.iter_mut().filter_map(|groups| groups.get_mut(&name)) {
+            keys.retain(|key| !shared.contains(key));
+        }
+        common.insert(name, shared);
     }
     for groups in jobs {
         groups.retain(|name, keys| !keys.is_empty() || !common.contains_key(name));

@@ -1,5 +1,7 @@
 //! Reads and records which of a broker's queues are job types.
 
+use std::collections::BTreeSet;
+
 use qwerq::{Client, ErrorCode, SchemaVersion};
 use qwerq_codegen::routers::Routers;
 use qwerq_proto::{router, wire};
@@ -28,6 +30,7 @@ pub(crate) async fn record(client: &Client, jobs: &Routers) -> Result<(), Failur
     if jobs.is_empty() {
         return Ok(());
     }
+    let mut warnings = BTreeSet::new();
     let recorded = of_broker(&client.list_schemas().await?, &[]);
     for (queue, service) in
         jobs.iter().filter(|(queue, service)| recorded.get(*queue) != Some(*service))
@@ -40,8 +43,9 @@ pub(crate) async fn record(client: &Client, jobs: &Routers) -> Result<(), Failur
             Some(ErrorCode::Unsupported) => "the broker is too old",
             _ => return Err(error.into()),
         };
-        output::note(format!("warning: cannot add {queue} to its router, because {why}"));
+        warnings.insert(format!("warning: cannot record the job types of {service}: {why}"));
     }
+    warnings.iter().for_each(output::note);
     Ok(())
 }
 

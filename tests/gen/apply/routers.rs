@@ -91,7 +91,7 @@ fn overrides_apply_key_by_key_in_either_order_and_survive_an_export() {
         &exported.read("qwerq.toml"),
         &[
             "[[queue]]\njobs = \"photos.v1.Photos\"\nmax_deliveries = 10\n",
-            "name = \"workers\"\nrate = \"100/s\"\n",
+            "name = \"workers\"\nmax_in_flight = 8\nrate = \"100/s\"\n",
             "name = \"photos.erase\"\nmax_deliveries = 5\n\n",
             "name = \"workers\"\nmax_in_flight = 2\n",
         ],
@@ -157,7 +157,9 @@ fn other_repositories_and_outdated_start_files_remove_no_job_type() {
     broker.kill();
     broker.restart();
     assert_eq!(jobs(&broker), "erase resize sweep");
-    export_and_compare(&broker);
+    let exported = Project::empty();
+    ends(0, &broker, &exported, &["export"]);
+    assert_eq!(exported.read("proto/photos.proto"), SERVICE);
 
     let other = Project::new("[[queue]]\njobs = 'Photos'\n[[queue]]\nname = 'photos.erase'\n");
     other.write(

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use qwerq::{SchemaFinding, SchemaVersion};
+use qwerq::{SchemaFinding, SchemaVersion, SourceFile};
 use qwerq_contracts::compatibility::{
     Candidate, Verdict, allow_rollback, is_break, is_stricter_rule,
 };
-use qwerq_contracts::{Answer, Contract};
+use qwerq_contracts::{Answer, Contract, proto_text};
 use qwerq_core::options::{Against, Level, Rules};
 use qwerq_proto::wire::SchemaRegister;
 use qwerq_proto::{
@@ -50,6 +50,8 @@ impl Typed {
 pub(in crate::commands::apply) struct Compiled {
     contracts: RefCell<BTreeMap<Identity, Rc<Typed>>>,
     predefined: Predefined,
+    /// The .proto text of each stored descriptor set. All job types of a router have the same one.
+    printed: RefCell<BTreeMap<Bytes, Rc<[SourceFile]>>>,
 }
 
 /// A fingerprint, and the predefined rules that it lacks.
@@ -72,6 +74,12 @@ impl Compiled {
         let typed = Rc::new(Typed { contract, descriptor_set: set.clone(), json: OnceCell::new() });
         self.contracts.borrow_mut().insert(identity, Rc::clone(&typed));
         Ok(typed)
+    }
+
+    /// Prints a descriptor set as .proto files. Returns none if that fails.
+    pub(super) fn printed(&self, set: &Bytes) -> Rc<[SourceFile]> {
+        let print = || proto_text::print(set).unwrap_or_default().into();
+        Rc::clone(self.printed.borrow_mut().entry(set.clone()).or_insert_with(print))
     }
 
     fn of_broker(&self, stored: &Stored) -> Result<Rc<Typed>, String> {
