@@ -86,8 +86,8 @@ Examples:
 /// Arguments of `qwer-q bench`.
 #[derive(Debug, Args)]
 pub struct BenchArgs {
-    /// What to measure; can be repeated [default: all but bare-log, sizes, stalls, records and
-    /// find]
+    /// What to measure; can be repeated [default: all but bare-log, sizes, stalls, checkpoint,
+    /// dedup, writes, status, records and find]
     #[arg(long, value_enum)]
     scenario: Vec<Scenario>,
     /// Payload size in bytes
