@@ -342,8 +342,11 @@ async fn reconnect(
                 // The error is permanent, so do not retry.
                 Err(Unconnected { error: error @ Error::Refused(_), .. }) => return Err(error),
                 Err(unconnected) => {
-                    shared.log.warn(format_args!("waiting for the broker: {}", unconnected.error));
                     last = unconnected;
+                    // Many attempts fail during an ordinary failover.
+                    if Instant::now() >= failover_until {
+                        shared.log.warn(format_args!("waiting for the broker: {}", last.error));
+                    }
                 }
             },
         }
