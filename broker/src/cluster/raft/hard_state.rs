@@ -131,12 +131,14 @@ impl HardState {
         }
     }
 
-    /// Whether the only change from `before` is that the vote has made a leader. That needs no
-    /// sync, because a restart forgets it anyway.
-    pub(crate) fn only_confirms_leader(&self, before: &HardState) -> bool {
-        let mut restarted = self.clone();
-        restarted.forget_leader();
-        self != before && restarted == *before
+    /// Records that the saved vote has made a leader, if that is all that `vote` changes. Returns
+    /// whether it is. That needs no sync, because a restart forgets it anyway.
+    pub(crate) fn confirm_leader(&mut self, vote: Vote) -> bool {
+        let is_saved = vote.committed && self.vote == Some(Vote { committed: false, ..vote });
+        if is_saved {
+            self.vote = Some(vote);
+        }
+        is_saved
     }
 
     /// The journal's index of the oldest entry that is kept.

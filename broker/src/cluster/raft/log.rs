@@ -507,6 +507,9 @@ impl<F: Files> RaftLogStorage<Raft> for Log<F> {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
         let vote = *vote;
+        if self.shared.cache().hard_state.confirm_leader(vote) {
+            return Ok(());
+        }
         let saved = self.change_hard_state(move |hard_state| hard_state.vote = Some(vote)).await;
         saved.map_err(|error| StorageIOError::write_vote(&error).into())
     }
@@ -798,13 +801,16 @@ impl<F: Files> Writer<F> {
     }
 
     fn change(&mut self, change: Box<dyn FnOnce(&mut HardState) + Send>) -> Result<(), LogError> {
-        let before = self.shared.cache().hard_state.clone();
-        let mut hard_state = before.clone();
+        let mut hard_state = self.shared.cache().hard_state.clone();
         change(&mut hard_state);
-        if !hard_state.only_confirms_leader(&before) {
-            hard_state.save(&self.files)?;
+        hard_state.save(&self.files)?;
+
+        // `save_vote` may have confirmed the leader during the sync.
+        let mut cache = self.shared.cache();
+        if let Some(vote) = cache.hard_state.vote {
+            hard_state.confirm_leader(vote);
         }
-        self.shared.cache().hard_state = hard_state;
+        cache.hard_state = hard_state;
         Ok(())
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::connection::ClientPort;
 use super::network::{Dialler, End, Net};
-use super::runtime::{dice, ring, sleep, spawn_on, up_to};
+use super::runtime::{dice, on_node, ring, sleep, spawn_on, up_to};
 use super::shard::{Shown, Watched, checkpoint, found, generation, parts};
 use super::witness::Witness;
 use crate::cluster::link::{Link, NodeFlags};
@@ -217,7 +217,7 @@ impl Node {
         let reader = journal.reader();
         let (log, writer) =
             ManualWriter::open(journal, self.hard_state.clone().into(), hard_state, last, applied);
-        let flags = Arc::new(NodeFlags::new(&log.hard_state()));
+        let flags = Arc::new(on_node(self.id, || NodeFlags::new(&log.hard_state())));
         let lease = Arc::new(Lease::new(self.id));
         let (back, commands) = channel();
         let door = ClientPort::new(self.id, back.clone());
