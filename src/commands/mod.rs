@@ -36,7 +36,6 @@ pub(crate) mod project_file;
 mod publish;
 mod queue;
 mod restore;
-mod router;
 mod schedule;
 mod serve;
 mod status;

@@ -106,7 +106,6 @@ pub(crate) const AREAS: &[Area] = &[
             "backup",
             "checksum",
             "compaction",
-            "disk_health",
             "doctor",
             "files",
             "journal",

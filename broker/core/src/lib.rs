@@ -14,7 +14,6 @@ pub mod calls;
 mod codec;
 mod column;
 pub mod controls;
-mod dedup;
 mod delayed;
 pub mod dispatch;
 pub mod entry;
@@ -25,14 +24,12 @@ mod format;
 mod group;
 mod group_effect;
 mod handled;
-mod id_cache;
 mod ids;
 mod interval;
 mod lane_census;
 mod lane_counts;
 mod messages;
 pub mod options;
-mod packed_rows;
 mod partitioned_map;
 mod presence;
 mod properties;
@@ -53,12 +50,9 @@ pub mod stored;
 mod stored_leases;
 mod stuck_sets;
 mod tie;
-mod unpack;
 mod wall_clock;
 
-pub use admit::{
-    Admission, Holder, KeyMemory, KnownPart, NewMessage, PartVerdict, Pending, SetRetries,
-};
+pub use admit::{Admission, Holder, KnownPart, NewMessage, PartVerdict, Pending, SetRetries};
 pub use audit::Audited;
 pub use calls::{CallId, Caller, Calls};
 pub use codec::DecodeError;
@@ -70,7 +64,6 @@ pub use find::{Candidates, FindHashes, Probe};
 pub use format::Format;
 pub use group::{Attempt, Group, GroupFilter};
 pub use group_effect::GroupEffect;
-pub use id_cache::IdCache;
 pub use ids::{
     GroupId, MessageId, MessageIds, Millis, NoMessageId, QueueId, Seq, SessionId, SubscriptionKey,
 };
@@ -88,7 +81,6 @@ pub use row::RowChange;
 pub use schema::{SchemaFile, SchemaRecord, Schemas};
 pub use seen_clients::ClientKey;
 pub use state::{Changes, Space, State};
-pub use stored_leases::{Claim, StoredLease};
+pub use stored_leases::StoredLease;
 pub use stuck_sets::{MissingParts, StuckSets};
 pub use tie::{NewTie, Part, PartTally, Set, Tie, Ties};
-pub use unpack::Unpacker;

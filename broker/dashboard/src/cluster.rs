@@ -12,7 +12,7 @@ use super::frame::{ErrorPage, Frame, Look, Section, page};
 use super::visit::Visit;
 
 struct MemberView {
-    id: String,
+    id: u64,
     role: String,
     leads: bool,
     votes: &'static str,
@@ -116,10 +116,7 @@ impl MemberView {
     fn new(member: &Member, status: &ClusterStatus, look: Look) -> MemberView {
         let or_dash = |text: &str| if text.is_empty() { "–".to_owned() } else { text.to_owned() };
         MemberView {
-            id: match status.name_of(member.id) {
-                Some(name) => format!("{name} ({})", member.id),
-                None => member.id.to_string(),
-            },
+            id: member.id,
             role: role_of(&member.to_wire(), status.leader).unwrap_or("–").to_owned(),
             leads: status.leader == Some(member.id),
             votes: if member.voter { "yes" } else { "no" },

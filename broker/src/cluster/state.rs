@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering;
 
 use super::link::NodeFlags;
+use super::raft::election;
 use super::raft::lease::Lease;
 use super::raft::log::Log;
 use super::raft::moment::Moment;
@@ -53,9 +54,9 @@ impl State {
             State::Filling
         } else if led > 0 {
             if lease.holds(led, Moment::now()) { State::Leading } else { State::Deposed }
-        } else if flags.promise.has_recent_leader() {
+        } else if election::has_recent_leader(flags) {
             State::Following
-        } else if flags.promise.is_starting() {
+        } else if flags.is_starting() {
             State::Starting
         } else {
             State::CutOff

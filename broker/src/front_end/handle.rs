@@ -148,17 +148,6 @@ impl Broker {
         self.shared.lifecycle.phase()
     }
 
-    /// Why the disk cannot store messages, in a few words. `None`: it can, although maybe slowly.
-    #[must_use]
-    pub fn disk_failure(&self) -> Option<&'static str> {
-        let disk = self.shared.metrics.disk.report();
-        if disk.is_stalled {
-            Some("disk stalled")
-        } else {
-            disk.lost_file.map(|_| "data file lost")
-        }
-    }
-
     /// Completes when the broker tells its connections to end.
     pub fn drains(&self) -> impl Future<Output = ()> + use<> {
         let mut draining = self.shared.draining.subscribe();
@@ -268,9 +257,9 @@ impl Broker {
         caller: &Caller,
         stats: &Stats,
         checked: &[Checked],
-        request: &wire::Status,
+        limit: usize,
     ) -> Result<wire::StatusResponse, wire::Error> {
-        self.shared.status_from(caller, stats, checked, request).await
+        self.shared.status_from(caller, stats, checked, limit).await
     }
 
     /// For each queue its backlog in the last hour: at most 30 values, the oldest first. A queue

@@ -89,8 +89,7 @@ impl Locations {
         debug_assert!(self.frozen.is_empty(), "one checkpoint at a time");
         self.fresh.retain(|_, positions| !positions.locations.is_empty());
         self.frozen = std::mem::take(&mut self.fresh);
-        // Shrinking thousands of small buffers would stall the shard and free little.
-        self.frozen.values_mut().for_each(|positions| positions.locations.shrink_to(64));
+        self.frozen.values_mut().for_each(|positions| positions.locations.shrink_to_fit());
         let run = |((queue, space), positions): (&(QueueId, Space), &Positions)| MessageRange {
             first: MessageKey {
                 queue: queue.0,

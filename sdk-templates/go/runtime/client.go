@@ -40,9 +40,7 @@ type Client struct {
 	telling sync.WaitGroup
 
 	mu               sync.Mutex
-	session          *session          // nil while there is no connection
-	suspended        *session          // the lost session, until its leases are claimed
-	excluded         map[exclusion]int // number of survivors that block each message or key
+	session          *session // nil while there is no connection
 	out              []*request
 	cancelled        int // upper bound on cancelled requests in out
 	publishQueues    map[destination]*publishQueue
@@ -76,7 +74,6 @@ func Dial(ctx context.Context, address string, options ...DialOption) (*Client, 
 	c := &Client{
 		settings: newSettings(address, options), wakeUp: make(chan struct{}, 1), ended: make(chan struct{}),
 		publishQueues: map[destination]*publishQueue{}, subscriptions: map[uint32]*Subscription{}, retryKeys: newRetryKeys(),
-		excluded: map[exclusion]int{},
 	}
 	if c.settings.dial == nil {
 		// Dial errors quote the address, which would leak credentials. A custom dialer may define
@@ -185,7 +182,6 @@ func (c *Client) run(s *session) {
 		c.stopReconnecting()
 		c.mu.Unlock()
 		patience.connectedFor(s.lasted())
-		patience.hurryAfter(s)
 		if s.successor != nil {
 			s = c.newSession(s.successor)
 			continue
@@ -213,8 +209,7 @@ func (c *Client) fail(err error) {
 	}
 	asked := c.closing
 	c.beginClosing()
-	unsent, submitted, maybeStored := c.hasUnsentSettlements(), false, false
-	c.dropClaims()
+	unsent, submitted, maybeStored := false, false, false
 	for _, l := range c.listed {
 		for _, b := range l.batches {
 			if b.sweep(); len(b.entries) == 0 {

@@ -430,9 +430,7 @@ impl Script {
 }
 
 fn is_renewal(frame: &Received) -> bool {
-    frame.opcode == Opcode::ExtendVisibility
-        && frame.request_id.is_none()
-        && frame.fields.get("claim").is_none_or(Value::is_null)
+    frame.opcode == Opcode::ExtendVisibility && frame.request_id.is_none()
 }
 
 /// A socket that has the address and does not listen yet. Several of one program can have the same

@@ -204,10 +204,7 @@ fn table(status: &ClusterStatus, versions: &Versions) -> Table {
     .giving_way(&ways);
     for member in &status.members {
         table.row(vec![
-            match member.name.as_str() {
-                "" => member.id.to_string(),
-                name => format!("{name} ({})", member.id),
-            },
+            member.id.to_string(),
             role_of(member, status.leader).unwrap_or("-").to_owned(),
             if member.voter { "yes" } else { "no" }.to_owned(),
             or_dash(&member.client_address),

@@ -19,7 +19,6 @@ mod plan;
 mod proto_tree;
 mod push;
 pub(crate) mod repository;
-pub(crate) mod routers;
 mod stable_paths;
 mod suffix;
 mod target;

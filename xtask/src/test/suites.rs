@@ -45,8 +45,6 @@ pub(super) enum Slow {
     Load,
     /// It takes a cluster through many failures in a row.
     Failures,
-    /// It waits until a fixed time limit of the broker has passed.
-    Waits,
     /// It runs cargo.
     Cargo,
     /// It packs a client and installs the package.
@@ -100,7 +98,7 @@ const SLOW: &[(Slow, &[&str])] = &[
         ],
     ),
     (Slow::LastRelease, &["cluster::upgrade::", "durability::stored::an_older_version_opens"]),
-    (Slow::Failures, &["cluster::slow_disks::", "cluster::together::"]),
+    (Slow::Failures, &["cluster::together::"]),
     (
         Slow::Packages,
         &[
@@ -109,7 +107,6 @@ const SLOW: &[(Slow, &[&str])] = &[
             "clients::typescript::the_packed_runtime_",
         ],
     ),
-    (Slow::Waits, &["http::routers::a_stopped_worker"]),
     (Slow::WebServer, &["clients::python_web::"]),
     (Slow::Database, &["cli::outbox::", "clients::outbox::", "docs::shop::"]),
     (Slow::Sdk, &["sqs::sdks::"]),

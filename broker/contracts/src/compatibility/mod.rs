@@ -14,7 +14,6 @@ mod declaration;
 mod enumeration;
 mod field;
 mod message;
-mod new_members;
 mod oneof;
 mod reads;
 mod reserved;
@@ -107,7 +106,7 @@ impl Version {
 /// # Errors
 /// [`SchemaError::TooMuch`], when their types refer to each other in too many ways.
 pub fn compare(old: &Version, new: &Version) -> Result<Vec<Change>, SchemaError> {
-    walk::walk(old, new).map(|(changes, _)| changes)
+    walk::walk(old, new)
 }
 
 impl Change {

@@ -68,8 +68,7 @@ pub(super) fn put(kind: &Kind, json: &Json, out: &mut Vec<u8>) -> Result<bool, J
     }
 }
 
-/// Writes a string or bytes with its length, but without its tag.
-pub(super) fn put_content(content: &[u8], out: &mut Vec<u8>) {
+fn put_content(content: &[u8], out: &mut Vec<u8>) {
     encode_varint(content.len() as u64, out);
     out.extend_from_slice(content);
 }

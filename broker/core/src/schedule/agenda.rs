@@ -248,7 +248,6 @@ impl Agenda {
             | Applied::Rerouted(_)
             | Applied::Schema(_)
             | Applied::Cancelled { .. }
-            | Applied::Released(..)
             | Applied::Token
             | Applied::Nothing => {}
         }

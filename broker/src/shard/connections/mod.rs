@@ -61,9 +61,7 @@ impl Shard {
         let mut results = std::mem::take(&mut self.scratch);
         results.clear();
         let mut duplicates = 0;
-        for (position, item) in reply.items.into_iter().enumerate() {
-            let version =
-                reply.item_versions.get(position).copied().unwrap_or(reply.schema_version);
+        for item in reply.items {
             match item {
                 ItemReply::Stored { id, entry, at, replaced, late } => {
                     let seq = self.leader.first_seqs[entry] + u64::from(at);
@@ -71,7 +69,7 @@ impl Shard {
                         &mut results,
                         id,
                         Some(seq),
-                        version,
+                        reply.schema_version,
                         ResultFlag::of(replaced, late),
                     );
                 }
@@ -79,7 +77,7 @@ impl Shard {
                     &mut results,
                     id,
                     None,
-                    version,
+                    reply.schema_version,
                     ResultFlag::of(replaced, late),
                 ),
                 ItemReply::Duplicate { id, seq } => {
@@ -88,7 +86,7 @@ impl Shard {
                         &mut results,
                         id,
                         seq,
-                        version,
+                        reply.schema_version,
                         &[ResultFlag::Duplicate],
                     );
                 }
@@ -104,7 +102,7 @@ impl Shard {
                         &mut results,
                         id,
                         seq,
-                        version,
+                        reply.schema_version,
                         &[ResultFlag::Duplicate],
                     );
                 }

@@ -86,7 +86,6 @@ impl Shard {
                     kind: mark.kind.word().to_owned(),
                     queue: queue.to_owned(),
                     text: mark.words(),
-                    more: mark.more,
                 })
             });
         Ok(wire::HistoryResponse {

@@ -19,7 +19,6 @@ mod imports;
 mod index;
 mod names;
 mod package;
-mod routers;
 mod source;
 mod strict;
 mod twice;

@@ -18,11 +18,6 @@ app.kubernetes.io/instance: {{ include "qwer-q.name" . | quote }}
 app.kubernetes.io/component: broker
 {{- end -}}
 
-{{- define "qwer-q.relayLabels" -}}
-{{ include "qwer-q.labels" . }}
-app.kubernetes.io/component: relay
-{{- end -}}
-
 {{- define "qwer-q.image" -}}
 {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
 {{- end -}}
@@ -58,7 +53,7 @@ app.kubernetes.io/component: relay
 {{- end }}
 {{- end -}}
 
-{{/* What the pods of brokers, backups and relays share. */}}
+{{/* What the pods of brokers and backups share. */}}
 {{- define "qwer-q.pod" -}}
 automountServiceAccountToken: false
 # A service named qwerq would set variables such as QWERQ_PORT.

@@ -99,8 +99,6 @@ class HelloAck:
     heartbeat_ms: int = 0
     session: str = ""
     broker_version: str = ""
-    claims: bool = False
-    broker_id: str = ""
 
 
 @dataclass
@@ -153,7 +151,6 @@ class PublishItem:
     unique_key: str = ""
     parts: Parts | None = None
     part: Part | None = None
-    contract: bytes = b""
 
 
 @dataclass
@@ -215,7 +212,6 @@ class Consume:
     returns_results: bool = False
     shared_limit_id: int = 0
     shared_limit: int = 0
-    claims: bool = False
 
 
 @dataclass
@@ -246,7 +242,6 @@ class Settle:
     stack: str = ""
     result: bytes | None = None
     contract: bytes = b""
-    claim: int | None = None
 
 
 @dataclass

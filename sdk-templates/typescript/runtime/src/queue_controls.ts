@@ -76,10 +76,7 @@ export async function setPaused(
 }
 
 /** Counts the messages of a queue and of its dead letter queue. */
-export async function inspectQueue(
-  client: Client,
-  name: string,
-): Promise<{ name: string; deadLetterQueue: string; counts: QueueCounts }> {
+export async function countMessages(client: Client, name: string): Promise<QueueCounts> {
   const info = await queueInfo(client, name);
   const controls = await client
     .request(
@@ -99,7 +96,7 @@ export async function inspectQueue(
     ? undefined
     : await queueInfo(client, deadLetterQueue).catch(ignoreCode("queue-not-found"));
 
-  const counts = {
+  return {
     ready: Number(info.ready),
     delayed: Number(info.delayed),
     inFlight: Number(info.inFlight),
@@ -107,7 +104,6 @@ export async function inspectQueue(
     dead: Number(dead?.depth ?? 0),
     paused: controls?.pause !== undefined,
   };
-  return { name, deadLetterQueue, counts };
 }
 
 function queueInfo(client: Client, name: string): Promise<QueueInfo> {

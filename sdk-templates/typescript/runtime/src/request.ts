@@ -8,10 +8,8 @@ import type { Batcher } from "./publish_batch.js";
 import type { KeepAlive } from "./keep_alive.js";
 import type { Leases } from "./lease.js";
 import type { Log } from "./log.js";
-import type { RecentSettlements } from "./recent_settlements.js";
 import type { RetryKeys } from "./retry_key.js";
 import type { Running } from "./shutdown.js";
-import type { Survivors } from "./survivors.js";
 import type { Call, CallResponseSchema, ConsumeAck } from "./wire_pb.js";
 
 /** A correlated frame and who waits for its reply. */
@@ -36,7 +34,7 @@ export interface Request {
   reject(error: unknown): void;
 }
 
-/** The payload that answered, and the client's leases. */
+/** The payload that answered, and the leases of the connection that it came by. */
 export interface Reply {
   readonly payload: Uint8Array;
   readonly leases: Leases;
@@ -58,9 +56,9 @@ export interface Receiver {
   delivered(messages: readonly Arrival[], leases: Leases): void;
   /** A call has arrived. */
   called(call: Call, answer: (response: Answer) => void): void;
-  /** The connection is gone, and with it the leases of waiting messages. */
+  /** The connection is gone, and with it all leases. */
   lost(): void;
-  /** Some messages that nobody had taken have gone back to the broker, or no longer wait for a survivor. */
+  /** Some messages that nobody had taken have gone back to the broker. */
   prune?(): void;
   /** It is over: with an error, or because it was closed. */
   ended(error: QwerqError | undefined): void;
@@ -77,9 +75,6 @@ export interface Work {
   requests: Set<Request>;
   batchers: Batcher[];
   readonly receivers: Map<number, Receiver>;
-  readonly leases: Leases;
-  readonly settlements: RecentSettlements;
-  readonly survivors: Survivors;
   /** What `close` waits for. */
   readonly running: Running;
   /** The calls that are being answered; each is aborted when its answer can reach nobody any more. */

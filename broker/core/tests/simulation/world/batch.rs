@@ -135,7 +135,6 @@ impl World {
             (
                 Body::Epoch { .. }
                 | Body::KeysForgotten { .. }
-                | Body::RowsPacked
                 | Body::WallClock { .. }
                 | Body::ClientSeen { .. }
                 | Body::ClientsWatched

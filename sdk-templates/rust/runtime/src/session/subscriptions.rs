@@ -28,8 +28,7 @@ impl Session {
         let Some(opened) = self.resumable.open.get(&number) else {
             return;
         };
-        let mut consume = opened.open.to_wire();
-        consume.claims = consume.follows_controls && self.agreed.claims;
+        let consume = opened.open.to_wire();
         if let Some(needed) = filters::needed().filter(|needed| {
             !consume.filter.is_empty() && !self.agreed.features.has(needed.feature)
         }) {

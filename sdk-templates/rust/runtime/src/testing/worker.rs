@@ -11,7 +11,7 @@ use crate::settlement::Settlement;
 use crate::testing::Parcel;
 use crate::worker::attempt::{self, End};
 use crate::worker::failure::Failure;
-use crate::worker::{States, Worker};
+use crate::worker::{Consumer, States, Worker};
 
 /// The broker's default `max_deliveries`.
 const MAX_DELIVERIES_DEFAULT: u32 = 5;
@@ -72,10 +72,10 @@ pub enum Fate {
 }
 
 impl TestWorker {
-    pub(crate) fn new(worker: Worker) -> TestWorker {
+    pub(crate) fn new<C: Consumer>() -> TestWorker {
         let (stopper, stop) = Stopper::new();
         TestWorker {
-            worker,
+            worker: C::worker(),
             states: Arc::default(),
             max_deliveries: MAX_DELIVERIES_DEFAULT,
             stopper,

@@ -193,23 +193,6 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     /// The contract of queue `again.python`.
@@ -226,23 +209,6 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     /// The contract of queue `again.rust`.
@@ -259,23 +225,6 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     /// The contract of queue `again.typescript`.
@@ -292,23 +241,6 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     /// The contract of queue `ask.go`.
@@ -325,23 +257,6 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     impl ::qwerq::CallContract for AskGo {
@@ -363,23 +278,6 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     impl ::qwerq::CallContract for AskPython {
@@ -401,23 +299,6 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     impl ::qwerq::CallContract for AskRust {
@@ -439,23 +320,6 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     impl ::qwerq::CallContract for AskTypescript {
@@ -477,23 +341,6 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     /// The contract of queue `from.go`.
@@ -510,23 +357,6 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     /// The contract of queue `from.python`.
@@ -543,23 +373,6 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     /// The contract of queue `from.rust`.
@@ -576,23 +389,6 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     /// The contract of queue `from.typescript`.
@@ -609,22 +405,5 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 }
