@@ -31,8 +31,10 @@ impl Foreign {
     }
 
     /// Adds the foreign contracts and their groups to `input`. Uses only the lock if `broker` is
-    /// `None`. A missing contract is reported if one of `targets` lists the queue; any other may
-    /// simply be untyped.
+    /// `None`.
+    ///
+    /// Prints a note if an output's `queues` setting names a queue that has no contract. Other
+    /// queues get no note, because they may be untyped on purpose.
     pub(super) fn add_to(
         &self,
         input: &mut Input,

@@ -247,7 +247,8 @@ impl Planner<'_> {
                     .contains(&finding.rule.as_str())
             });
         }
-        // The broker checks a known version like a new one, so an allowed rollback is forced.
+        // The broker treats a return to an earlier version as a breaking change if it drops a field
+        // that was added since. `apply` allows such a rollback, so its request must set `force`.
         let needs_force = known.is_some() && change.findings.iter().any(is_break);
         if known.is_some() && !self.is_forced {
             allow_rollback(&mut change.findings);
