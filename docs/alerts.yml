@@ -196,3 +196,42 @@ groups:
         annotations:
           summary: "QWER-Q failed to answer"
           description: "{{ $labels.instance }} told a client `internal`; its log says why."
+  # Scrape the relays of each outbox as one job. With "qwerq" in its name, QwerqDown covers them too.
+  - name: qwer-q-outbox
+    rules:
+      - alert: QwerqRelayInactive
+        expr: >-
+          max by (job, namespace) (qwerq_relay_working) == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No outbox relay is active"
+          description: "No relay of {{ $labels.job }} holds the lease. Their logs have the reason."
+      - alert: QwerqRelayNotReady
+        expr: >-
+          qwerq_relay_ready == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "An outbox relay cannot use its database or broker"
+          description: "See /readyz and the log of {{ $labels.instance }}."
+      - alert: QwerqOutboxBehind
+        expr: >-
+          max by (job, namespace) (qwerq_relay_oldest_row_age_seconds) > 60
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Outbox rows have waited for over a minute"
+          description: "`qwer-q outbox status` names the queue and the reason."
+      - alert: QwerqOutboxRefusedRows
+        expr: >-
+          max by (job, namespace) (qwerq_relay_refused_backlog_rows or increase(qwerq_relay_refused_rows_total[1h])) > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The outbox has refused rows"
+          description: "See `qwer-q outbox status`, correct the cause, and run `qwer-q outbox retry`."

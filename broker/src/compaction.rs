@@ -12,7 +12,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use qwerq_core::Format;
+use qwerq_core::{Format, Unpacker};
 use serde::Serialize;
 
 use crate::clock::logical_now;
@@ -135,12 +135,25 @@ fn take_over_journal(
     if is_log {
         return Ok(None);
     }
-    state.forget_ended_pauses(logical_now(&state));
+    let now = logical_now(&state);
+    state.forget_ended_pauses(now);
+    while state.evict_keys(now) {}
     state.forget_unused_records().into_iter().for_each(|stream| locations.drop_queue(stream));
     store.checkpoint(
         checkpoint_of(&mut state, &mut locations, journal.last()),
         &JournalPayloads(journal.reader()),
     )?;
+
+    let change_rows = |rows| {
+        let checkpoint = Checkpoint { rows, applied: journal.last(), ..Checkpoint::default() };
+        store.checkpoint(checkpoint, &JournalPayloads(journal.reader()))
+    };
+    if state.packs_rows() {
+        let mut unpacker = Unpacker::new(&state, now);
+        store.load(|key, value| unpacker.add(key, value))?;
+        change_rows(unpacker.finish())?;
+    }
+
     let mut found = BTreeSet::new();
     store.load(|key, value| {
         let format = Format::of_row(key, value);
@@ -158,10 +171,7 @@ fn take_over_journal(
         } else {
             RowChange::Put { key, value: vec![format.0] }
         }];
-        store.checkpoint(
-            Checkpoint { rows, applied: journal.last(), ..Checkpoint::default() },
-            &JournalPayloads(journal.reader()),
-        )?;
+        change_rows(rows)?;
     }
     Ok(Some((journal, format)))
 }

@@ -84,6 +84,8 @@ pub struct Config {
     pub http_connections: usize,
     /// Memory for requests and answers in progress, in bytes.
     pub memory_budget: u64,
+    /// Memory for the idempotency keys of all queues, in bytes.
+    pub key_memory: u64,
     /// The counter of log lines that could not be written.
     pub log_lines_dropped: Arc<AtomicU64>,
     /// Where spans of traces go; `None`: nothing is traced.
@@ -119,6 +121,7 @@ impl Config {
             metrics_per_queue: None,
             http_connections: 4_096,
             memory_budget: 256 << 20,
+            key_memory: 1 << 30,
             log_lines_dropped: Arc::default(),
             otlp_endpoint: None,
             queue_defaults: QueueOptions::default(),

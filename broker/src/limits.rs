@@ -331,10 +331,13 @@ pub(crate) const LEADER_HEARTBEAT: Duration = Duration::from_millis(150);
 /// to the leader instead.
 pub(crate) const CATCH_UP_TIMEOUT: Duration = LEADER_HEARTBEAT.saturating_mul(10);
 
-/// The shortest election timeout, which begins when the leader's lease has ended.
+/// How long a candidate waits for votes. A voter needs two syncs, possibly on a slow disk.
+pub(crate) const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The time that a node leaves to another candidate before it campaigns itself.
 pub(crate) const ELECTION_MIN: Duration = Duration::from_millis(500);
 
-/// The longest election timeout. A follower also refuses its vote for so long after each request of
+/// The election timeout. A follower also refuses its vote for so long after each request of
 /// its leader.
 pub(crate) const ELECTION_MAX: Duration = Duration::from_millis(1_000);
 
@@ -372,12 +375,19 @@ const ENGINES_WAIT: Duration = Duration::from_secs(10);
 /// How long a node that leads may take to hand over.
 pub(crate) const HAND_OVER: Duration = Duration::from_secs(3);
 
-/// How long clients have to finish after GOAWAY. What handing over has taken is taken off it: the
-/// clients of a node that hands over are sent away by that.
+/// How long a stopping broker waits, before GOAWAY, for jobs whose leases cannot be claimed.
+pub(crate) const FINISH_JOBS: Duration = Duration::from_secs(4);
+
+/// The same for a leader, before it hands over.
+pub(crate) const FINISH_JOBS_IN_CLUSTER: Duration = Duration::from_secs(2);
+
+/// The time from the stop signal until the remaining connections are closed.
 pub(crate) const DRAIN: Duration = Duration::from_secs(5);
 
-/// What is left to them at least.
-pub(crate) const DRAIN_MIN: Duration = Duration::from_secs(2);
+/// The minimum time between GOAWAY and that moment.
+pub(crate) const DRAIN_MIN: Duration = Duration::from_millis(750);
+
+const _: () = assert!(FINISH_JOBS.as_millis() + DRAIN_MIN.as_millis() <= DRAIN.as_millis());
 
 /// How long clients that do not read may hold up the last commit after that.
 pub(crate) const LAST_FRAMES: Duration = Duration::from_secs(1);
@@ -391,10 +401,11 @@ pub(crate) const LAST_ANSWERS: Duration = Duration::from_secs(1);
 
 /// The longest stop, without the time that the disk takes for the last commit. In a cluster that
 /// waits for a quorum.
-const STOP_MAX: Duration = longer(DRAIN, HAND_OVER.saturating_add(DRAIN_MIN))
-    .saturating_add(LAST_FRAMES)
-    .saturating_add(QUORUM_TIMEOUT)
-    .saturating_add(LAST_ANSWERS);
+const STOP_MAX: Duration =
+    longer(DRAIN, FINISH_JOBS_IN_CLUSTER.saturating_add(HAND_OVER).saturating_add(DRAIN_MIN))
+        .saturating_add(LAST_FRAMES)
+        .saturating_add(QUORUM_TIMEOUT)
+        .saturating_add(LAST_ANSWERS);
 
 const _: () = assert!(STOP_MAX.as_millis() < ENGINES_WAIT.as_millis());
 const _: () = assert!(FRONT_END_DRAIN.as_millis() <= DRAIN.as_millis());

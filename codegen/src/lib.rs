@@ -24,6 +24,7 @@ mod naming;
 mod outbox;
 pub mod output;
 mod raw_files;
+pub mod routers;
 mod saved_text;
 pub mod service;
 pub mod settings;
@@ -128,7 +129,7 @@ pub fn generate_with_rules(
 /// # Errors
 /// As [`generate`].
 pub fn generate_with(request: &Request, settings: &Settings) -> Result<Output, Diagnostics> {
-    let Settings { known, subset, groups, .. } = settings;
+    let Settings { subset, groups, .. } = settings;
     let mut diagnostics = Diagnostics::default();
     let Some((mut schema, reconciled)) = ir::Model::resolve(request, settings, &mut diagnostics)
     else {
@@ -149,8 +150,9 @@ pub fn generate_with(request: &Request, settings: &Settings) -> Result<Output, D
         Language::TypeScript(_) => lower::typescript::RESERVED,
     };
     let mut names = Diagnostics::default();
-    let mut clients = ir::ClientModel::new(&schema.contracts, reserved, known, &mut names);
-    clients.groups = groups::constants(groups, &schema.contracts, &mut diagnostics);
+    let mut clients = ir::ClientModel::new(&schema.contracts, reserved, settings, &mut names);
+    let groups = ir::routers::with_their_groups(groups, &clients.routers);
+    clients.groups = groups::constants(&groups, &schema.contracts, &mut diagnostics);
     if diagnostics.has_errors() {
         return Err(diagnostics);
     }

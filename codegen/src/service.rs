@@ -1,12 +1,15 @@
-//! Maps each RPC of a service to its own request/reply queue.
+//! Maps each RPC of a service to its own queue, for calls or for jobs.
 //!
 //! A call has one request and one reply, so streaming RPCs are skipped and reported to the caller.
 
 use std::collections::BTreeMap;
 
+use heck::ToSnakeCase;
+use prost::Message;
+use prost_types::FileDescriptorSet;
 use qwerq_proto::name;
 
-use crate::{compile::Service, diagnostic::Diagnostic};
+use crate::{compile::Service, diagnostic::Diagnostic, ir::qualified};
 
 /// The queues derived from a service.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -83,6 +86,21 @@ impl ServiceQueues {
             ..left_out(service, &self.streaming)
         })
     }
+}
+
+/// Returns the default prefix of a service's queues: `pricing_desk` for `shop.v1.PricingDesk`.
+#[must_use]
+pub fn default_prefix(service: &str) -> String {
+    service.rsplit('.').next().unwrap_or(service).to_snake_case()
+}
+
+/// Returns the name of the file in `descriptor_set` that defines `service`.
+#[must_use]
+pub fn defining_file(descriptor_set: &[u8], service: &str) -> Option<String> {
+    let mut files = FileDescriptorSet::decode(descriptor_set).ok()?.file.into_iter();
+    files
+        .find(|file| file.service.iter().any(|it| qualified(file.package(), it.name()) == service))?
+        .name
 }
 
 fn left_out(service: &str, streaming: &[String]) -> Diagnostic {

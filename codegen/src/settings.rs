@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::file_paths::FilePaths;
 use crate::groups::Groups;
 use crate::members::KnownMembers;
+use crate::routers::Routers;
 
 /// Settings for [`generate_with`](crate::generate_with). Start from the default and set fields.
 #[derive(Debug, Clone, Default)]
@@ -18,6 +19,9 @@ pub struct Settings {
     pub subset: BTreeMap<String, Vec<String>>,
     /// The declared consumer groups. Each gets a constant.
     pub groups: Groups,
+    /// The job types, for which routers are generated. See
+    /// [`Config::routers`](crate::config::Config::routers).
+    pub routers: Routers,
     /// Whether the generated code checks value rules.
     pub validates: bool,
     /// Whether unknown keys, missing fields and undeclared groups are compile errors, as far as the

@@ -79,7 +79,9 @@ fn the_runtimes_wire_messages_are_current() {
 /// Fields that the client has no use for. Most need a feature of HELLO that it does not ask for: an
 /// older broker would ignore a filter, and purge all dead letters.
 const UNUSED_FIELDS: &[(&str, &[&str])] = &[
-    ("PublishItem", &["attachment"]),
+    ("HelloAck", &["broker_id"]),
+    ("PublishItem", &["attachment", "contract"]),
+    ("SchemaVersion", &["router"]),
     ("Parts", &["ended"]),
     ("MessageStatusResponse", &["result_version", "published_at_ms", "due_at_ms", "ended_at_ms"]),
     ("QueueOptions", &["groups", "dead_letter_queue", "on_unmatched"]),

@@ -41,7 +41,9 @@ impl Class {
 }
 
 macro_rules! codes {
-    ($($name:ident = $value:literal, $text:literal, $doc:literal;)*) => {
+    ($(
+        $name:ident = $value:literal, $text:literal, $doc:literal $(, clears: $clears:literal)?;
+    )*) => {
         /// A stable error code.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         #[repr(u32)]
@@ -71,6 +73,18 @@ macro_rules! codes {
                 }
             }
 
+            /// Returns whether the request itself is at fault, so that retrying it is pointless.
+            ///
+            /// This holds for rejections, except those that depend on the broker's state or setup,
+            /// such as a full queue or a missing permission.
+            #[must_use]
+            pub fn is_permanent(self) -> bool {
+                let clears: &[bool] = match self {
+                    $(ErrorCode::$name => &[$($clears)?],)*
+                };
+                self.class() == Class::Rejection && !clears.contains(&true)
+            }
+
             /// Returns a one-sentence description of the code.
             #[must_use]
             pub fn summary(self) -> &'static str {
@@ -82,34 +96,39 @@ macro_rules! codes {
     };
 }
 
+// `clears` marks a rejection that can go away while the request stays the same.
 codes! {
     InvalidArgument = 1001, "invalid-argument", "A request field has an invalid value.";
     InvalidName = 1002, "invalid-name", "A queue or group name breaks the naming rule.";
-    QueueNotFound = 1003, "queue-not-found", "There is no queue of that name.";
+    QueueNotFound = 1003, "queue-not-found", "There is no queue of that name.", clears: true;
     QueueExists = 1004, "queue-exists", "The queue exists with other options.";
-    GroupNotFound = 1005, "group-not-found", "The queue has no consumer group of that name.";
+    GroupNotFound = 1005, "group-not-found", "The queue has no consumer group of that name.",
+        clears: true;
     GroupRequired = 1006, "group-required", "The queue has named groups and no `default`; say \
         which group consumes.";
-    QueueFull = 1007, "queue-full", "The queue is at one of its limits.";
+    QueueFull = 1007, "queue-full", "The queue is at one of its limits.", clears: true;
     MessageTooLarge = 1008, "message-too-large", "The message is larger than the queue's max_message_bytes.";
     DedupFull = 1009, "dedup-full", "The queue remembers as many idempotency keys as \
-        dedup_max_keys allows.";
+        dedup_max_keys allows.", clears: true;
     ReservedQueue = 1010, "reserved-queue", "Only the broker writes to a dead letter queue.";
     InvalidHeader = 1011, "invalid-header", "A header is reserved, repeated, or beyond the limits.";
     StaleLease = 1012, "stale-lease", "The lease has expired, was settled, or is from before the \
         broker's last start.";
     UnknownSubscription = 1013, "unknown-subscription", "The connection has no subscription of that number.";
     SubscriptionExists = 1014, "subscription-exists", "The connection already has a subscription of that number.";
-    Unsupported = 1015, "unsupported", "The broker does not know this opcode or feature.";
-    Unauthorized = 1016, "unauthorized", "The token is missing or wrong.";
-    AtomicRefused = 1017, "atomic-refused", "Another item of the same atomic publish was refused.";
+    Unsupported = 1015, "unsupported", "The broker does not know this opcode or feature.",
+        clears: true;
+    Unauthorized = 1016, "unauthorized", "The token is missing or wrong.", clears: true;
+    AtomicRefused = 1017, "atomic-refused", "Another item of the same atomic publish was refused.",
+        clears: true;
     WrongMode = 1018, "wrong-mode", "The request does not fit the queue's mode.";
     GroupExists = 1019, "group-exists", "The queue already has a consumer group of that name.";
     OriginRefused = 1020, "origin-refused", "The broker does not answer HTTP requests with this \
         Host or Origin.";
     TlsRequired = 1021, "tls-required", "The broker requires TLS, but the connection is not \
-        encrypted.";
-    Forbidden = 1022, "forbidden", "The token lacks the permission that the request requires.";
+        encrypted.", clears: true;
+    Forbidden = 1022, "forbidden", "The token lacks the permission that the request requires.",
+        clears: true;
     TokenNotFound = 1023, "token-not-found", "There is no token of that name.";
     TokenExists = 1024, "token-exists", "There is a token of that name already.";
     ScheduleNotFound = 1031, "schedule-not-found", "The queue has no schedule of that name.";
@@ -125,12 +144,14 @@ codes! {
     MessageFailed = 1038, "message-failed", "The awaited message became a dead letter, was \
         dropped, or has expired.";
     SchemaViolation = 1101, "schema-violation", "The payload breaks the queue's contract.";
-    ContractRequired = 1102, "contract-required", "Strict mode: the queue has no contract.";
-    SchemaNotFound = 1103, "schema-not-found", "The queue has no contract, or not that version of it.";
+    ContractRequired = 1102, "contract-required", "Strict mode: the queue has no contract.",
+        clears: true;
+    SchemaNotFound = 1103, "schema-not-found", "The queue has no contract, or not that version \
+        of it.", clears: true;
     SchemaInvalid = 1104, "schema-invalid", "The descriptor set is not valid.";
     SchemaIncompatible = 1105, "schema-incompatible", "The new version breaks the queue's compatibility rule.";
     ContractUnknown = 1106, "contract-unknown", "Strict mode: the broker does not know the \
-        publisher's contract.";
+        publisher's contract.", clears: true;
     VersionRetired = 1107, "version-retired", "The publisher's version of the contract has been retired.";
     TypeNotFound = 1108, "type-not-found", "The descriptor set holds no message of that name.";
     ReplyTypeMissing = 1109, "reply-type-missing", "The queue's contract has no reply type, so it \

@@ -20,6 +20,7 @@ pub mod printable;
 pub mod queue_option;
 pub mod queue_update;
 pub mod rate;
+pub mod router;
 pub mod secret;
 pub mod size;
 pub mod tracked;
@@ -137,6 +138,10 @@ pub const LANE_RULE: &str = "lane-field";
 /// The compatibility rule id reported when a version of a contract lacks the field of `find_by`.
 /// `force` cannot override it.
 pub const FIND_RULE: &str = "find-field";
+
+/// The id of the warning that a known client cannot read a new member of a oneof. It never refuses
+/// a version.
+pub const ONEOF_MEMBER_RULE: &str = "oneof-member-added";
 
 /// The compatibility rule id reported when a version of a contract refuses the message of a
 /// schedule. `force` cannot override it.

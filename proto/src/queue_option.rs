@@ -278,7 +278,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         name: "dedup_max_keys",
         flag: Some("dedup-max-keys"),
         kind: ValueKind::Count,
-        default: "1000000",
+        default: "1000000, more while memory allows",
         sentence: "Maximum number of idempotency keys to remember. At the limit, further \
             publishes with a key are refused.",
         field: Field::U64(|options| &mut options.dedup_max_keys),

@@ -55,6 +55,15 @@ pub struct HelloAck {
     /// The version of the broker.
     #[prost(string, tag = "9")]
     pub broker_version: ::prost::alloc::string::String,
+    /// Whether the broker supports claims, which let leases survive a restart or a change of leader.
+    /// Brokers before `0.1.2` never set it.
+    #[prost(bool, tag = "10")]
+    pub claims: bool,
+    /// A random identifier of the broker's data. All nodes of a cluster share it, and it survives a
+    /// restart, a restore, and growing into a cluster. Empty before `0.1.2`, and on a node that has
+    /// not begun to serve as leader.
+    #[prost(string, tag = "11")]
+    pub broker_id: ::prost::alloc::string::String,
 }
 /// A header of a message or call.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -150,6 +159,10 @@ pub struct PublishItem {
     /// Requires the `0.1.1` feature.
     #[prost(message, optional, boxed, tag = "16")]
     pub part: ::core::option::Option<::prost::alloc::boxed::Box<Part>>,
+    /// The fingerprint of this item's contract version. If set, it overrides the `contract` of the
+    /// PUBLISH, so that one atomic publish can mix versions. Requires the `0.1.2` feature.
+    #[prost(bytes = "bytes", tag = "17")]
+    pub contract: ::prost::bytes::Bytes,
 }
 /// Fan-in: the parts that a delayed message waits for. It is due when all have finished, or else at
 /// its deadline. It then gets the headers `qwerq-parts`, `qwerq-parts-acknowledged`,
@@ -362,6 +375,10 @@ pub struct Consume {
     /// sends 0: its messages may wait for a slot, but the broker does not count them.
     #[prost(uint32, tag = "17")]
     pub shared_limit: u32,
+    /// The client claims this subscription's leases after a reconnect, so the broker stores those of
+    /// long jobs. It requires `follows_controls`, and `claims` in HELLO_ACK.
+    #[prost(bool, tag = "18")]
+    pub claims: bool,
 }
 /// The fields of a message that a consumer reads. The broker names these consumers when a new contract version changes one of the fields. It
 /// always delivers whole messages. More than 100 fields, or more than 2 KiB, mean all fields.
@@ -510,6 +527,11 @@ pub struct Settle {
     /// With `result`: the fingerprint of the handler's contract version. Empty or unknown: the broker validates against the active version.
     #[prost(bytes = "bytes", tag = "10")]
     pub contract: ::prost::bytes::Bytes,
+    /// Present if the leases were granted on an earlier connection. They first move to this
+    /// connection's subscription with this number, which may be opened later or never. A settlement
+    /// sends 0. If an EXTEND_VISIBILITY cannot claim a lease, the broker sends RECALL with `cancel`.
+    #[prost(uint32, optional, tag = "11")]
+    pub claim: ::core::option::Option<u32>,
 }
 /// RECALL: asks the client to release prefetched messages, or reports that leases were revoked.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -985,6 +1007,10 @@ pub struct SchemaVersion {
     /// and `result_type`.
     #[prost(string, tag = "10")]
     pub result_type: ::prost::alloc::string::String,
+    /// The full name of the service whose router has this queue as a job type. Empty for other queues,
+    /// and on brokers before `0.1.2`.
+    #[prost(string, tag = "11")]
+    pub router: ::prost::alloc::string::String,
 }
 /// SCHEMA_LIST: asks for contracts.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2478,6 +2504,10 @@ pub struct Status {
     /// The maximum number of problems to return, up to 1,000. Defaults to 20 if 0.
     #[prost(uint32, tag = "2")]
     pub limit: u32,
+    /// Report problems that have a common cause as one, such as all queues of a consumer that has
+    /// stopped. `limit` and `total` then count merged problems. Brokers before `0.1.2` ignore it.
+    #[prost(bool, tag = "3")]
+    pub merge: bool,
 }
 /// STATUS_RESPONSE: the reply to STATUS.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2546,6 +2576,9 @@ pub struct Trouble {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// For a merged problem: up to 100 of the affected queues, worst first. `queue` is the first one.
+    #[prost(string, repeated, tag = "9")]
+    pub queues: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A styled fragment of a problem's description.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2691,6 +2724,9 @@ pub struct HistoryMark {
     /// A short description of the event.
     #[prost(string, tag = "4")]
     pub text: ::prost::alloc::string::String,
+    /// How many similar events followed within a minute. `text` mentions them too.
+    #[prost(uint32, tag = "5")]
+    pub more: u32,
 }
 /// AUDIT: asks for records of the audit trail.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2862,6 +2898,9 @@ pub struct ClusterMember {
     /// How long ago the node last answered the leader. If it never did: how long the leader has led. Only the leader knows it.
     #[prost(uint64, optional, tag = "9")]
     pub last_contact_ms: ::core::option::Option<u64>,
+    /// The name that the node was started with. Empty if it only has a number.
+    #[prost(string, tag = "10")]
+    pub name: ::prost::alloc::string::String,
 }
 /// CLUSTER_CHANGE: changes the members of the cluster, or its leader. Set one field. The broker replies with DONE when the change is
 /// complete: an added node has caught up and votes, a removed node is out, the other node leads.

@@ -8,6 +8,7 @@ use syn::spanned::Spanned;
 
 use crate::assertion;
 use crate::lock::LockedContract;
+use crate::lock::schema::Field;
 use crate::outline::Scope;
 use crate::queue;
 
@@ -87,5 +88,28 @@ pub(crate) fn returns_results(output: &Type, scope: Scope<'_>, result_type: &str
             }
         };
         RETURNS
+    }}
+}
+
+/// Generates the `Oneofs` table of a contract's message type.
+pub(crate) fn oneofs(Scope { lock, contract }: Scope<'_>) -> TokenStream {
+    let message = lock.message(contract, &contract.message_type);
+    let with_oneof = message.filter(|message| !message.oneofs.is_empty());
+    let rows = with_oneof.into_iter().flat_map(|message| &message.fields).map(|field| {
+        let Field { number, name, oneof, .. } = field;
+        let oneof = oneof.as_deref().unwrap_or_default();
+        quote!((#number, #name, #oneof))
+    });
+    quote!(&[#(#rows),*])
+}
+
+/// Generates an expression that converts the variable `error` to a `Failure`. If that is not
+/// possible, the compiler points at the handler's return type `output`.
+pub(crate) fn into_failure(output: &Type) -> TokenStream {
+    let kind = quote_spanned!(output.span()=> (&error).failure_kind());
+    quote! {{
+        use ::qwerq::__private::{ByCauses as _, ByDebug as _, BySaying as _, ByText as _, NotDebug as _};
+        let (kind, debug) = (#kind, (&error).failure_debug());
+        kind.failure(error).with_debug(&debug)
     }}
 }

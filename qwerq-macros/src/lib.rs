@@ -23,6 +23,7 @@ mod duration;
 mod enumeration;
 mod field_check;
 mod inference;
+mod jobs;
 mod lock;
 mod member;
 mod message;
@@ -261,4 +262,42 @@ pub fn consumer(arguments: TokenStream, item: TokenStream) -> TokenStream {
 #[proc_macro_attribute]
 pub fn service(arguments: TokenStream, item: TokenStream) -> TokenStream {
     service::expand(arguments.into(), item.into()).into()
+}
+
+/// Checks a trait against a job router in `qwerq.lock`, and generates the router's client.
+///
+/// For a trait `Photos` or `PhotosHandlers`, the macro generates `PhotosRouter`. It has a typed
+/// queue and a constant for each job type, and `implement`, which wraps an implementation of the
+/// trait for `App::jobs`.
+///
+/// ```
+/// # #[qwerq::message("photos.v1.Photo", schema = "../../photos")]
+/// # #[derive(Clone, PartialEq)]
+/// # struct Photo { id: String }
+/// # #[qwerq::message("photos.v1.Thumbnail", schema = "../../photos")]
+/// # #[derive(Clone, PartialEq)]
+/// # struct Thumbnail { url: String }
+/// use qwerq::{App, Ctx, Failure};
+///
+/// #[qwerq::jobs("photos", schema = "../../photos")]
+/// trait Photos {
+///     async fn resize(&self, photo: Photo, ctx: Ctx) -> Result<Thumbnail, Failure>;
+///     async fn erase(&self, photo: Photo) -> Result<(), std::io::Error>;
+/// }
+///
+/// fn add_jobs(app: App, studio: impl Photos) -> App {
+///     app.jobs(PhotosRouter::implement(studio).concurrency(4))
+/// }
+/// ```
+///
+/// A method takes `&self`, the message, and optionally a `Ctx`. It returns the job's result type,
+/// or `()` if there is none, and any error that a [`macro@consumer`] may return. A job named like a
+/// member of the router, such as `pause` or `new`, has the suffix `_job`. The macro accepts the
+/// `schema` option of [`macro@queue`].
+///
+/// # Errors
+/// Compilation fails if a job has no method, a method has no job, or their types differ.
+#[proc_macro_attribute]
+pub fn jobs(arguments: TokenStream, item: TokenStream) -> TokenStream {
+    jobs::expand(arguments.into(), item.into()).into()
 }

@@ -2,7 +2,7 @@
 //! `qwerq::Contract`.
 
 use proc_macro2::{Literal, Span, TokenStream};
-use quote::quote;
+use quote::{ToTokens, quote};
 use syn::{ItemStruct, LitStr};
 
 use crate::arguments::Arguments;
@@ -10,7 +10,7 @@ use crate::assertion;
 use crate::binding;
 use crate::definition::Definition;
 use crate::diagnostics::Diagnostics;
-use crate::lock::{Lock, LockedContract};
+use crate::lock::Lock;
 use crate::message::bind;
 use crate::outline::Scope;
 
@@ -67,7 +67,8 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         }
     };
 
-    let contract_impl = contract_impl(&ident, &body, queue, contract, &message_type, reads);
+    let queue = queue.map(LitStr::value).unwrap_or_default();
+    let contract_impl = contract_impl(&ident, &body, &queue, scope, &message_type, reads);
     let call = arguments.path("reply").map(|reply| call_impl(&ident, reply, scope, &mut errors));
     let result =
         arguments.path("result").map(|result| result_impl(&ident, result, scope, &mut errors));
@@ -92,15 +93,17 @@ fn reject_second_queue(item: &mut ItemStruct, errors: &mut Diagnostics) {
     }
 }
 
-fn contract_impl(
+/// Implements `Contract` for `ident`, whose messages have the type `body`.
+pub(crate) fn contract_impl(
     ident: &syn::Ident,
     body: &TokenStream,
-    queue: Option<&LitStr>,
-    contract: Option<&LockedContract>,
+    queue: &str,
+    scope: Option<Scope<'_>>,
     message_type: &str,
     reads: Option<TokenStream>,
 ) -> TokenStream {
-    let queue = queue.map(LitStr::value).unwrap_or_default();
+    let contract = scope.map(|scope| scope.contract);
+    let oneofs = scope.map_or_else(|| quote!(&[]), binding::oneofs);
     let fingerprint = fingerprint(contract.map_or(&[0; 32], |contract| &contract.fingerprint));
     let version = contract.map_or(0, |contract| contract.version);
     let reads = reads.map(
@@ -115,6 +118,7 @@ fn contract_impl(
             const VERSION: u32 = #version;
             #reads
             type Message = #body;
+            const ONEOFS: ::qwerq::__private::Oneofs = #oneofs;
             const OMITTED_FROM_MESSAGE: ::qwerq::__private::OmittedField<#body> = <#body as ::qwerq::MessageType>::omitted_field;
         }
     }
@@ -157,9 +161,9 @@ fn call_impl(
 }
 
 /// Implements `ResultContract` for the `result` option.
-fn result_impl(
+pub(crate) fn result_impl(
     ident: &syn::Ident,
-    result: &syn::Path,
+    result: &impl ToTokens,
     scope: Option<Scope<'_>>,
     errors: &mut Diagnostics,
 ) -> TokenStream {

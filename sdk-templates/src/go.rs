@@ -232,6 +232,8 @@ pub struct ClientsFile {
     pub contract_variables: Vec<ContractVariable>,
     /// The services whose rpcs are queues.
     pub groups: Vec<RpcGroup>,
+    /// The job routers.
+    pub routers: Vec<RouterView>,
     /// The constants of declared groups.
     pub declared: Vec<crate::groups::GroupConstants>,
     /// The outboxes, and the checks of value rules.
@@ -262,6 +264,36 @@ pub struct RpcMember {
     pub request: String,
     /// The reply's type.
     pub reply: String,
+}
+
+/// The client struct and handler interface of a job router.
+#[derive(Debug)]
+pub struct RouterView {
+    /// The field of `Queues`, and the prefix of the router's type names.
+    pub name: String,
+    /// The service's full protobuf name.
+    pub service: String,
+    /// The job types, sorted by queue name.
+    pub jobs: Vec<JobView>,
+}
+
+/// One job type of a router.
+#[derive(Debug)]
+pub struct JobView {
+    /// The name of the router's field and of the handler method.
+    pub name: String,
+    /// The field of `Queues` that holds the same client.
+    pub member: String,
+    /// The queue's name.
+    pub queue: String,
+    /// The client's type.
+    pub client: String,
+    /// The type of the body that the handler receives.
+    pub body: String,
+    /// The handler's result list.
+    pub returns: String,
+    /// The client's method that wraps the handler for a worker.
+    pub register: &'static str,
 }
 
 /// A variable that holds a queue's contract.
@@ -329,8 +361,8 @@ pub const RUNTIME_MODULE: &str = "github.com/jonas/qwer-q/sdk-templates/go/runti
 /// needs more of the runtime raises it here and in `generation.go`.
 pub const GENERATION: u32 = 2;
 
-/// The generation that an output with `strict = true` needs.
-pub const STRICT_GENERATION: u32 = 3;
+/// The generation that an output with `strict = true` or a router needs.
+pub const LATEST_GENERATION: u32 = 3;
 
 /// The hooks for OpenTelemetry: name and text. They import the runtime as [`RUNTIME_MODULE`].
 pub const OTEL: &[(&str, &str)] = &[
@@ -346,6 +378,7 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("batch.go", include_str!("../go/runtime/batch.go")),
     ("call.go", include_str!("../go/runtime/call.go")),
     ("cancel.go", include_str!("../go/runtime/cancel.go")),
+    ("claims.go", include_str!("../go/runtime/claims.go")),
     ("client.go", include_str!("../go/runtime/client.go")),
     ("code.go", include_str!("../go/runtime/code.go")),
     ("codec.go", include_str!("../go/runtime/codec.go")),
@@ -370,9 +403,11 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("lease.go", include_str!("../go/runtime/lease.go")),
     ("log.go", include_str!("../go/runtime/log.go")),
     ("log_hooks.go", include_str!("../go/runtime/log_hooks.go")),
+    ("oneofs.go", include_str!("../go/runtime/oneofs.go")),
     ("opcode.go", include_str!("../go/runtime/opcode.go")),
     ("outbox.go", include_str!("../go/runtime/outbox.go")),
     ("outbox_row.go", include_str!("../go/runtime/outbox_row.go")),
+    ("outbox_transaction.go", include_str!("../go/runtime/outbox_transaction.go")),
     ("partial.go", include_str!("../go/runtime/partial.go")),
     ("parts.go", include_str!("../go/runtime/parts.go")),
     ("progress.go", include_str!("../go/runtime/progress.go")),
@@ -393,6 +428,7 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("request.go", include_str!("../go/runtime/request.go")),
     ("result.go", include_str!("../go/runtime/result.go")),
     ("retry_key.go", include_str!("../go/runtime/retry_key.go")),
+    ("router.go", include_str!("../go/runtime/router.go")),
     ("run.go", include_str!("../go/runtime/run.go")),
     ("schedules.go", include_str!("../go/runtime/schedules.go")),
     ("session.go", include_str!("../go/runtime/session.go")),
@@ -404,6 +440,7 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("strict.go", include_str!("../go/runtime/strict.go")),
     ("subscription.go", include_str!("../go/runtime/subscription.go")),
     ("successor.go", include_str!("../go/runtime/successor.go")),
+    ("survivors.go", include_str!("../go/runtime/survivors.go")),
     ("text.go", include_str!("../go/runtime/text.go")),
     ("tls.go", include_str!("../go/runtime/tls.go")),
     ("typed_handler.go", include_str!("../go/runtime/typed_handler.go")),

@@ -125,6 +125,10 @@ pub struct ClientsFile {
     pub subsets: Vec<SubsetView>,
     /// Services whose rpcs are queues.
     pub groups: Vec<GroupView>,
+    /// Services whose rpcs are jobs.
+    pub routers: Vec<RouterView>,
+    /// The base class of each router.
+    pub router_class: &'static str,
     /// The constants of declared groups.
     pub declared: Vec<crate::groups::GroupConstants>,
     /// The outboxes, and the checks of value rules.
@@ -151,6 +155,10 @@ pub struct SyncFile {
     pub outbox_class: &'static str,
     /// The queue clients, sorted by queue name.
     pub queues: Vec<QueueView>,
+    /// Services whose rpcs are jobs.
+    pub routers: Vec<RouterView>,
+    /// The base class of each router.
+    pub router_class: &'static str,
 }
 
 /// One queue's client.
@@ -209,6 +217,36 @@ pub struct RpcView {
     pub request: String,
     /// The reply's type.
     pub reply: String,
+}
+
+/// The jobs of one service.
+#[derive(Debug, Clone)]
+pub struct RouterView {
+    /// The service's full name.
+    pub service: String,
+    /// The attribute.
+    pub name: String,
+    /// The constant with the contracts of its jobs.
+    pub constant: String,
+    /// The prefix of the router's class names.
+    pub class: String,
+    /// The type of its group names.
+    pub group: String,
+    /// The jobs.
+    pub jobs: Vec<JobView>,
+}
+
+/// One job of a router.
+#[derive(Debug, Clone)]
+pub struct JobView {
+    /// The name of both the attribute and the handler.
+    pub name: String,
+    /// The job's queue.
+    pub queue: QueueView,
+    /// The type of consumed messages.
+    pub body: String,
+    /// The handler's return type.
+    pub returns: String,
 }
 
 /// A marker file, such as an empty `__init__.py` or `py.typed`.

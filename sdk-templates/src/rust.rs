@@ -61,6 +61,8 @@ pub struct ClientsFile {
     pub members: Vec<QueueMember>,
     /// Services whose rpcs are queues.
     pub groups: Vec<RpcGroup>,
+    /// The job routers.
+    pub routers: Vec<RouterView>,
     /// The constants of declared groups.
     pub declared: Vec<crate::groups::GroupConstants>,
     /// The queues that have an outbox.
@@ -78,12 +80,8 @@ impl ClientsFile {
 /// One queue's client. Code that may wrap is stored as lines with relative indentation.
 #[derive(Debug)]
 pub struct QueueMember {
-    /// A one-line doc comment.
-    pub doc: String,
-    /// `pub fn orders(&self) -> ... {`.
-    pub signature: Vec<String>,
-    /// The expression that opens the handle.
-    pub body: Vec<String>,
+    /// The method of `Queues` that returns the queue's handle.
+    pub accessor: Accessor,
     /// The contract type's identifier, `OrdersCreated`.
     pub contract: String,
     /// The queue's name.
@@ -96,6 +94,8 @@ pub struct QueueMember {
     pub message: Vec<String>,
     /// The contract version, or 0 if unknown.
     pub version: u32,
+    /// A tuple for each field of the message, or none if it has no oneof.
+    pub oneofs: Vec<String>,
     /// Whether its messages must implement `ValueRules`.
     pub checks_rules: bool,
     /// The fingerprint's bytes in rows; no rows where it is not known.
@@ -108,6 +108,53 @@ pub struct QueueMember {
     pub reply: Vec<String>,
     /// `const RESULT_TYPE: ...;` and `type Result = ...;`; empty where handlers return no result.
     pub result: Vec<String>,
+}
+
+/// A method that returns a queue's handle.
+#[derive(Debug)]
+pub struct Accessor {
+    /// A one-line doc comment.
+    pub doc: String,
+    /// `pub fn orders(&self) -> ... {`.
+    pub signature: Vec<String>,
+    /// The expression that opens the handle.
+    pub body: Vec<String>,
+}
+
+/// The client struct and handler trait of a job router.
+#[derive(Debug)]
+pub struct RouterView {
+    /// The service's full protobuf name.
+    pub service: String,
+    /// The method of `Queues` that returns the router.
+    pub method: String,
+    /// The name of the client struct.
+    pub class: String,
+    /// The name of the handler trait.
+    pub handlers: String,
+    /// The job types, sorted by queue name.
+    pub jobs: Vec<JobView>,
+}
+
+/// One job type of a router.
+#[derive(Debug)]
+pub struct JobView {
+    /// The router's method that returns the job's queue.
+    pub accessor: Accessor,
+    /// The name of the handler method.
+    pub method: String,
+    /// The name of the constant that identifies the job type.
+    pub constant: String,
+    /// The queue's name.
+    pub queue: String,
+    /// The contract type's identifier.
+    pub contract: String,
+    /// The path of the message type.
+    pub message: String,
+    /// The path of the result type, or `()`.
+    pub result: String,
+    /// The method of `JobsBuilder` that adds the handler.
+    pub register: &'static str,
 }
 
 /// A service: one member that calls its rpcs.

@@ -142,6 +142,8 @@ pub struct QueuesFile {
     pub queues: Vec<QueueView>,
     /// Services whose rpcs are queues.
     pub groups: Vec<GroupView>,
+    /// Services whose rpcs are jobs.
+    pub routers: Vec<RouterView>,
     /// The constants of declared groups.
     pub declared: Vec<crate::groups::GroupConstants>,
     /// Whether any queue has an outbox.
@@ -209,6 +211,23 @@ pub struct GroupView {
     pub class: String,
     /// The rpcs.
     pub rpcs: Vec<RpcView>,
+}
+
+/// The jobs of one service.
+#[derive(Debug)]
+pub struct RouterView {
+    /// The service's full name.
+    pub service: String,
+    /// The property.
+    pub name: String,
+    /// The property's type.
+    pub handle: String,
+    /// The interface with a queue for each job.
+    pub jobs_type: String,
+    /// The type with a handler for each job.
+    pub handlers_type: String,
+    /// The jobs.
+    pub jobs: Vec<RpcView>,
 }
 
 /// One rpc, which is a queue under a shorter name.
@@ -304,6 +323,7 @@ const RUNTIME: &[(&str, &str)] = &[
     ("opcode.ts", include_str!("../typescript/runtime/src/opcode.ts")),
     ("otel.ts", include_str!("../typescript/runtime/src/otel.ts")),
     ("outbox.ts", include_str!("../typescript/runtime/src/outbox.ts")),
+    ("outbox_insert.ts", include_str!("../typescript/runtime/src/outbox_insert.ts")),
     ("outbox_row.ts", include_str!("../typescript/runtime/src/outbox_row.ts")),
     ("parts.ts", include_str!("../typescript/runtime/src/parts.ts")),
     ("progress.ts", include_str!("../typescript/runtime/src/progress.ts")),
@@ -316,10 +336,13 @@ const RUNTIME: &[(&str, &str)] = &[
     ("queue_outbox.ts", include_str!("../typescript/runtime/src/queue_outbox.ts")),
     ("reader.ts", include_str!("../typescript/runtime/src/reader.ts")),
     ("reads.ts", include_str!("../typescript/runtime/src/reads.ts")),
+    ("recent_settlements.ts", include_str!("../typescript/runtime/src/recent_settlements.ts")),
     ("request.ts", include_str!("../typescript/runtime/src/request.ts")),
     ("responder.ts", include_str!("../typescript/runtime/src/responder.ts")),
     ("results.ts", include_str!("../typescript/runtime/src/results.ts")),
     ("retry_key.ts", include_str!("../typescript/runtime/src/retry_key.ts")),
+    ("router.ts", include_str!("../typescript/runtime/src/router.ts")),
+    ("router_handlers.ts", include_str!("../typescript/runtime/src/router_handlers.ts")),
     ("scalars.ts", include_str!("../typescript/runtime/src/scalars.ts")),
     ("schedules.ts", include_str!("../typescript/runtime/src/schedules.ts")),
     ("scope.ts", include_str!("../typescript/runtime/src/scope.ts")),
@@ -335,18 +358,21 @@ const RUNTIME: &[(&str, &str)] = &[
     ("strict_fields.ts", include_str!("../typescript/runtime/src/strict_fields.ts")),
     ("subscription.ts", include_str!("../typescript/runtime/src/subscription.ts")),
     ("successors.ts", include_str!("../typescript/runtime/src/successors.ts")),
+    ("survivors.ts", include_str!("../typescript/runtime/src/survivors.ts")),
     ("tcp.ts", include_str!("../typescript/runtime/src/tcp.ts")),
     ("testing.ts", include_str!("../typescript/runtime/src/testing.ts")),
     ("transaction.ts", include_str!("../typescript/runtime/src/transaction.ts")),
     ("transport.ts", include_str!("../typescript/runtime/src/transport.ts")),
     ("turns.ts", include_str!("../typescript/runtime/src/turns.ts")),
     ("unanswered.ts", include_str!("../typescript/runtime/src/unanswered.ts")),
+    ("unknown_members.ts", include_str!("../typescript/runtime/src/unknown_members.ts")),
     ("value_error.ts", include_str!("../typescript/runtime/src/value_error.ts")),
     ("value_rules.ts", include_str!("../typescript/runtime/src/value_rules.ts")),
     ("verdicts.ts", include_str!("../typescript/runtime/src/verdicts.ts")),
     ("websocket.ts", include_str!("../typescript/runtime/src/websocket.ts")),
     ("well_known.ts", include_str!("../typescript/runtime/src/well_known.ts")),
     ("wire_broker_pb.ts", include_str!("../typescript/runtime/src/wire_broker_pb.ts")),
+    ("wire_codec.ts", include_str!("../typescript/runtime/src/wire_codec.ts")),
     ("wire_file.ts", include_str!("../typescript/runtime/src/wire_file.ts")),
     ("wire_management_pb.ts", include_str!("../typescript/runtime/src/wire_management_pb.ts")),
     ("wire_pb.ts", include_str!("../typescript/runtime/src/wire_pb.ts")),

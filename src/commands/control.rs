@@ -3,14 +3,18 @@
 //!
 //! The commands themselves are in the `queue`, `group` and `lane` modules.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
 use qwerq::{Client, ErrorCode, Target};
+use qwerq_broker::quantity::counted;
 use qwerq_broker::timestamp;
+use qwerq_codegen::routers::Routers;
 use qwerq_proto::{duration, wire};
 
-use super::preview;
+use super::{preview, router};
+use crate::broker::setup::pipelined;
 use crate::broker::{self, BrokerArgs, suggestion};
 use crate::failure::Failure;
 use crate::output::say;
@@ -38,7 +42,40 @@ pub(super) enum Change {
     Update(Box<wire::OptionChanges>),
 }
 
+impl Change {
+    async fn send(
+        &self,
+        client: &Client,
+        target: Target,
+    ) -> Result<wire::Controlled, qwerq::Error> {
+        match self {
+            Change::Pause(args) => client.pause(&target, args.length).await,
+            Change::Resume => client.resume(&target).await,
+            Change::Update(changes) => {
+                client.update_own_options(&target, (**changes).clone()).await
+            }
+        }
+    }
+
+    /// Describes the state after the change, such as `resumed`.
+    fn outcome(&self, reply: &wire::Controlled) -> String {
+        match self {
+            Change::Pause(_) => {
+                let until_ms = reply.pause.as_ref().and_then(|pause| pause.until_ms);
+                format!("paused {}", timestamp::until(until_ms))
+            }
+            Change::Resume => "resumed".to_owned(),
+            Change::Update(_) => "updated".to_owned(),
+        }
+    }
+}
+
+fn target(queue: &str, group: Option<&str>, lane: Option<&str>) -> Target {
+    lane.into_iter().fold(Target::queue(queue).group(group.unwrap_or_default()), Target::lane)
+}
+
 /// Changes a queue, one of its groups, or a lane, and prints the resulting state.
+/// For a pause or resume, `queue` may also name a router.
 pub(super) async fn run(
     broker: &BrokerArgs,
     queue: &str,
@@ -46,8 +83,7 @@ pub(super) async fn run(
     lane: Option<&str>,
     change: Change,
 ) -> Result<(), Failure> {
-    let target = Target::queue(queue).group(group.unwrap_or_default());
-    let target = lane.into_iter().fold(target, Target::lane);
+    let target = target(queue, group, lane);
     let client = broker.connect().await?;
     let counts = match (&change, group) {
         (Change::Update(changes), Some(group)) if !changes.filter().is_empty() => {
@@ -56,25 +92,52 @@ pub(super) async fn run(
         }
         _ => Vec::new(),
     };
-    let (reply, outcome) = match change {
-        Change::Pause(args) => (client.pause(&target, args.length).await, None),
-        Change::Resume => (client.resume(&target).await, Some("resumed")),
-        Change::Update(changes) => {
-            (client.update_own_options(&target, *changes).await, Some("updated"))
+    let reply = match change.send(&client, target.clone()).await {
+        Ok(reply) => reply,
+        Err(error) => {
+            if !matches!(change, Change::Update(_))
+                && let Some(jobs) = router::instead_of_queue(&client, queue, &error).await
+            {
+                return run_on_router(&client, queue, &jobs, group, lane, &change).await;
+            }
+            return Err(failure(&client, error, queue, group).await);
         }
     };
-    let reply = match reply {
-        Ok(reply) => reply,
-        Err(error) => return Err(failure(&client, error, queue, group).await),
-    };
-    let paused = || {
-        format!(
-            "paused {}",
-            timestamp::until(reply.pause.as_ref().and_then(|pause| pause.until_ms))
-        )
-    };
-    say(format!("{target} is {}", outcome.map_or_else(paused, str::to_owned)))?;
+    say(format!("{target} is {}", change.outcome(&reply)))?;
     counts.iter().chain(&reply.notes).try_for_each(say)
+}
+
+/// Applies a change to every job type of a router, even if it fails for some.
+pub(super) async fn run_on_router(
+    client: &Client,
+    name: &str,
+    jobs: &Routers,
+    group: Option<&str>,
+    lane: Option<&str>,
+    change: &Change,
+) -> Result<(), Failure> {
+    let requests = jobs.keys().map(|queue| change.send(client, target(queue, group, lane)));
+    let (mut replies, mut errors) = (Vec::new(), Vec::new());
+    for (queue, reply) in jobs.keys().zip(pipelined(requests).await) {
+        match reply {
+            Ok(reply) => replies.push(reply),
+            Err(error) => errors.push((queue.as_str(), error)),
+        }
+    }
+
+    if let Some(reply) = replies.first() {
+        let lane = lane.map(|lane| format!("lane {lane} of ")).unwrap_or_default();
+        let group = group.map(|group| format!("group {group} of ")).unwrap_or_default();
+        let count = counted(replies.len() as u64, "job type", "job types");
+        say(format!("{lane}{group}router {name} is {} ({count})", change.outcome(reply)))?;
+    }
+    let notes: BTreeSet<&String> = replies.iter().flat_map(|reply| &reply.notes).collect();
+    notes.into_iter().try_for_each(say)?;
+
+    let failed: Vec<&str> = errors.iter().map(|(queue, _)| *queue).collect();
+    let Some((queue, error)) = errors.into_iter().next() else { return Ok(()) };
+    let failure = failure(client, error, queue, group).await;
+    Err(failure.context(format!("it failed for {}", failed.join(", "))))
 }
 
 /// Whether a broker lacks all of flow control. The errors about one node of a cluster, and about a

@@ -12,12 +12,14 @@ use clap::Args;
 use qwerq_broker::Addresses;
 use qwerq_cli_support::server::{chain, ready_line};
 use qwerq_codegen::config::CONFIG;
+use qwerq_codegen::routers::Routers;
 use qwerq_proto::wire::SchemaRegister;
 use qwerq_proto::{BROKER_PORT, HTTP_PORT};
 use tokio::sync::oneshot;
 
 use super::apply::in_development;
 use super::r#gen::offline::Project;
+use super::r#gen::routers;
 use super::r#gen::watch::FileStamps;
 use super::serve::SERVER;
 use crate::broker::{self, BrokerArgs};
@@ -167,7 +169,7 @@ fn update(config: &Path, broker: &BrokerArgs) {
         let mut applied = in_development::run(config, broker);
         let foreign = project.foreign_contracts();
         if !foreign.is_empty() {
-            register(&foreign, broker)?;
+            register(&foreign, &project.foreign_jobs(), broker)?;
             applied = applied.or_else(|_| in_development::run(config, broker));
         }
         applied?;
@@ -178,12 +180,17 @@ fn update(config: &Path, broker: &BrokerArgs) {
     }
 }
 
-fn register(contracts: &[SchemaRegister], broker: &BrokerArgs) -> Result<(), Failure> {
+fn register(
+    contracts: &[SchemaRegister],
+    jobs: &Routers,
+    broker: &BrokerArgs,
+) -> Result<(), Failure> {
     broker::block_on(async {
         let client = broker.connect().await?;
         for contract in contracts {
             client.register_contract(&SchemaRegister { force: true, ..contract.clone() }).await?;
         }
+        routers::record(&client, jobs).await?;
         Ok(client.close().await?)
     })
 }

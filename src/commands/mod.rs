@@ -36,6 +36,7 @@ pub(crate) mod project_file;
 mod publish;
 mod queue;
 mod restore;
+mod router;
 mod schedule;
 mod serve;
 mod status;

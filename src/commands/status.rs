@@ -9,7 +9,7 @@ use qwerq::Client;
 use qwerq_broker::quantity::{age, bytes, count, counted};
 use qwerq_broker::troubles::sentence;
 use qwerq_json::Status;
-use qwerq_proto::wire::StatusResponse;
+use qwerq_proto::wire::{StatusResponse, Trouble};
 
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
@@ -19,11 +19,13 @@ use crate::output::{self, Output};
 
 /// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "Problems are listed by severity, each with its age and \
-    suggested commands. With a queue, only that queue's problems are shown.
+    suggested commands. Problems with a common cause are merged. With a queue or a router, only \
+    its problems are shown.
 
 Examples:
   qwer-q status
   qwer-q status orders --watch
+  qwer-q status photos --expand
   qwer-q status --check
   qwer-q status --json | jq -r '.troubles[].text'";
 
@@ -49,6 +51,9 @@ pub(crate) struct StatusArgs {
     /// Show at most this many problems, up to 1000
     #[arg(short = 'n', long = "count", value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     count: u32,
+    /// List each problem separately, also those with a common cause; --json always does
+    #[arg(long)]
+    expand: bool,
     /// Print one JSON object; with --watch, one line each time
     #[arg(long)]
     json: bool,
@@ -109,10 +114,7 @@ async fn ask(args: &StatusArgs, kept: &mut Option<Client>) -> Result<StatusRespo
                 Err(failure) => return without_leader(args).await.ok_or(failure),
             },
         };
-        let status = client
-            .status(queue, args.count)
-            .await
-            .map_err(|error| broker::failure(error, queue))?;
+        let status = request(args, &client).await.map_err(|error| broker::failure(error, queue))?;
         *kept = Some(client);
         Ok(status)
     };
@@ -123,15 +125,18 @@ async fn ask(args: &StatusArgs, kept: &mut Option<Client>) -> Result<StatusRespo
 
 /// Fetches the status from any node, for a cluster without a leader.
 async fn without_leader(args: &StatusArgs) -> Option<StatusResponse> {
-    args.broker
-        .builder()
-        .any_node()
-        .connect()
-        .await
-        .ok()?
-        .status(args.queue.0.as_deref(), args.count)
-        .await
-        .ok()
+    let client = args.broker.builder().any_node().connect().await.ok()?;
+    request(args, &client).await.ok()
+}
+
+/// Programs that read the JSON expect one entry for each queue and problem, so it is never merged.
+async fn request(args: &StatusArgs, client: &Client) -> Result<StatusResponse, qwerq::Error> {
+    let queue = args.queue.0.as_deref();
+    if args.json || args.expand {
+        client.status(queue, args.count).await
+    } else {
+        client.merged_status(queue, args.count).await
+    }
 }
 
 fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
@@ -151,6 +156,9 @@ fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
             .map_or_else(|| "now".to_owned(), |since| age(status.at_ms.saturating_sub(since)));
         output.line("")?;
         output.line(format!("{:<4} {since:>7}  {}", trouble.severity, sentence(trouble)))?;
+        if !trouble.queues.is_empty() {
+            output.line(format!("{:>13} {}", "in:", affected_queues(trouble)))?;
+        }
         for (at, remedy) in trouble.remedies.iter().enumerate() {
             output.line(format!(
                 "{:>13} {}",
@@ -167,11 +175,24 @@ fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
             counted(more, "more trouble is", "more troubles are")
         ))?;
     }
+    // A broker whose own disk is stalled cannot read the values for the last line.
+    if status.data_format == 0 && status.troubles.iter().any(|it| it.kind == "disk-stalled") {
+        return output.flush();
+    }
     if status.total > 0 {
         output.line("")?;
     }
     output.line(broker_line(status))?;
     output.flush()
+}
+
+/// Names the first few queues of a merged problem.
+fn affected_queues(trouble: &Trouble) -> String {
+    const NAMED_MAX: usize = 4;
+    match trouble.queues.split_at_checked(NAMED_MAX) {
+        Some((named, [_, ..])) => format!("{} and others; --expand lists them", named.join(", ")),
+        _ => trouble.queues.join(", "),
+    }
 }
 
 fn headline(status: &StatusResponse, queue: Option<&str>) -> String {

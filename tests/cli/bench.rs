@@ -64,6 +64,15 @@ fn a_bench_of_stalls_has_the_waits_during_each_of_them() {
 }
 
 #[test]
+fn json_publishes_and_rest_reads_are_compared_with_another_binary() {
+    let flags = "--scenario json --scenario rest-reads --messages 64 --durability none --pairs 1";
+    let value = figures(&flags.split(' ').chain(["--compare", binary()]).collect::<Vec<_>>());
+    for name in ["json.rest", "json.rest_batch", "json.sqs", "json.sqs_batch", "rest_reads.queue"] {
+        assert!(value(&format!("compare.{name}.per_s_over_old")) > 0.0, "{name}");
+    }
+}
+
+#[test]
 fn a_backlog_after_an_outage_is_drained_whole() {
     let output = Command::new(binary())
         .args(["bench", "--scenario", "outage", "--durability", "none", "--json"])
@@ -239,4 +248,22 @@ fn what_needs_a_process_of_its_own_is_not_measured_on_a_slow_disk() {
         "{}",
         stderr(&output)
     );
+}
+
+#[test]
+fn benches_of_keys_delays_status_and_checkpoints_report_their_figures() {
+    let scenarios = ["dedup", "writes", "status", "checkpoint"].map(|name| ["--scenario", name]);
+    let load = ["--messages", "200", "--durability", "none"];
+    let value = figures(&[scenarios.as_flattened(), &load].concat());
+    for name in [
+        "dedup.publish_over_plain",
+        "dedup.ready_after_kill_ms",
+        "writes.keys.random_over_ordered",
+        "writes.delays.random_over_ordered",
+        "status.delayed_ms",
+        "status.backlog_ms",
+        "checkpoint.worst_ms",
+    ] {
+        assert!(value(name) > 0.0, "{name}");
+    }
 }

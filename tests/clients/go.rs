@@ -136,6 +136,7 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
     }
     let broker = broker_with_examples("orders.created");
     examples::register_reports(&broker);
+    crate::routers::apply(&broker);
     let (page, folder) = (Page::read("docs/sdk-go.md"), go::module("example.com/shop"));
     page.run(&broker, folder.path(), |_| {});
     let blocks = page.code("go");
@@ -147,7 +148,7 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
     for block in blocks {
         let is_whole = block.text.starts_with("package main");
         if is_whole && block.text.contains("\t\"testing\"\n") {
-            // It tests the program above it.
+            // It tests the page's first program.
             write("main.go", &program);
             write("main_test.go", &block.text);
             let tested = Command::new("go")
@@ -167,7 +168,7 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
             continue;
         }
         write("main.go", &if is_whole { block.text.clone() } else { in_a_program(&block.text) });
-        if is_whole {
+        if is_whole && program.is_empty() {
             program = block.text;
         }
         let vetted = Command::new("go")

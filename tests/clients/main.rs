@@ -11,6 +11,8 @@ mod disturbances;
 mod go;
 // Go: the runtime as a module that programs depend on.
 mod go_module;
+// TypeScript and Python: routers, unknown oneof members, and jobs that outlast a restart.
+mod job_routers;
 // Outboxes of all languages, with the drivers of PostgreSQL.
 mod outbox;
 // Python: the generated client, and its types under mypy.
@@ -21,6 +23,8 @@ mod python_types;
 mod python_web;
 // TypeScript and Python: status, progress, results, unique keys and parts.
 mod results;
+// Rust and Go: job routers.
+mod routers;
 // Rust: pulling, leases, readers, groups, dead letters.
 mod rust;
 // Rust: the crate that programs depend on.

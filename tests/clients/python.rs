@@ -159,6 +159,7 @@ async def page(
     let page = Page::read("docs/sdk-python.md");
     let broker = broker_with_examples("orders");
     register_reports(&broker);
+    crate::job_routers::apply(&broker);
     page.run(&broker, folder.path(), |_| {});
     for (at, block) in page.code("python").iter().enumerate() {
         let name = if at == 0 { "worker.py".to_owned() } else { format!("line_{}.py", block.line) };

@@ -1,5 +1,5 @@
-//! A new format in a cluster: its first use needs all members, and afterwards only nodes that read
-//! it are added.
+//! A new format in a cluster: its first use needs the format of every member, and afterwards only
+//! nodes that read it are added.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -29,10 +29,34 @@ fn refusal_of_a_lane(nodes: &Nodes) -> Option<String> {
     refusal
 }
 
-/// Restarts two of three nodes. They have then heard nothing of the third.
+fn saved_members(nodes: &Nodes, id: u64) -> Option<serde_json::Value> {
+    serde_json::from_slice(&std::fs::read(nodes.data(id).join("members.json")).ok()?).ok()
+}
+
+/// Restarts two of three nodes as after an upgrade from 0.1.1, which saved no formats. They have
+/// then heard nothing of the third.
 fn restart_without_the_third(nodes: &mut Nodes) {
     (1..=3).for_each(|id| nodes.kill(id));
+    for id in 1..=2 {
+        if let Some(mut members) = saved_members(nodes, id) {
+            members.as_object_mut().expect("an object").remove("formats");
+            let path = nodes.data(id).join("members.json");
+            std::fs::write(path, members.to_string()).expect("it is writable");
+        }
+        nodes.start(id);
+    }
+}
+
+#[test]
+fn a_majority_remembers_the_format_of_a_member_that_is_down() {
+    let mut nodes = Nodes::formed(3);
+    until("every node has saved the formats of both others", || {
+        let saved = |id| Some(saved_members(&nodes, id)?["formats"].as_object()?.len());
+        (1..=3).all(|id| saved(id) == Some(2))
+    });
+    (1..=3).for_each(|id| nodes.kill(id));
     (1..=2).for_each(|id| nodes.start(id));
+    assert_eq!(refusal_of_a_lane(&nodes), None);
 }
 
 #[test]

@@ -16,6 +16,8 @@ mod compaction;
 mod damage;
 // Delay keys and cancels under a new leader.
 mod delay_keys;
+// Data files that are deleted under a running process.
+mod deleted_files;
 // Nodes whose disks are low.
 mod disks;
 // What happens when the leader goes.
@@ -32,6 +34,8 @@ mod interventions;
 mod large_messages;
 // Nodes come and go.
 mod members;
+// Nodes with names instead of numbers.
+mod names;
 // Nodes that do not reach each other.
 mod partitions;
 // Sets of parts and unique keys when another node leads.
@@ -40,8 +44,13 @@ mod parts;
 mod records;
 // A majority that is lost for good.
 mod recovery;
+// Long jobs keep their leases through restarts and failovers.
+mod running_jobs;
 // Schedules when the leader changes.
 mod schedules;
+// Slow and stalled disks.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod slow_disks;
 // All of it in random order, under load.
 mod soak;
 // `qwer-q status` with and without a majority.

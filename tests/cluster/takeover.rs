@@ -1,19 +1,38 @@
-//! How long clients wait when their leader is killed, paused or cut off: once each in every test
-//! run, and as often as `cargo xtask takeover` says, which also holds them against what
-//! docs/clustering.md promises.
+//! Measures the longest gap between a publisher's acknowledgements when the leader changes. Every
+//! test run tries each cause once. `cargo xtask takeover` repeats them, and checks the gaps against
+//! docs/clustering.md.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use qwerq::{Client, Message};
+use tokio::runtime::Runtime;
 
 use crate::soak::variable;
 use crate::support::nodes::Nodes;
 
-/// What a leader may come to.
-const FATES: [&str; 3] = ["killed", "paused", "cut off"];
+/// What happens to the leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Fate {
+    Stopped,
+    Transferred,
+    Killed,
+    Paused,
+    CutOff,
+}
 
-/// How long clients wait at most, in 99 of 100 tries.
+/// The longest gap in 99 of 100 tries.
 const PROMISED: Duration = Duration::from_secs(4);
+
+/// Each fate with the limit of its median gap.
+const FATES: [(Fate, Duration); 5] = [
+    (Fate::Stopped, Duration::from_millis(100)),
+    (Fate::Transferred, Duration::from_millis(100)),
+    (Fate::Killed, Duration::from_millis(1_300)),
+    (Fate::Paused, PROMISED),
+    (Fate::CutOff, PROMISED),
+];
 
 #[test]
 fn clients_go_on_whatever_becomes_of_their_leader() {
@@ -25,32 +44,68 @@ fn clients_go_on_whatever_becomes_of_their_leader() {
         .build()
         .expect("a runtime");
     let mut nodes = Nodes::formed(3);
-    let mut waited: Vec<(Duration, &str)> = Vec::new();
-    for fate in FATES.into_iter().cycle().take(tries.unwrap_or(FATES.len())) {
-        let leader = nodes.leader();
-        let addresses: Vec<String> = nodes.clients().iter().map(ToString::to_string).collect();
-        let client = runtime.block_on(Client::connect(&addresses.join(","))).expect("a node leads");
-        runtime.block_on(client.publish("orders", Message::new("before"))).expect("it leads");
-        match fate {
-            "killed" => nodes.kill(leader),
-            "paused" => nodes.pause(leader),
-            _ => nodes.isolate(leader),
-        }
-        let began = Instant::now();
-        runtime
-            .block_on(client.publish("orders", Message::new("after")))
-            .expect("another node leads");
-        waited.push((began.elapsed(), fate));
-        println!("{fate}: a client waits for {:.1} s", began.elapsed().as_secs_f64());
-        match fate {
-            "killed" => nodes.start(leader),
-            "paused" => nodes.resume(leader),
-            _ => nodes.mend_all(),
-        }
-        nodes.until_members_are(&[1, 2, 3]);
-        drop(client);
+    let fates = FATES.into_iter().cycle().take(tries.unwrap_or(0).max(FATES.len()));
+    let mut gaps: Vec<_> =
+        fates.map(|(fate, _)| (measure(&runtime, &mut nodes, fate), fate)).collect();
+    gaps.sort_by_key(|(gap, _)| *gap);
+
+    let mut too_slow = Vec::new();
+    for (fate, limit) in FATES {
+        let own: Vec<_> = gaps.iter().filter(|it| it.1 == fate).map(|(gap, _)| *gap).collect();
+        let (median, longest) = (own[own.len() / 2], own[own.len() - 1]);
+        println!("{fate:?}: median {median:.2?}, longest {longest:.2?}, {} tries", own.len());
+        too_slow.extend((median > limit).then_some(fate));
     }
-    let late: Vec<_> = waited.iter().filter(|(waited, _)| *waited > PROMISED).collect();
-    println!("{} of {} clients wait for longer than {PROMISED:?}", late.len(), waited.len());
+    let late: Vec<_> = gaps.iter().filter(|(gap, _)| *gap > PROMISED).collect();
+    println!("{} of {} clients wait for longer than {PROMISED:?}", late.len(), gaps.len());
     assert!(tries.is_none_or(|tries| late.len() * 100 <= tries), "{late:?}");
+    assert!(tries.is_none() || too_slow.is_empty(), "{too_slow:?}");
+}
+
+/// Replaces the leader under a publisher, restores the cluster, and returns the longest gap.
+fn measure(runtime: &Runtime, nodes: &mut Nodes, fate: Fate) -> Duration {
+    let leader = nodes.leader();
+    let client = runtime.block_on(Client::connect(&nodes.seeds())).expect("a node leads");
+    runtime.block_on(client.publish("orders", Message::new("before"))).expect("it leads");
+    let is_replaced = Arc::new(AtomicBool::new(false));
+    let publisher = runtime.spawn(publish_until(client, Arc::clone(&is_replaced)));
+
+    let successor = nodes.followers(leader)[0].to_string();
+    match fate {
+        Fate::Stopped => nodes.stop(leader),
+        // The leader refuses while the successor lags.
+        Fate::Transferred => nodes.until("the transfer succeeds", |nodes| {
+            nodes.run_anywhere(&["cluster", "transfer", &successor]).status.success()
+        }),
+        Fate::Killed => nodes.kill(leader),
+        Fate::Paused => nodes.pause(leader),
+        Fate::CutOff => nodes.isolate(leader),
+    }
+    nodes.leader_but(&[leader]);
+    is_replaced.store(true, Ordering::Relaxed);
+    let gap = runtime.block_on(publisher).expect("no publish fails");
+
+    match fate {
+        Fate::Stopped | Fate::Killed => nodes.start(leader),
+        Fate::Transferred => {}
+        Fate::Paused => nodes.resume(leader),
+        Fate::CutOff => nodes.mend_all(),
+    }
+    nodes.until("the old leader is ready", |nodes| nodes.get(leader, "/readyz").status == 200);
+    nodes.until_members_are(&[1, 2, 3]);
+    gap
+}
+
+/// Publishes one message at a time, the last one after `is_done`. Returns the longest gap.
+async fn publish_until(client: Client, is_done: Arc<AtomicBool>) -> Duration {
+    let mut longest = Duration::ZERO;
+    loop {
+        let (began, is_last) = (Instant::now(), is_done.load(Ordering::Relaxed));
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        client.publish("orders", Message::new("during")).await.expect("a node leads");
+        longest = longest.max(began.elapsed());
+        if is_last {
+            return longest;
+        }
+    }
 }

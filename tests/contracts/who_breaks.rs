@@ -286,6 +286,24 @@ fn a_check_says_it_in_one_line_and_a_registration_names_whom_it_trusted() {
 }
 
 #[test]
+fn a_new_oneof_member_names_the_readers_of_that_oneof_and_is_allowed() {
+    let scene = Scene::new(&["--clients-known-after", "0"]);
+    let _consumers = CONSUMERS.map(|(name, reads)| scene.consumer(name, Some(reads)));
+    let _reads_all = scene.consumer("audit", None);
+    for (after, added, expected) in [
+        ("coupon = 14;", "string gift = 20;", "audit.gift billing.gift"),
+        ("phone = 15;", "optional string gift = 20;", ""),
+        ("phone = 15;", "oneof extra { string gift = 20; }", ""),
+    ] {
+        let text = ORDER.replace(after, &format!("{after} {added}"));
+        let checked = scene.check(&text, &["--json", "--compatibility-for", "known-clients"]);
+        assert!(checked.status.success(), "{}", stderr(&checked));
+        let verdict = serde_json::from_slice(&checked.stdout).expect("JSON");
+        assert_eq!(broken(&verdict), expected, "{added}");
+    }
+}
+
+#[test]
 fn who_does_not_say_what_it_reads_reads_everything() {
     let scene = Scene::new(&["--clients-known-after", "0"]);
     let _silent = scene.consumer("audit", None);

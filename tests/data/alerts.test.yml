@@ -356,3 +356,60 @@ tests:
         eval_time: 50m
         exp_samples:
           - { labels: '{instance="leader"}', value: 6 }
+
+  - name: no outbox relay is active
+    interval: 1m
+    input_series:
+      - { series: 'qwerq_relay_working{job="relay", instance="r"}', values: "1 0 1 0x10" }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: QwerqRelayInactive }
+      - eval_time: 10m
+        alertname: QwerqRelayInactive
+        exp_alerts:
+          - exp_labels: { severity: critical, job: relay }
+            exp_annotations:
+              summary: "No outbox relay is active"
+              description: "No relay of relay holds the lease. Their logs have the reason."
+
+  - name: an outbox relay cannot use its database or broker
+    interval: 1m
+    input_series:
+      - { series: 'qwerq_relay_ready{job="relay", instance="r"}', values: "1 0 1 0x10" }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: QwerqRelayNotReady }
+      - eval_time: 10m
+        alertname: QwerqRelayNotReady
+        exp_alerts:
+          - exp_labels: { severity: warning, job: relay, instance: r }
+            exp_annotations:
+              summary: "An outbox relay cannot use its database or broker"
+              description: "See /readyz and the log of r."
+
+  - name: outbox rows have waited for over a minute
+    interval: 1m
+    input_series:
+      - { series: 'qwerq_relay_oldest_row_age_seconds{job="relay", instance="r"}', values: "0 90 0 70+60x10" }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: QwerqOutboxBehind }
+      - eval_time: 10m
+        alertname: QwerqOutboxBehind
+        exp_alerts:
+          - exp_labels: { severity: warning, job: relay }
+            exp_annotations:
+              summary: "Outbox rows have waited for over a minute"
+              description: "`qwer-q outbox status` names the queue and the reason."
+
+  - name: the outbox has refused rows
+    interval: 1m
+    input_series:
+      - { series: 'qwerq_relay_refused_backlog_rows{job="relay", instance="r"}', values: "0 0 0 2x10" }
+      - { series: 'qwerq_relay_refused_rows_total{job="relay", instance="r"}', values: "0x13" }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: QwerqOutboxRefusedRows }
+      - eval_time: 10m
+        alertname: QwerqOutboxRefusedRows
+        exp_alerts:
+          - exp_labels: { severity: warning, job: relay }
+            exp_annotations:
+              summary: "The outbox has refused rows"
+              description: "See `qwer-q outbox status`, correct the cause, and run `qwer-q outbox retry`."

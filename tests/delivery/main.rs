@@ -4,6 +4,8 @@
 
 // CALL: who answers, how it ends, what is left behind.
 mod calls;
+// Running jobs during a shutdown, and their leases after the restart.
+mod claims;
 // What a subscription that follows controls hears, and what it may hold.
 mod controls;
 // Clients that flood the broker or do not read, many at a time.

@@ -16,6 +16,8 @@ use crate::support::cli::{contains_all, stderr, stdout};
 use crate::support::examples::{copy_sources, folder};
 use crate::support::page::Page;
 use crate::support::patience::until;
+use crate::support::postgres::Postgres;
+use crate::support::relay::Relay;
 use crate::support::report;
 
 /// A copy of the chart, and the tools.
@@ -183,6 +185,27 @@ fn helm_accepts_the_chart_and_kubernetes_knows_each_field() {
             "{wrong}"
         );
     }
+}
+
+#[test]
+fn the_relay_moves_rows_to_the_broker_of_its_release() {
+    let (Some(chart), Some(postgres)) = (Chart::new(), Postgres::start()) else { return };
+    let relay = json!({
+        "databaseSecret": "shop", "databaseTlsSecret": "mq-tls",
+        "args": ["--bind=127.0.0.1", "--metrics-port=0"],
+    });
+    let values = json!({ "tlsSecret": "mq-tls", "relay": relay });
+    succeeded(&chart.helm(&["lint", "--strict"], &values));
+    let Some(mut pods) = chart.install("mq", &values) else { return };
+    let template = &object(&pods.objects, "Deployment")["spec"]["template"];
+    assert!(!selects(&object(&pods.objects, "Service")["spec"]["selector"], template));
+
+    pods.write("secrets/shop/url", postgres.url().as_bytes());
+    start_all(&mut pods);
+    postgres.sql("insert into qwerq_outbox (queue, payload) values ('orders', 'paid')");
+    let relay = Relay::start_by(&mut pods.relay());
+    relay.until("the row has left", || postgres.count("qwerq_outbox") == 0);
+    assert_eq!((messages(&pods), relay.get("/readyz").0), (1, 200));
 }
 
 #[test]

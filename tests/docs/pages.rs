@@ -153,6 +153,7 @@ fn the_code_of_the_rust_page_is_compiled_and_tested() {
         .replace(", schema = \"tests/contracts\"", "")
         .replace("schema = \"tests/contracts\"", "");
     let compiled = compiled.replace(", schema = \"tests/reports\"", "");
+    let compiled = compiled.replace(", schema = \"tests/photos\"", "");
     let lines: Vec<String> =
         compiled.lines().map(|line| line.trim().replace("pub(super) ", "")).collect();
     let mut compared = 0;

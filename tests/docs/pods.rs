@@ -180,6 +180,12 @@ impl Pods {
         last.expect("a pod has a container")
     }
 
+    /// The command of the outbox relay's container.
+    pub(crate) fn relay(&self) -> Command {
+        let spec = &object(&self.objects, "Deployment")["spec"]["template"]["spec"];
+        self.container(spec, &spec["containers"][0], "relay", ("", ""), "127.0.0.1")
+    }
+
     fn broker(&self, ordinal: u64, address: &str, arguments: Option<&[&str]>) -> Command {
         let spec = &self.set()["spec"]["template"]["spec"];
         let mut container = spec["containers"][0].clone();

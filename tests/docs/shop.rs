@@ -160,7 +160,7 @@ fn one_command_starts_a_shop_that_bills_mails_and_reports() {
     contains_all(&run(&["group", "info", "mails", "-g", "mailer"]), &["2/s"]);
 
     assert_eq!(shop.ask("GET", "/report", "").ok()["error"], "none has run yet");
-    run(&["schedule", "run", "nightly", "-q", "report-requests"]);
+    run(&["schedule", "run", "nightly", "-q", "reports.split"]);
     until("the page has the nightly report", || {
         shop.ask("GET", "/report", "").ok()["report"].is_object()
     });
@@ -257,7 +257,7 @@ fn the_ci_of_the_shop_tests_its_services_without_a_broker_and_applies_its_queues
     // A line of each language's tests, and of the plan.
     contains_all(
         &said,
-        &["pass 3", "ok  \texample.com/shop", "5 passed", "+ schedule nightly of report-requests"],
+        &["pass 3", "ok  \texample.com/shop", "5 passed", "+ schedule nightly of reports.split"],
     );
 
     assert_eq!(succeeds(&mut shell(&project, "gofmt -l backend/*.go")), "");

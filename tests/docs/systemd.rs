@@ -46,8 +46,14 @@ fn systemd_accepts_the_unit_and_finds_it_hardened() {
     {
         assert!(unit.lines().any(|other| other == line), "the unit has no {line}");
     }
+    analyze("qwer-q.service");
+    analyze("qwer-q-relay.service");
+}
+
+fn analyze(name: &str) {
+    let unit = fs::read_to_string(folder("deploy/systemd").join(name)).expect("the unit is there");
     let copy = tempfile::tempdir().expect("a temporary directory");
-    let file = copy.path().join("qwer-q.service");
+    let file = copy.path().join(name);
     fs::write(&file, unit.replace("/usr/local/bin/qwer-q", binary())).expect("the folder is ours");
     // The threshold is an exposure of 2.0 of 10.
     for arguments in [
@@ -56,10 +62,7 @@ fn systemd_accepts_the_unit_and_finds_it_hardened() {
     ] {
         let checked = Command::new("systemd-analyze").args(arguments).arg(&file).finish();
         // Some versions only warn of an unknown key.
-        assert!(
-            checked.status.success() && !stderr(&checked).contains("qwer-q.service"),
-            "{checked:?}"
-        );
+        assert!(checked.status.success() && !stderr(&checked).contains(name), "{checked:?}");
     }
 }
 
@@ -87,6 +90,27 @@ fn the_data_directory_of_a_settings_file_wins_over_that_of_the_unit() {
         let said = stderr(&serve.finish());
         assert!(said.contains(chosen), "{said}");
     }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn the_default_directory_of_older_releases_leads_to_that_of_the_unit() {
+    let unit = fs::read_to_string(folder("deploy/systemd").join("qwer-q.service"))
+        .expect("the unit is there");
+    let value = |key: &str| unit.lines().find_map(|line| line.strip_prefix(key)).expect(key);
+    let root = tempfile::tempdir().expect("a temporary directory");
+    let data = root.path().join("var/lib/qwerq");
+    fs::create_dir_all(&data).expect("the folder is ours");
+
+    let working = root.path().join(value("WorkingDirectory=/"));
+    for _start in 0..2 {
+        let prepared = Command::new("sh")
+            .args(["-c", value("ExecStartPre=-+")])
+            .current_dir(&working)
+            .finish();
+        assert!(prepared.status.success(), "{prepared:?}");
+    }
+    assert_eq!(working.join("qwerq-data").canonicalize().ok(), data.canonicalize().ok());
 }
 
 #[test]

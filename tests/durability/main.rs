@@ -31,6 +31,8 @@ mod groups;
 mod kill;
 // Large messages, which stay in the journal.
 mod large;
+// Many idempotency keys and delays, and their migration to format 10.
+mod packed_rows;
 // Sets of parts and latest times through kills, backups and repairs.
 mod parts;
 // Power cuts under the same load, on a file system of its own.

@@ -139,3 +139,17 @@ fn the_code_of_the_outboxs_test_is_current() {
         .finish();
     assert!(done.status.success(), "{}; {NEXT}", stderr(&done));
 }
+
+#[test]
+fn the_code_of_the_router_tests_is_current() {
+    let fixture =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("sdk-templates/rust/runtime/tests/photos");
+    let check = (!bless()).then_some("--check");
+    let done = Command::new(binary())
+        .arg("gen")
+        .args(check)
+        .current_dir(fixture)
+        .env("QWERQ_BROKER", NOBODY)
+        .finish();
+    assert!(done.status.success(), "{}; {NEXT}", stderr(&done));
+}

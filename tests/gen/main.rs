@@ -29,6 +29,8 @@ mod names;
 mod outbox;
 // qwerq.toml, qwerq.lock, `--check`, `--watch`.
 mod project;
+// A new job type is rolled out while old workers run.
+mod router_rollout;
 // Where the contracts come from that `schema register` takes.
 mod sources;
 // What generated consumers say that they read.

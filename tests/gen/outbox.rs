@@ -109,10 +109,10 @@ fn all_clients_have_the_statement_of_the_relays_crate() {
     };
     let statement = format!("\"{}\"", read("cli/outbox/src/insert.sql").trim());
     for file in [
-        "go/runtime/outbox.go",
+        "go/runtime/outbox_transaction.go",
         "python/runtime/qwerq/outbox.py",
         "rust/runtime/src/outbox.rs",
-        "typescript/runtime/src/queue_outbox.ts",
+        "typescript/runtime/src/outbox_insert.ts",
     ] {
         assert!(read(&format!("sdk-templates/{file}")).contains(&statement), "{file}");
     }

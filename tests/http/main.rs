@@ -19,6 +19,8 @@ mod metrics;
 mod rest;
 // Tokens with rights, by every way in.
 mod rights;
+// Routers and merged alerts, in the dashboard and in `status`.
+mod routers;
 // Spans of traced messages. They leave over HTTP.
 mod traces;
 // `/ws`: the protocol over WebSocket.

@@ -47,6 +47,8 @@ pub struct Nodes {
     preloaded: BTreeMap<u64, PathBuf>,
     /// Binaries that some nodes run in place of this build.
     binaries: BTreeMap<u64, String>,
+    /// Names that some nodes have in place of their number.
+    names: BTreeMap<u64, String>,
     /// Flags of all nodes that are started from now on.
     flags: Vec<String>,
     /// What the nodes demand of whoever connects to them. `None`: nothing.
@@ -74,6 +76,7 @@ impl Nodes {
             disks: BTreeMap::new(),
             preloaded: BTreeMap::new(),
             binaries: BTreeMap::new(),
+            names: BTreeMap::new(),
             flags: Vec::new(),
             protection: None,
         }
@@ -127,6 +130,11 @@ impl Nodes {
     /// Has a node run this binary from its next start on.
     pub fn use_binary(&mut self, id: u64, binary: &str) {
         self.binaries.insert(id, binary.to_owned());
+    }
+
+    /// Starts a node with this name as its ID.
+    pub fn name(&mut self, id: u64, name: &str) {
+        self.names.insert(id, name.to_owned());
     }
 
     /// How many there are, running or not.
@@ -235,7 +243,7 @@ impl Nodes {
         command.args(["--cluster-advertise", &advertised]);
         command
             .arg("--cluster-node-id")
-            .arg(id.to_string())
+            .arg(self.names.get(&id).cloned().unwrap_or_else(|| id.to_string()))
             .arg("--data-dir")
             .arg(self.data(id))
             .args(&self.flags)

@@ -22,6 +22,8 @@ pub fn outbox_command(url: &str, args: &[&str]) -> Command {
     {
         command.env_remove(name);
     }
+    // Keeps ~/.pgpass and ~/.postgresql out of the tests.
+    command.env("HOME", "/nonexistent").env_remove("QWERQ_DATABASE_SCHEMA");
     command.arg("outbox").args(args).env("QWERQ_DATABASE_URL", url).env_remove("QWERQ_AUTH_TOKEN");
     command
 }

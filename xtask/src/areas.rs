@@ -106,6 +106,7 @@ pub(crate) const AREAS: &[Area] = &[
             "backup",
             "checksum",
             "compaction",
+            "disk_health",
             "doctor",
             "files",
             "journal",

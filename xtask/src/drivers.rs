@@ -15,7 +15,13 @@ pub(crate) fn install() -> Result<()> {
     npm::install("drivers for TypeScript", &programs.join("typescript"))?;
     python::install_drivers()?;
     // They are compiled here, because a test that prints nothing for a minute has failed.
-    let packages = ["build", "buf.build/go/protovalidate", "github.com/jackc/pgx/v5/stdlib"];
+    let packages = [
+        "build",
+        "buf.build/go/protovalidate",
+        "github.com/jackc/pgx/v5/stdlib",
+        "github.com/jmoiron/sqlx",
+        "gorm.io/driver/postgres",
+    ];
     let built =
         Step::new("drivers for Go", "go", &packages).directory(&programs.join("go")).run()?;
     ensure!(built != Outcome::Failed, "the drivers for Go cannot be built");

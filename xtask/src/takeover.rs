@@ -1,5 +1,5 @@
-//! `cargo xtask takeover`: how long clients of a cluster wait when its leader is killed, paused or
-//! cut off (`tests/cluster/takeover.rs`).
+//! `cargo xtask takeover`: how long clients of a cluster wait when its leader stops, hands over,
+//! or is killed, paused or cut off (`tests/cluster/takeover.rs`).
 
 use anyhow::{Result, ensure};
 
@@ -17,7 +17,7 @@ pub(crate) struct Args {
 /// Runs it on a release build.
 ///
 /// # Errors
-/// When more than one client of a hundred waits for longer than docs/clustering.md promises.
+/// When a median gap, or more than one gap in a hundred, exceeds what docs/clustering.md promises.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let step = under_load(
         "takeover",

@@ -39,6 +39,18 @@ impl FindHashes {
         FindHashes(source_bits(source) | id_bits(id) | value_bits(value))
     }
 
+    /// The hash of an id alone.
+    #[inline]
+    pub(crate) fn of_id(id: MessageId) -> FindHashes {
+        FindHashes(id_bits(id))
+    }
+
+    /// Returns 16 bits of the id's hash.
+    #[inline]
+    pub(crate) fn id_tag(self) -> u16 {
+        u16::try_from((self.0 & ID) >> 32).expect("the id's hash ends at bit 48")
+    }
+
     /// Whether the value comes from this source.
     #[must_use]
     #[inline]
@@ -171,7 +183,7 @@ impl Probe {
 /// What the scan of one chunk has found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidates {
-    /// The first sequence of the chunk. The scan goes on below it.
+    /// The lowest sequence that was scanned. The scan goes on below it.
     pub from: Seq,
     /// The stored messages that may match, in order.
     pub seqs: Vec<Seq>,

@@ -220,7 +220,7 @@ impl Group {
         if self.leases.is_empty() {
             out.push(if self.filter.is_some() { Format::VALUES } else { Format::FIRST }.0);
         } else {
-            out.extend([Format::V0_1_1.0, u8::from(self.filter.is_some())]);
+            out.extend([self.leases.format().0, u8::from(self.filter.is_some())]);
             self.leases.encode(out);
         }
         if let Some(filter) = &self.filter {
@@ -258,7 +258,9 @@ impl Group {
 
     pub(crate) fn decode(id: GroupId, from: &mut Decoder<'_>) -> Result<Group, DecodeError> {
         let (has_filter, leases) = match format::format(from, "group version")? {
-            format if format >= Format::V0_1_1 => (from.byte()? != 0, StoredLeases::decode(from)?),
+            format if format >= Format::V0_1_1 => {
+                (from.byte()? != 0, StoredLeases::decode(format, from)?)
+            }
             format => (format >= Format::VALUES, StoredLeases::default()),
         };
         let filter = if has_filter {

@@ -14,6 +14,7 @@ pub mod calls;
 mod codec;
 mod column;
 pub mod controls;
+mod dedup;
 mod delayed;
 pub mod dispatch;
 pub mod entry;
@@ -24,12 +25,14 @@ mod format;
 mod group;
 mod group_effect;
 mod handled;
+mod id_cache;
 mod ids;
 mod interval;
 mod lane_census;
 mod lane_counts;
 mod messages;
 pub mod options;
+mod packed_rows;
 mod partitioned_map;
 mod presence;
 mod properties;
@@ -50,9 +53,12 @@ pub mod stored;
 mod stored_leases;
 mod stuck_sets;
 mod tie;
+mod unpack;
 mod wall_clock;
 
-pub use admit::{Admission, Holder, KnownPart, NewMessage, PartVerdict, Pending, SetRetries};
+pub use admit::{
+    Admission, Holder, KeyMemory, KnownPart, NewMessage, PartVerdict, Pending, SetRetries,
+};
 pub use audit::Audited;
 pub use calls::{CallId, Caller, Calls};
 pub use codec::DecodeError;
@@ -64,6 +70,7 @@ pub use find::{Candidates, FindHashes, Probe};
 pub use format::Format;
 pub use group::{Attempt, Group, GroupFilter};
 pub use group_effect::GroupEffect;
+pub use id_cache::IdCache;
 pub use ids::{
     GroupId, MessageId, MessageIds, Millis, NoMessageId, QueueId, Seq, SessionId, SubscriptionKey,
 };
@@ -81,6 +88,7 @@ pub use row::RowChange;
 pub use schema::{SchemaFile, SchemaRecord, Schemas};
 pub use seen_clients::ClientKey;
 pub use state::{Changes, Space, State};
-pub use stored_leases::StoredLease;
+pub use stored_leases::{Claim, StoredLease};
 pub use stuck_sets::{MissingParts, StuckSets};
 pub use tie::{NewTie, Part, PartTally, Set, Tie, Ties};
+pub use unpack::Unpacker;

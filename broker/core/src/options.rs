@@ -303,6 +303,9 @@ pub struct QueueOptions {
     pub receipt_key: Option<[u8; 16]>,
 }
 
+/// The default of `dedup_max_keys`. Unlike other values it yields to [`crate::KeyMemory`].
+pub(crate) const DEDUP_MAX_KEYS: u64 = 1_000_000;
+
 /// The default of `keep_finished_bytes`.
 const KEEP_FINISHED_BYTES: u64 = 1 << 30;
 
@@ -327,7 +330,7 @@ impl Default for QueueOptions {
             max_age_ms: 0,
             on_full: OnFull::Reject,
             dedup_window_ms: 5 * 60_000,
-            dedup_max_keys: 1_000_000,
+            dedup_max_keys: DEDUP_MAX_KEYS,
             message_ttl_ms: 0,
             on_expiry: OnExpiry::Drop,
             delay_ms: 0,

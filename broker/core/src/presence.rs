@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use crate::codec::{DecodeError, Decoder};
 use crate::ids::Seq;
 use crate::messages::CHUNK;
 
@@ -28,6 +29,32 @@ impl Presence {
         was_there
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.0.iter().map(|word| word.count_ones() as usize).sum()
+    }
+
+    /// Returns the number of positions below `at`.
+    pub(crate) fn rank(&self, at: usize) -> usize {
+        let partial = self.0[at / 64] & !(u64::MAX << (at % 64));
+        self.0[..at / 64].iter().chain([&partial]).map(|word| word.count_ones() as usize).sum()
+    }
+
+    pub(crate) fn without(self, other: Presence) -> Presence {
+        Presence(std::array::from_fn(|word| self.0[word] & !other.0[word]))
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        self.0.map(u64::to_le_bytes).concat()
+    }
+
+    pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<Presence, DecodeError> {
+        let mut words = [0; WORDS];
+        for word in &mut words {
+            *word = u64::from_le_bytes(from.array()?);
+        }
+        Ok(Presence(words))
+    }
+
     /// The first position from `at` on.
     pub(crate) fn next(&self, at: usize) -> Option<usize> {
         first_bit(at, |word| self.0[word])
@@ -47,6 +74,14 @@ impl Presence {
     pub(crate) fn seqs(&self, chunk: u64) -> impl Iterator<Item = Range<Seq>> {
         self.ranges()
             .map(move |range| chunk * CHUNK + range.start as u64..chunk * CHUNK + range.end as u64)
+    }
+}
+
+impl FromIterator<usize> for Presence {
+    fn from_iter<I: IntoIterator<Item = usize>>(positions: I) -> Presence {
+        let mut set = Presence::default();
+        positions.into_iter().for_each(|at| set.insert(at));
+        set
     }
 }
 

@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use rustc_hash::FxHashMap;
-
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::controls::Controls;
+use crate::dedup::Dedup;
 use crate::delayed::Delayed;
 use crate::group::Group;
 use crate::ids::{GroupId, MessageId, Millis, QueueId, Seq};
@@ -22,141 +21,8 @@ use crate::tie::Ties;
 
 const VERSION: u8 = 1;
 
-/// One publish evicts at most this many idempotency keys, plus those with the same expiry. That
-/// bounds its time.
-const FORGOTTEN_AT_ONCE: usize = 10_000;
-
 /// What the name of a queue's dead letter queue ends in.
 const DLQ_SUFFIX: &str = ".dlq";
-
-/// The idempotency keys that a queue remembers.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Dedup {
-    keys: FxHashMap<Arc<str>, Remembered>,
-    /// By expiry, whatever the window was when they were recorded: exact, and the same after
-    /// loading as after a replay. A key that was recorded again is still listed under its former
-    /// time; only `keys` counts.
-    expiry: BTreeMap<Millis, Vec<Arc<str>>>,
-    /// The keys of delayed messages, by the message's id.
-    delayed: BTreeSet<(MessageId, Arc<str>)>,
-}
-
-/// The first message of an idempotency key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Remembered {
-    /// Its id.
-    pub id: MessageId,
-    /// Its position; none while it is delayed.
-    pub seq: Option<Seq>,
-    /// When the key expires.
-    pub until: Millis,
-}
-
-impl Dedup {
-    pub(crate) fn get(&self, key: &str, now: Millis) -> Option<Remembered> {
-        self.keys.get(key).copied().filter(|remembered| remembered.until > now)
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.keys.is_empty()
-    }
-
-    /// Whether `more` keys beside those remembered at `now` reach the limit. What has expired is
-    /// forgotten only by the next publish, so it is counted out here.
-    pub(crate) fn is_full(&self, now: Millis, more: u64, max: u64) -> bool {
-        let known = self.keys.len() as u64 + more;
-        if known < max {
-            return false;
-        }
-        let listed = self
-            .expiry
-            .range(..=now)
-            .flat_map(|(until, keys)| keys.iter().map(move |key| (key, *until)));
-        let expired = listed.filter(|(key, until)| {
-            self.keys.get(*key).is_some_and(|remembered| remembered.until == *until)
-        });
-        // It is enough to find one more expired key than the excess.
-        let enough = usize::try_from(known - max).unwrap_or(usize::MAX).saturating_add(1);
-        expired.take(enough).count() < enough
-    }
-
-    pub(crate) fn record(&mut self, key: &str, remembered: Remembered) {
-        let key: Arc<str> = key.into();
-        self.expiry.entry(remembered.until).or_default().push(Arc::clone(&key));
-        if !self.delayed.is_empty()
-            && let Some(former) = self.keys.get(&key).filter(|former| former.seq.is_none())
-        {
-            self.delayed.remove(&(former.id, Arc::clone(&key)));
-        }
-        if remembered.seq.is_none() {
-            self.delayed.insert((remembered.id, Arc::clone(&key)));
-        }
-        self.keys.insert(key, remembered);
-    }
-
-    /// The key of a delayed message.
-    pub(crate) fn of_delayed(&self, id: MessageId) -> Option<&Arc<str>> {
-        let (of, key) = self.delayed.range((id, Arc::from(""))..).next()?;
-        (*of == id).then_some(key)
-    }
-
-    /// A delayed message has fallen due. Returns whether its key is known.
-    pub(crate) fn fell_due(&mut self, key: &str, id: MessageId, seq: Seq) -> bool {
-        let Some(remembered) = self
-            .keys
-            .get_mut(key)
-            .filter(|remembered| remembered.id == id && remembered.seq.is_none())
-        else {
-            return false;
-        };
-        remembered.seq = Some(seq);
-        self.delayed.remove(&(id, key.into()));
-        true
-    }
-
-    /// Deletes the keys of purged messages, so that they can be published again. Returns the keys,
-    /// for the store's rows.
-    pub(crate) fn forget_of(&mut self, is_gone: impl Fn(&Remembered) -> bool) -> Vec<Arc<str>> {
-        let mut forgotten: Vec<_> =
-            self.keys.extract_if(|_, remembered| is_gone(remembered)).collect();
-        forgotten.sort_unstable_by(|a, b| a.0.cmp(&b.0));
-        let times: BTreeSet<_> = forgotten.iter().map(|(_, remembered)| remembered.until).collect();
-        for until in times {
-            let listed = self.expiry.get_mut(&until).expect("every key is listed under its end");
-            listed.retain(|key| {
-                self.keys.get(key).is_some_and(|remembered| remembered.until == until)
-            });
-        }
-        for (key, remembered) in forgotten.iter().filter(|(_, remembered)| remembered.seq.is_none())
-        {
-            self.delayed.remove(&(remembered.id, Arc::clone(key)));
-        }
-        forgotten.into_iter().map(|(key, _)| key).collect()
-    }
-
-    /// Evicts expired keys, up to a bound. Returns them, for the store's rows.
-    pub(crate) fn forget(&mut self, now: Millis) -> Vec<Arc<str>> {
-        let mut forgotten = Vec::new();
-        while let Some((&until, _)) = self
-            .expiry
-            .first_key_value()
-            .filter(|(until, _)| **until <= now && forgotten.len() < FORGOTTEN_AT_ONCE)
-        {
-            let (_, keys) = self.expiry.pop_first().expect("there is a first");
-            for key in keys {
-                if self.keys.get(&key).is_some_and(|remembered| remembered.until == until)
-                    && let Some(remembered) = self.keys.remove(&key)
-                {
-                    if remembered.seq.is_none() {
-                        self.delayed.remove(&(remembered.id, Arc::clone(&key)));
-                    }
-                    forgotten.push(key);
-                }
-            }
-        }
-        forgotten
-    }
-}
 
 /// A queue or stream.
 #[derive(Debug, Clone)]
@@ -309,18 +175,15 @@ impl Queue {
     /// The idempotency key of a delayed message, by the message's id.
     #[must_use]
     pub fn key_of_delayed(&self, id: MessageId) -> Option<&str> {
-        self.dedup.of_delayed(id).map(AsRef::as_ref)
+        self.dedup.of_delayed(id)
     }
 
     /// Those among messages, each with its position and its id, that are gone from the queue and
     /// whose idempotency keys are remembered.
     #[must_use]
     pub fn remembered_among(&self, messages: &BTreeSet<(Seq, MessageId)>) -> Vec<Seq> {
-        let positions = self
-            .dedup
-            .keys
-            .values()
-            .filter_map(|remembered| Some((remembered.seq?, remembered.id)));
+        let Some((first, last)) = messages.first().zip(messages.last()) else { return Vec::new() };
+        let positions = self.dedup.messages(first.0..last.0.saturating_add(1));
         let gone = positions
             .filter(|message| messages.contains(message) && self.messages.get(message.0).is_none());
         let mut found: Vec<_> = gone.map(|(seq, _)| seq).collect();
@@ -334,7 +197,7 @@ impl Queue {
     pub fn remembered(&self, key: &str) -> Option<Seq> {
         match RetryKey::parse(key) {
             Some(key) => self.retries.get(&key, 0)?.1,
-            None => self.dedup.get(key, 0)?.seq,
+            None => self.dedup.get(self.dedup.hash(key), 0)?.seq,
         }
     }
 
@@ -410,6 +273,12 @@ impl Queue {
         assert!(
             self.stored_lanes == self.count_lanes(0),
             "queue `{}`: the counts of its lanes differ from its messages",
+            self.name
+        );
+        assert_eq!(
+            self.dedup.counted,
+            self.dedup.usage(),
+            "queue `{}`: the totals of idempotency keys are out of date",
             self.name
         );
         assert!(

@@ -54,6 +54,17 @@ pub enum Rejection {
         /// The limit.
         max: u64,
     },
+    /// The broker has no memory for another idempotency key.
+    #[error(
+        "queue `{queue}` has {keys} idempotency keys, and the broker's memory for keys is used \
+         up; shorten dedup_window, give the broker more memory, or set a higher dedup_max_keys"
+    )]
+    KeyMemoryFull {
+        /// Which queue.
+        queue: String,
+        /// The number of keys that it remembers.
+        keys: u64,
+    },
     /// The lease is not, or no longer, the caller's.
     #[error("the lease {why}")]
     StaleLease {

@@ -26,6 +26,11 @@ impl RemovedSeqs {
         }
     }
 
+    /// Splits off the sequences of some queues.
+    pub(crate) fn take(&mut self, queues: Range<QueueId>) -> RemovedSeqs {
+        RemovedSeqs(self.0.extract_if(|(queue, _), _| queues.contains(queue)).collect())
+    }
+
     /// The chunks that have lost messages, in order.
     pub(crate) fn chunks(&self) -> Vec<(QueueId, u64)> {
         let mut chunks: Vec<_> = self.0.keys().copied().collect();

@@ -10,19 +10,24 @@
 //! | `F` 11 zeros, 1, client, day | what is known of a client that was seen on that day; commit a5a4c78 takes it for such a file as well |
 //! | `F` 11 zeros, 2 or 3, time, number | a record of the audit trail, of a change or a refusal; the same is true of it |
 //! | `F` 11 zeros, 4, queue | the stored messages that a group has handled; releases before 0.1.2 take it for such a file |
+//! | `F` 11 zeros, 9, 20 zeros | the broker id; the core treats it as a file that no contract refers to |
 //! | `Q` queue `0` | queue: name, options, next_seq, active schema version |
 //! | `Q` queue `1` version | a schema version |
 //! | `Q` queue `2` group | group: filter, floor, settled intervals, attempts; from format 9 on, the leases with receipts |
 //! | `Q` queue `3` chunk | sizes, times and properties of 1,024 sequences |
-//! | `Q` queue `4` key | an idempotency key |
+//! | `Q` queue `4` key | an idempotency key, until rows are packed |
 //! | `Q` queue `30` | contract: retired versions, how many were deleted |
-//! | `Q` queue `5` due number | a delayed message: size, properties, delay key |
+//! | `Q` queue `5` due number | a delayed message: size, properties, delay key; until rows are packed |
 //! | `Q` queue `6` client | publishes that a client may send again |
 //! | `Q` queue `7` group | controls of a group, or without one of the queue: pause, own options, exceptions for lanes |
 //! | `Q` queue `10` name | a schedule: its times, its message, whether it is paused |
 //! | `Q` queue `11` name | the progress of a schedule: its last time, its last run, its counts |
 //! | `Q` queue `12` due number | a tie of a message: its latest time, its set of parts, or the set that it is a part of; due 0: by position |
 //! | `Q` queue `13` number index | a published part of the set that waits under this number: id, digest, queue and place |
+//! | `Q` queue `14` block | tombstones for a block of 1,024 idempotency keys: see `packed_rows.rs` |
+//! | `Q` queue `14` block slot | idempotency keys of that block, from this slot on |
+//! | `Q` queue `15` block | tombstones for a block of 1,024 delayed messages |
+//! | `Q` queue `15` block slot | delayed messages of that block, starting with the one in this slot |
 //! | `T` name | a token: its format from format 6 on, a hash of its secret, and what it may do |
 //! | `a` to `z`; `Q` queue `128` to `255` | optional rows of later formats, which this version skips: see `format.rs` |
 //!
@@ -37,13 +42,15 @@ use std::sync::Arc;
 use crate::audit;
 use crate::codec::{DecodeError, Decoder, put_varint};
 use crate::controls::Controls;
+use crate::dedup::Remembered;
 use crate::delayed::DelayedKey;
 use crate::format::{self, Format, OPTIONAL_QUEUE_ROWS, OPTIONAL_ROWS, stored_kinds};
 use crate::group::Group;
 use crate::handled::{self, Handled};
 use crate::ids::{GroupId, MessageId, QueueId};
 use crate::messages::Messages;
-use crate::queue::{Queue, Remembered};
+use crate::packed_rows::PackedRow;
+use crate::queue::Queue;
 use crate::retries::ClientId;
 use crate::roster::{Member, Slot};
 use crate::schedule;
@@ -82,6 +89,8 @@ stored_kinds! {
         ScheduleProgress = 11, since FLOW_CONTROL;
         Tie = 12, since V0_1_1;
         Member = 13, since V0_1_2;
+        KeyBlock = 14, since V0_1_2;
+        DelayedBlock = 15, since V0_1_2;
         SchemaMarks = 30, since FIRST;
     }
 }
@@ -125,14 +134,14 @@ fn queue_key(id: QueueId, part: QueueRow) -> Vec<u8> {
     key
 }
 
-fn keyed(id: QueueId, part: QueueRow, rest: &[u8]) -> Vec<u8> {
+pub(crate) fn keyed(id: QueueId, part: QueueRow, rest: &[u8]) -> Vec<u8> {
     let mut key = queue_key(id, part);
     key.extend_from_slice(rest);
     key
 }
 
 fn put(key: Vec<u8>, encode: impl FnOnce(&mut Vec<u8>)) -> RowChange {
-    let mut value = Vec::new();
+    let mut value = Vec::with_capacity(64);
     encode(&mut value);
     RowChange::Put { key, value }
 }
@@ -156,6 +165,11 @@ pub(crate) fn dropped(id: QueueId) -> RowChange {
     let mut prefix = queue_key(id, QueueRow::Queue);
     prefix.pop();
     RowChange::DeletePrefix { prefix }
+}
+
+/// Deletes a queue's rows of one kind.
+pub(crate) fn delete_all(id: QueueId, kind: QueueRow) -> RowChange {
+    RowChange::DeletePrefix { prefix: queue_key(id, kind) }
 }
 
 pub(crate) fn queue(queue: &Queue) -> RowChange {
@@ -213,10 +227,9 @@ fn dedup_key(id: QueueId, text: &str) -> Vec<u8> {
     key
 }
 
-pub(crate) fn dedup(queue: &Queue, text: &Arc<str>) -> RowChange {
-    let key = dedup_key(queue.id, text);
-    // A key that has expired at the shard's clock is gone for good, whatever its entry still says.
-    match queue.dedup.get(text, 0) {
+pub(crate) fn dedup(id: QueueId, text: &str, remembered: Option<Remembered>) -> RowChange {
+    let key = dedup_key(id, text);
+    match remembered {
         Some(remembered) => put(key, |out| {
             out.push(VERSION);
             out.extend_from_slice(&remembered.id.0);
@@ -251,6 +264,11 @@ pub(crate) fn delayed(queue: &Queue, at: DelayedKey) -> RowChange {
     } else {
         RowChange::Delete { key }
     }
+}
+
+/// Returns the single row of a delayed message from a packed row.
+pub(crate) fn encoded_delayed(id: QueueId, at: DelayedKey, message: &[u8]) -> RowChange {
+    RowChange::Put { key: delayed_key(id, at), value: [&[VERSION], message].concat() }
 }
 
 pub(crate) fn delayed_through(queue: &Queue, last: DelayedKey) -> RowChange {
@@ -448,7 +466,7 @@ impl State {
                     if !id.is_records() {
                         self.names.insert(Arc::clone(&queue.name), id);
                     }
-                    self.queues.insert(id, queue);
+                    self.insert_queue(queue);
                 } else {
                     let queue = self.queues.get_mut(&id).ok_or(DecodeError::Invalid {
                         field: "queue of a row",
@@ -457,6 +475,9 @@ impl State {
                     match part {
                         QueueRow::Schedule | QueueRow::ScheduleProgress => {
                             self.load_schedule(id, part, at.rest(), &mut from)?
+                        }
+                        QueueRow::KeyBlock | QueueRow::DelayedBlock => {
+                            self.load_packed(id, part, &mut at, &mut from)?
                         }
                         _ => load_part(queue, part, &mut at, &mut from)?,
                     }
@@ -472,6 +493,29 @@ impl State {
         from.finish()
     }
 
+    fn load_packed(
+        &mut self,
+        id: QueueId,
+        kind: QueueRow,
+        at: &mut Decoder<'_>,
+        from: &mut Decoder<'_>,
+    ) -> Result<(), DecodeError> {
+        // A damaged store may have lost the row with its format.
+        self.uses(kind.format());
+        let queue = self.queues.get_mut(&id).expect("the caller has found it");
+        match (kind, self.packed_reader.read(id, kind, at, from)?) {
+            (QueueRow::KeyBlock, PackedRow::Tombstones { block }) => {
+                queue.dedup.load_tombstones(block)
+            }
+            (QueueRow::KeyBlock, PackedRow::Segment(segment)) => {
+                queue.dedup.load_segment(&segment, from)?
+            }
+            (_, PackedRow::Tombstones { .. }) => {}
+            (_, PackedRow::Segment(segment)) => queue.delayed.load_segment(&segment, from)?,
+        }
+        Ok(())
+    }
+
     /// Ends the loading of rows.
     ///
     /// # Panics
@@ -479,8 +523,13 @@ impl State {
     pub fn loaded(&mut self) {
         self.list_dead_letter_sources();
         self.reconcile_handled();
-        for id in self.names.values() {
-            self.queues.entry(*id).and_modify(|queue| queue.stored_lanes = queue.count_lanes(0));
+        let ids: Vec<_> = self.names.values().copied().collect();
+        for id in ids {
+            let queue = self.queues.get_mut(&id).expect("every name has a queue");
+            queue.delayed.loaded();
+            queue.dedup.loaded(queue.next_seq);
+            queue.stored_lanes = queue.count_lanes(0);
+            self.keys_changed(id);
         }
         self.dues = self
             .queues()
@@ -514,10 +563,8 @@ fn load_part(
                 seq: from.varint()?.checked_sub(1),
                 until: from.varint()?,
             };
-            let rest = from.rest();
-            queue
-                .dedup
-                .record(std::str::from_utf8(rest).map_err(|_| DecodeError::Utf8)?, remembered);
+            let text = std::str::from_utf8(from.rest()).map_err(|_| DecodeError::Utf8)?;
+            queue.dedup.load_single(text, remembered);
         }
         QueueRow::SchemaMarks => queue.schemas.decode_marks(from)?,
         QueueRow::Delayed => {
@@ -552,7 +599,11 @@ fn load_part(
             };
             *queue.controls_mut(group).ok_or(lost)? = Controls::decode(from)?;
         }
-        QueueRow::Queue | QueueRow::Schedule | QueueRow::ScheduleProgress => {
+        QueueRow::Queue
+        | QueueRow::Schedule
+        | QueueRow::ScheduleProgress
+        | QueueRow::KeyBlock
+        | QueueRow::DelayedBlock => {
             unreachable!("`State::load` reads these rows itself")
         }
     }

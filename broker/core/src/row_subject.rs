@@ -55,6 +55,9 @@ impl State {
             (Some(QueueRow::Delayed), _) => {
                 "delayed messages with a lane, a priority or a delay key".to_owned()
             }
+            (Some(QueueRow::KeyBlock), _) => {
+                "more than a million idempotency keys (wait until they expire)".to_owned()
+            }
             (Some(QueueRow::Tie | QueueRow::Member), _) => {
                 "messages that have a max_delay, wait for parts, or are parts".to_owned()
             }

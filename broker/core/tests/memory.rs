@@ -6,7 +6,7 @@ use std::cell::Cell;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use qwerq_core::dispatch::{UniqueKey, UniqueKeys};
-use qwerq_core::entry::{Item, Publish};
+use qwerq_core::entry::{Item, ItemKey, Publish};
 use qwerq_core::{Body, Entry, MessageId, NewTie, Properties, QueueId, QueueOptions, Set, State};
 
 const QUEUE: QueueId = QueueId(0);
@@ -115,4 +115,24 @@ fn an_open_set_takes_at_most_200_bytes_beside_its_key_and_bits() {
     let each = HELD.get().wrapping_sub(before) / COUNT - KEY_BYTES - bits.len() as u64;
     println!("an open set takes {each} bytes with its waiting message");
     assert!(each <= 200, "{each} bytes");
+}
+
+#[test]
+fn an_idempotency_key_takes_at_most_60_bytes_and_none_once_it_has_expired() {
+    let mut state = with_queue();
+    state.apply(Entry { now: 1, body: Body::RowsPacked });
+    let before = HELD.get();
+    for number in 0..COUNT {
+        let key = ItemKey::Own(Box::new((format!("{number:036}"), ID)));
+        publish(&mut state, Item { dedup: Some(key), ..plain() });
+    }
+    drop(state.take_changes());
+    let each = HELD.get().wrapping_sub(before) / COUNT;
+    assert!(each <= 60, "{each} bytes");
+    let queue = state.queue(QUEUE).unwrap();
+    assert!((0..COUNT).all(|number| queue.remembered(&format!("{number:036}")) == Some(number)));
+
+    while state.evict_keys(1 + QueueOptions::default().dedup_window_ms) {}
+    drop(state.take_changes());
+    assert!(HELD.get().wrapping_sub(before) / COUNT <= 2, "only the messages are left");
 }

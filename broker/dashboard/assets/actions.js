@@ -6,6 +6,7 @@
 // | attribute | meaning |
 // |---|---|
 // | data-body | JSON that is sent with the form's values |
+// | data-queues | the request is sent for each of these queues, with its name in place of `{queue}` in the path |
 // | data-confirm, data-confirm-text | the visitor must type this name first; data-preview is a path that gives the counts for the text |
 // | data-question, data-yes | the visitor must agree first |
 // | data-done, data-not-removed | what the page says afterwards; the second if the answer has `removed: false` |
@@ -16,6 +17,9 @@ import { agreed, agreedRate, confirmed, withRate } from "./confirm.js";
 import { done, refresh, say, write } from "./page.js";
 import { redrive } from "./redrive.js";
 import * as units from "./units.js";
+
+/** The most notes that are shown after a request for many queues. */
+const NOTES_MAX = 3;
 
 export function startActions() {
   document.addEventListener("submit", (event) => {
@@ -62,6 +66,15 @@ function sentence(template, answer) {
   return template.replace(/\{(\w+)\}/g, (_, name) => String(answer?.[name] ?? 0));
 }
 
+/** Tries every queue, and then throws if any request failed. A queue that was deleted meanwhile is no failure. */
+async function sendForEach({ method, path, queues }, body) {
+  const outcomes = await Promise.allSettled(queues.split(" ").map((queue) => send(method, filled(path, { queue }), body)));
+  const failed = outcomes.filter(({ reason }) => reason && reason.code !== "queue-not-found");
+  if (failed.length > 0) throw new Error(`${failed.length} of ${outcomes.length} job types were not changed: ${failed[0].reason.message}`);
+  const notes = outcomes.flatMap(({ value }) => value?.notes ?? []);
+  return { notes: [...new Set(notes)].slice(0, NOTES_MAX) };
+}
+
 async function act(form, submitter) {
   const data = { ...form.dataset, ...submitter?.dataset };
   const output = form.querySelector("output");
@@ -78,9 +91,8 @@ async function act(form, submitter) {
     const counts = data.preview ? await send("GET", data.preview) : null;
     if (data.confirm && !(await confirmed(data.confirm, sentence(data.confirmText ?? "", counts), command))) return;
     const body = { ...JSON.parse(data.body ?? "{}"), ...collected(form) };
-    const path = filled(data.path, body);
     buttons.forEach((button) => (button.disabled = true));
-    const answer = await send(data.method, path, body);
+    const answer = await (data.queues ? sendForEach(data, body) : send(data.method, filled(data.path, body), body));
     if (data.then?.startsWith("/")) return location.assign(data.then.replace("{name}", encodeURIComponent(answer?.name ?? "")));
     if (data.notRemoved && !answer.removed) return await refresh().then(() => say(data.notRemoved, "bad"));
     const notes = (answer?.notes ?? []).map((note) => `${note}.`);

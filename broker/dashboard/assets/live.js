@@ -2,11 +2,15 @@
 //
 // An element with data-queue, and within it those with data-live, show that queue; data-group within data-queue a group of it; data-troubles
 // within a row, or data-all-troubles, what is wrong with its queue. Columns and lines are fixed, so nothing moves.
+// An element with data-router shows the totals of that router in the same way.
 
 import { heard } from "./freshness.js";
 
 const RETRY_MIN_MS = 1_000;
 const RETRY_MAX_MS = 30_000;
+
+/** The most queues that the broker lets a client watch by name. */
+const WATCHED_MAX = 200;
 
 export function startLive() {
   if (document.getElementById("live")) new Live().connect();
@@ -18,6 +22,7 @@ class Live {
 
   constructor() {
     document.addEventListener("qwerq:refreshed", () => this.#ask());
+    document.addEventListener("toggle", ({ target }) => target.closest(".router") && this.#ask(), true);
     // A page that nobody sees costs nothing.
     document.addEventListener("visibilitychange", () => (document.hidden ? this.#socket?.close() : this.connect()));
   }
@@ -44,7 +49,8 @@ class Live {
   #ask() {
     if (this.#socket?.readyState !== WebSocket.OPEN) return;
     const named = (selector, name) => [...new Set([...document.querySelectorAll(selector)].map((element) => element.dataset[name]))];
-    const watch = { top: 0, queues: named("[data-queue]", "queue"), groups: named("[data-groups-of]", "groupsOf") };
+    const queues = [...named("[data-queue]:not(.router *)", "queue"), ...named(".router:has([open]) [data-queue]", "queue")].slice(0, WATCHED_MAX);
+    const watch = { top: 0, queues, routers: named("[data-router]", "router"), groups: named("[data-groups-of]", "groupsOf") };
     this.#socket.send(JSON.stringify({ watch }));
   }
 
@@ -53,12 +59,16 @@ class Live {
     else if (event.type === "schema") this.#schema(event);
   }
 
-  #show({ totals, queues }) {
+  #show({ totals, queues, routers = [] }) {
     for (const note of document.querySelectorAll("[data-queues-known]")) note.hidden = totals.queues === Number(note.dataset.queuesKnown);
     const byName = new Map(queues.map((queue) => [queue.name, queue]));
     for (const element of document.querySelectorAll("[data-queue]")) {
       const queue = byName.get(element.dataset.queue);
       if (queue) this.#queue(element, queue);
+    }
+    for (const element of document.querySelectorAll("[data-router]")) {
+      const router = routers.find(({ name }) => name === element.dataset.router);
+      if (router) this.#queue(element, router);
     }
     for (const table of document.querySelectorAll("[data-groups-of]")) {
       for (const group of byName.get(table.dataset.groupsOf)?.groups ?? []) {

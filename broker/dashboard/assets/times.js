@@ -15,5 +15,17 @@ export function localize(root) {
     const date = new Date(time.dateTime);
     if (!Number.isNaN(date.getTime())) time.textContent = local(date, time.hasAttribute("data-short"));
   }
+  for (const sequence of root.querySelectorAll(".axis, .marks")) localizeSequence(sequence);
   for (const zone of root.querySelectorAll("[data-zone]")) zone.textContent = Intl.DateTimeFormat().resolvedOptions().timeZone;
+}
+
+/** In a chart's axis or legend, a time has a date only where the day changes, starting from today. */
+function localizeSequence(sequence) {
+  let previous = new Date();
+  for (const time of sequence.querySelectorAll("time")) {
+    const date = new Date(time.dateTime);
+    const clock = local(date, time.hasAttribute("data-short")).split(" ").at(-1);
+    time.textContent = day(date) === day(previous) ? clock : `${day(date)} ${clock}`;
+    previous = date;
+  }
 }

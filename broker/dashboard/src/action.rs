@@ -15,6 +15,9 @@ pub(super) struct Action {
     /// The path of REST that gets a POST, and its JSON.
     pub(super) path: String,
     pub(super) body: String,
+    /// Queues, separated by spaces. If there are any, the request is sent for each of them, with
+    /// its name in place of `{queue}` in the path.
+    pub(super) queues: String,
     /// The question before it acts. Empty: it does not ask.
     pub(super) question: String,
     /// What the page says afterwards.
@@ -57,6 +60,7 @@ impl Action {
             question,
             done: format!("Message {seq} {done}."),
             href: String::new(),
+            queues: String::new(),
             is_destructive: verb == "drop",
         }
     }

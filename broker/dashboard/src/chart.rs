@@ -61,7 +61,7 @@ pub(super) struct Mark {
     /// Of the first one.
     pub(super) time: Time,
     pub(super) text: String,
-    /// How many others there are, and some of them in lines.
+    /// How many further events the line stands for, and the first few marks, one per line.
     pub(super) others: usize,
     pub(super) others_text: String,
 }
@@ -136,11 +136,11 @@ impl History {
             spans: Vec::new(),
             page: "?".to_owned(),
         };
-        let text = |mark: &wire::HistoryMark| {
+        let named = |mark: &wire::HistoryMark, text: &str| {
             if names_queues && !mark.queue.is_empty() {
-                format!("{}: {}", mark.queue, mark.text)
+                format!("{}: {text}", mark.queue)
             } else {
-                mark.text.clone()
+                text.to_owned()
             }
         };
         let mut rest = &marks[..];
@@ -148,14 +148,14 @@ impl History {
             let x = history.x(first.at_ms);
             let others =
                 later.iter().take_while(|mark| history.x(mark.at_ms) < x + MARK_DISTANCE).count();
-            let others_text =
-                later[..others].iter().take(MARKS_MAX).map(text).collect::<Vec<_>>().join("\n");
+            let on_line = &rest[..=others];
+            let texts = on_line.iter().take(MARKS_MAX).map(|mark| named(mark, &mark.text));
             history.marks.push(Mark {
                 x: format!("{x:.2}"),
                 time: Time::short(first.at_ms),
-                text: text(first),
-                others,
-                others_text,
+                text: named(first, first_event(first)),
+                others: others + on_line.iter().map(|mark| mark.more as usize).sum::<usize>(),
+                others_text: texts.collect::<Vec<_>>().join("\n"),
             });
             rest = &later[others..];
         }
@@ -173,7 +173,7 @@ impl History {
 
     /// The times at the left edge, in the middle, and at the right edge.
     pub(super) fn axis(&self) -> [Time; 3] {
-        [self.from_ms, self.from_ms.midpoint(self.to_ms), self.to_ms].map(Time::short)
+        Time::axis([self.from_ms, self.from_ms.midpoint(self.to_ms), self.to_ms])
     }
 
     pub(super) fn rates(&self) -> Chart {
@@ -279,20 +279,22 @@ impl Point {
     }
 }
 
+/// Returns a mark's text without its count of similar events, which the legend adds to its own.
+fn first_event(mark: &wire::HistoryMark) -> &str {
+    let split = mark.text.rsplit_once(", and ").filter(|_| mark.more > 0);
+    split.map_or(&mark.text, |(event, _)| event)
+}
+
 /// For each queue the path of its backlog in the last hour. It is empty if the broker has no
 /// history of the queue.
 pub(super) async fn trends(visit: &Visit, queues: Vec<String>) -> Vec<String> {
-    visit
-        .broker()
-        .backlog_trends(visit.caller(), queues)
-        .await
-        .iter()
-        .map(|values| trend(values))
-        .collect()
+    let backlogs = visit.broker().backlog_trends(visit.caller(), queues).await;
+    backlogs.iter().map(|values| trend(values)).collect()
 }
 
-/// Fewer than ten messages do not fill the height, so that a healthy queue looks flat.
-fn trend(values: &[u64]) -> String {
+/// Returns the path of a sparkline, which is empty without values. Fewer than ten messages do not
+/// fill the height, so that a healthy queue looks flat.
+pub(super) fn trend(values: &[u64]) -> String {
     let top = real(values.iter().copied().max().unwrap_or(0).max(10));
     let last = real((values.len() as u64).max(2) - 1);
     path((0..).zip(values).map(|(at, value)| (100.0 * real(at) / last, real(*value) / top)))
@@ -353,6 +355,15 @@ fn whole(value: f64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_legend_counts_further_events_once() {
+        let text = "lost a worker, and 2 more within a minute".to_owned();
+        let mark = wire::HistoryMark { text, more: 2, ..wire::HistoryMark::default() };
+        let response = wire::HistoryResponse { marks: vec![mark; 2], ..Default::default() };
+        let legend = &History::new(&response, true).marks[0];
+        assert_eq!((&*legend.text, legend.others), ("lost a worker", 5));
+    }
 
     #[test]
     fn a_time_without_figures_is_a_gap_and_near_marks_share_a_line() {

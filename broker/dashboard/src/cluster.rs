@@ -12,7 +12,7 @@ use super::frame::{ErrorPage, Frame, Look, Section, page};
 use super::visit::Visit;
 
 struct MemberView {
-    id: u64,
+    id: String,
     role: String,
     leads: bool,
     votes: &'static str,
@@ -116,7 +116,10 @@ impl MemberView {
     fn new(member: &Member, status: &ClusterStatus, look: Look) -> MemberView {
         let or_dash = |text: &str| if text.is_empty() { "–".to_owned() } else { text.to_owned() };
         MemberView {
-            id: member.id,
+            id: match status.name_of(member.id) {
+                Some(name) => format!("{name} ({})", member.id),
+                None => member.id.to_string(),
+            },
             role: role_of(&member.to_wire(), status.leader).unwrap_or("–").to_owned(),
             leads: status.leader == Some(member.id),
             votes: if member.voter { "yes" } else { "no" },

@@ -1,29 +1,27 @@
 //! The overview page: current problems and their remedies, all queues (those with problems first),
 //! and one chart. If there are no queues, it shows how to create one.
 
-use std::cmp::Reverse;
-
 use askama::Template;
 use axum::response::Response;
 use qwerq_broker::metrics::{GroupsOf, QueueStats};
-use qwerq_broker::quantity::{age, count};
 use qwerq_broker::token::Right;
-use qwerq_broker::troubles::{Checked, worse_first};
-use qwerq_http::dashboard::TroubleView;
+use qwerq_broker::troubles::Checked;
+use qwerq_proto::wire;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::asked::Asked;
-use super::chart::{self, History};
+use super::chart::History;
 use super::choice::{Choice, choices};
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::pager::{self, Pager};
+use super::queue_table::{self, Entry};
 use super::status::StatusView;
 use super::visit::Visit;
 
 /// Troubles that the page shows at first, and when the visitor asks for all.
-const TROUBLES: usize = 8;
-const TROUBLES_MAX: usize = 1_000;
+const TROUBLES: u32 = 8;
+const TROUBLES_MAX: u32 = 1_000;
 
 /// What of the queues is shown.
 #[derive(Debug, Default, Deserialize, IntoParams)]
@@ -32,6 +30,8 @@ const TROUBLES_MAX: usize = 1_000;
 pub(super) struct Shown {
     /// Part of a queue's name.
     q: String,
+    /// Only the job types of this router.
+    router: String,
     /// `trouble`, `name`, `wait` or `backlog`.
     sort: String,
     /// From 1.
@@ -40,25 +40,6 @@ pub(super) struct Shown {
     span: String,
     /// `all` shows up to 1,000 troubles.
     troubles: String,
-}
-
-/// A queue's row.
-struct Row {
-    name: String,
-    is_stream: bool,
-    /// The responders, if there are any.
-    served: String,
-    worst: Option<TroubleView>,
-    /// How many other problems the queue has, and which.
-    others: usize,
-    others_text: String,
-    oldest_wait: String,
-    backlog: String,
-    /// The path of the backlog in the last hour.
-    trend: String,
-    dead_letters: String,
-    consumers: String,
-    contract: Option<String>,
 }
 
 struct Step {
@@ -95,7 +76,9 @@ struct Overview {
     names_troubles: bool,
     search: String,
     sorts: Vec<Choice>,
-    rows: Vec<Row>,
+    /// The only router that is shown, or empty.
+    router: String,
+    entries: Vec<Entry>,
     pager: Pager,
 }
 
@@ -113,17 +96,11 @@ pub(super) async fn overview(
     let (known, checked) = (stats.queues.len(), visit.broker().check(&stats.queues));
     let shows_all = shown.troubles == "all";
     let mut whole = None;
-    if shown.q.trim().is_empty() {
+    if shown.q.trim().is_empty() && shown.router.is_empty() {
         // The request STATUS would gather the figures of all queues a second time.
-        let status = visit
-            .broker()
-            .status_from(
-                visit.caller(),
-                &stats,
-                &checked,
-                if shows_all { TROUBLES_MAX } else { TROUBLES },
-            )
-            .await;
+        let limit = if shows_all { TROUBLES_MAX } else { TROUBLES };
+        let request = wire::Status { limit, merge: true, ..wire::Status::default() };
+        let status = visit.broker().status_from(visit.caller(), &stats, &checked, &request).await;
         let status = StatusView::new(&visit, status.map_err(|error| visit.refused(error))?);
         whole = Some((status, History::of(&mut visit, "", &shown.span).await?));
     }
@@ -132,12 +109,9 @@ pub(super) async fn overview(
         stats.queues.iter().zip(&checked).filter(|(_, checked)| !checked.is_part).collect();
     let all = found.len();
     found.retain(|(queue, _)| queue.name.contains(shown.q.trim()));
-    match shown.sort.as_str() {
-        "name" => {}
-        "wait" => found.sort_by_key(|(queue, _)| Reverse(queue.oldest_wait_ms)),
-        "backlog" | "depth" => found.sort_by_key(|(queue, _)| Reverse(queue.backlog)),
-        _ => found.sort_by(|(_, one), (_, other)| worse_first(&one.troubles, &other.troubles)),
-    }
+    found.retain(|(queue, _)| shown.router.is_empty() || queue.router() == Some(&shown.router));
+    // A search lists job types singly, because the totals of a part of a router would mislead.
+    let found = queue_table::arrange(found, &shown.sort, shown.q.trim().is_empty());
     let link = |number| {
         format!(
             "/?q={}&sort={}&page={number}#queues",
@@ -146,9 +120,7 @@ pub(super) async fn overview(
         )
     };
     let (found, pager) = pager::numbered(found, shown.page.parse().unwrap_or(1), link);
-    let trends =
-        chart::trends(&visit, found.iter().map(|(queue, _)| queue.name.to_string()).collect())
-            .await;
+    let entries = queue_table::entries(&mut visit, found).await;
     let sorts = [
         ("trouble", "Trouble first"),
         ("name", "By name"),
@@ -161,41 +133,13 @@ pub(super) async fn overview(
         may_create: visit.caller().who.may_somewhere(Right::Manage),
         queues: known,
         first_steps: &FIRST_STEPS,
-        names_troubles: whole.as_ref().is_none_or(|(status, _)| status.rest() > 0),
+        names_troubles: whole.as_ref().is_none_or(|(status, _)| !status.names_each()),
         whole,
         shows_all,
         sorts: choices(&sorts, &shown.sort),
         search: shown.q,
-        rows: found
-            .into_iter()
-            .zip(trends)
-            .map(|((queue, checked), trend)| row(&visit, queue, checked, trend))
-            .collect(),
+        entries,
+        router: shown.router,
         pager,
     }))
-}
-
-fn row(visit: &Visit, queue: &QueueStats, checked: &Checked, trend: String) -> Row {
-    let served = checked.responders.filter(|responders| *responders > 0);
-    let mut troubles = checked.kinds().map(TroubleView::from);
-    let worst = troubles.next();
-    let others: Vec<String> = troubles.map(|trouble| trouble.text).collect();
-    let contract = visit.broker().contracts().get(&queue.name);
-    let contract = contract.as_ref().and_then(|contract| contract.active());
-    Row {
-        name: queue.name.to_string(),
-        is_stream: queue.is_stream,
-        served: served
-            .map_or_else(String::new, |responders| format!("served by {}", count(responders))),
-        worst,
-        others: others.len(),
-        others_text: others.join(", "),
-        backlog: count(queue.backlog),
-        oldest_wait: queue.oldest_wait_ms.map_or_else(|| "–".to_owned(), age),
-        trend,
-        dead_letters: count(checked.dead_letters),
-        consumers: count(queue.consumers),
-        contract: contract
-            .map(|active| format!("{} v{}", active.contract.message_type(), active.version)),
-    }
 }

@@ -18,6 +18,7 @@ use super::link::encoded;
 use super::query::Query;
 use super::queue_head::{QueueHead, Tab};
 use super::refusals::{self, RefusalView};
+use super::running::{self, RunningJob};
 use super::state::{Count, Counts, State};
 use super::status::StatusView;
 use super::time::Time;
@@ -112,6 +113,7 @@ struct QueuePage<'a> {
     /// The address that renews the page.
     renew: String,
     status: StatusView,
+    running: Vec<RunningJob>,
     /// Each state with its address.
     states: Vec<(&'a Count, String)>,
     /// `None`: the page shows the hits of all states.
@@ -240,8 +242,9 @@ async fn show(
     };
     let renews_list = current.is_some() && lists.iter().any(|list| list.renews);
 
-    let status =
-        visit.ask(op::Status, &wire::Status { queue: name.clone(), limit: TROUBLES }).await?;
+    let status = visit
+        .ask(op::Status, &wire::Status { queue: name.clone(), limit: TROUBLES, merge: false })
+        .await?;
     let here = current.map_or_else(
         || format!("/queues/{name}?state={}", query.parameters()),
         |state| listing.address(state),
@@ -252,6 +255,10 @@ async fn show(
         .iter()
         .filter(|count| count.state.applies_to(&head) || Some(count.state) == current);
     let states: Vec<_> = states.map(|count| (count, listing.address(count.state))).collect();
+    let running = match queue.in_flight > 0 && current != Some(State::InFlight) {
+        true => running::with_progress(&mut visit, &name).await,
+        false => Vec::new(),
+    };
     let options = queue.options.clone().unwrap_or_default();
     Ok(page(&QueuePage {
         renew: format!(
@@ -260,6 +267,7 @@ async fn show(
             if renews_list { "" } else { "&list=none" }
         ),
         status: StatusView::new(&visit, status),
+        running,
         states,
         current,
         chosen,

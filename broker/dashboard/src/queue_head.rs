@@ -31,6 +31,8 @@ pub(super) struct QueueHead {
     pub(super) name: String,
     /// The link to the parent page: its URL and its text.
     pub(super) up: (&'static str, &'static str),
+    /// The router that the queue is a job type of.
+    pub(super) router: Option<String>,
     pub(super) is_stream: bool,
     pub(super) mode: String,
     pub(super) schema_mode: String,
@@ -86,6 +88,7 @@ impl QueueHead {
         Ok(QueueHead {
             name: queue.name.clone(),
             up: if is_stream { ("/streams", "Streams") } else { ("/", "Queues") },
+            router: qwerq_proto::router::name_of(queue).map(str::to_owned),
             is_stream,
             schema_mode: options.schema_mode.unwrap_or_default(),
             troubles: (tab != Tab::Messages)

@@ -27,6 +27,8 @@ pub(super) struct TroubleRow {
     pub(super) kind: String,
     pub(super) severity: String,
     pub(super) queue: String,
+    /// The queues of a merged problem.
+    pub(super) queues: Vec<String>,
     pub(super) title: Vec<wire::Phrase>,
     pub(super) cause: Vec<wire::Phrase>,
     pub(super) since: Time,
@@ -40,7 +42,9 @@ pub(super) struct TroubleRow {
 impl StatusView {
     pub(super) fn new(visit: &Visit, status: wire::StatusResponse) -> StatusView {
         let row = |trouble: wire::Trouble| {
-            let may_manage = visit.caller().who.may(Right::Manage, &trouble.queue);
+            let may_manage = std::iter::once(&trouble.queue)
+                .chain(&trouble.queues)
+                .all(|queue| visit.caller().who.may(Right::Manage, queue));
             let mut actions: Vec<_> = trouble
                 .remedies
                 .iter()
@@ -51,7 +55,11 @@ impl StatusView {
                 .iter()
                 .position(|action| !action.is_destructive)
                 .map(|at| actions.remove(at));
-            let (title, cause) = split(trouble.phrases);
+            let (mut title, cause) = split(trouble.phrases);
+            let router = trouble.details.get("router");
+            if let Some(name) = title.iter_mut().rfind(|phrase| Some(&phrase.text) == router) {
+                "router".clone_into(&mut name.style);
+            }
             TroubleRow {
                 title,
                 cause,
@@ -66,6 +74,7 @@ impl StatusView {
                 kind: trouble.kind,
                 severity: trouble.severity,
                 queue: trouble.queue,
+                queues: trouble.queues,
             }
         };
         let all = counted(status.queues, "queue or stream", "queues and streams");
@@ -87,6 +96,11 @@ impl StatusView {
         } else {
             counted(self.total, "thing needs you", "things need you")
         }
+    }
+
+    /// Whether every problem is shown, each in an entry of its own.
+    pub(super) fn names_each(&self) -> bool {
+        self.rest() == 0 && self.troubles.iter().all(|trouble| trouble.queues.is_empty())
     }
 
     /// How many troubles are not shown.
@@ -203,6 +217,13 @@ fn action(
             )
         }
         ("dlq", _) => page("?state=dead"),
+        ("queue", "resume") if !trouble.queues.is_empty() => Some(Action {
+            path: "/api/v1/queues/{queue}/resume".to_owned(),
+            queues: trouble.queues.join(" "),
+            body: object([]),
+            done: format!("Resumed {} job types.", trouble.queues.len()),
+            ..Action::default()
+        }),
         ("queue", "resume") => resume("/resume", object([])),
         ("group", "resume") => resume(&format!("/groups/{group}/resume"), object([])),
         ("lane", "resume") => {
@@ -216,7 +237,7 @@ fn action(
     };
     action.map(|action| Action {
         label: remedy.label.clone(),
-        subject: queue.to_owned(),
+        subject: given("router").unwrap_or(queue).to_owned(),
         command: remedy.command.clone(),
         ..action
     })

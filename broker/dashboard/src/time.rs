@@ -19,17 +19,33 @@ pub(super) fn now_ms() -> u64 {
 pub(super) struct Time {
     ms: u64,
     is_short: bool,
+    omits_date: bool,
 }
 
 impl Time {
     /// With its date, to the second.
     pub(super) fn at(ms: u64) -> Time {
-        Time { ms, is_short: false }
+        Time { ms, is_short: false, omits_date: false }
     }
 
     /// To the minute. The browser adds the date if it is not today's.
     pub(super) fn short(ms: u64) -> Time {
-        Time { ms, is_short: true }
+        Time { ms, is_short: true, omits_date: false }
+    }
+
+    /// Returns the labels of a chart's axis. A label has a date only if its day differs from that
+    /// of the label before it, or for the first label from today. A short axis shows seconds.
+    pub(super) fn axis(ticks: [u64; 3]) -> [Time; 3] {
+        const MINUTE_MS: u64 = 60_000;
+        const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
+
+        let is_short = ticks[1].abs_diff(ticks[0]) >= MINUTE_MS;
+        let mut previous = now_ms();
+        ticks.map(|ms| {
+            let omits_date = ms / DAY_MS == previous / DAY_MS;
+            previous = ms;
+            Time { ms, is_short, omits_date }
+        })
     }
 
     /// From RFC 3339. Other text is no time.
@@ -59,6 +75,7 @@ impl fmt::Display for Time {
         } else {
             ("", &*utc)
         };
+        let shown = if self.omits_date { &shown["2026-01-31 ".len()..] } else { shown };
         write!(f, "<time datetime=\"{exact}\" title=\"{utc} UTC\"{short}>{shown} UTC</time>")
     }
 }
@@ -77,6 +94,19 @@ pub(super) struct Dated {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_axis_repeats_neither_a_date_nor_a_minute() {
+        for (step_s, labels) in [
+            (10, ["2023-11-14 22:13:20", "22:13:30", "22:13:40"]),
+            (3_600, ["2023-11-14 22:13", "23:13", "2023-11-15 00:13"]),
+        ] {
+            let ticks = [0, 1, 2].map(|tick| (1_700_000_000 + tick * step_s) * 1_000);
+            for (time, label) in Time::axis(ticks).iter().zip(labels) {
+                assert!(time.to_string().ends_with(&format!(">{label} UTC</time>")), "{time}");
+            }
+        }
+    }
 
     #[test]
     fn a_time_says_that_it_is_in_utc() {

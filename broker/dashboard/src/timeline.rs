@@ -5,6 +5,7 @@ use qwerq_broker::quantity;
 use qwerq_json::{Event, Payload};
 use qwerq_proto::wire;
 
+use super::chart::handler_time;
 use super::message::{MessageView, PageContracts};
 use super::time::Time;
 use super::visit::Visit;
@@ -17,6 +18,8 @@ pub(super) struct Timeline {
     /// The last of them.
     pub(super) last: EventView,
     pub(super) result: Option<String>,
+    /// The time from the last delivery to the end, once the message has finished.
+    pub(super) duration: Option<String>,
 }
 
 pub(super) struct EventView {
@@ -40,7 +43,9 @@ pub(super) async fn view(
     tracked: wire::Tracked,
 ) -> (MessageView, Timeline) {
     let result_type = visit.result_type(queue, tracked.result_version).await;
+    let last_attempt = tracked.delivered_at_ms.zip(tracked.ended_at_ms);
     let timeline = Timeline {
+        duration: last_attempt.map(|(from, to)| handler_time(Some(to.saturating_sub(from)))),
         events: Event::all(&tracked).into_iter().map(EventView::from).collect(),
         last: Event::last(&tracked).into(),
         result: tracked.result.map(|result| Payload::new(&result, result_type.as_ref()).words()),

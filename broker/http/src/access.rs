@@ -20,7 +20,7 @@ use qwerq_broker::token::{Tokens, Who};
 use qwerq_proto::ErrorCode;
 use qwerq_web::server::Peer;
 
-use super::login::Logins;
+use super::login::{Logins, end_with_login};
 use super::problem::Problem;
 
 /// What pages of allowed origins may send and read. A test compares the headers with those of the
@@ -241,7 +241,7 @@ async fn guarded(access: &Access, mut request: Request, next: Next, checks: Chec
         // A browser sends no token with a preflight, so the preflight is answered before the token
         // is checked. It reveals only which origins are allowed.
         _ if foreign.is_some() && is_preflight(&request) => preflight(),
-        Ok(()) => next.run(request).await,
+        Ok(()) => end_with_login(access, request, next).await,
         Err(problem) => {
             let address = token_sender(&request);
             refused(access, address, problem).await
@@ -318,10 +318,8 @@ fn foreign_host(host: &str) -> Problem {
     Problem::new(ErrorCode::OriginRefused, text)
 }
 
-/// Middleware for all responses: it adds the security headers for browsers.
-pub(crate) async fn security_headers(request: Request, next: Next) -> Response {
-    let mut response = next.run(request).await;
-    let headers = response.headers_mut();
+/// Adds the security headers for browsers to a response.
+pub(crate) fn add_security_headers(headers: &mut HeaderMap) {
     for (name, value) in [
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (header::X_FRAME_OPTIONS, "DENY"),
@@ -334,7 +332,6 @@ pub(crate) async fn security_headers(request: Request, next: Next) -> Response {
         // A page with its own scripts and styles has set its own policy.
         headers.entry(name).or_insert(HeaderValue::from_static(value));
     }
-    response
 }
 
 /// The token of the request's only Authorization header.

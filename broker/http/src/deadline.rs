@@ -20,7 +20,16 @@ pub(crate) async fn with_timeout(
     request: Request,
     next: Next,
 ) -> Response {
-    match within(limit, request, |request| next.run(request)).await {
+    run(limit, request, |request| next.run(request)).await
+}
+
+/// Runs `handle`, and responds with a timeout error if it takes longer than `limit`.
+pub(crate) async fn run<F: Future<Output = Response>>(
+    limit: Duration,
+    request: Request,
+    handle: impl FnOnce(Request) -> F,
+) -> Response {
+    match within(limit, request, handle).await {
         Ok(response) => response,
         Err(Overdue::Unread(error)) => (
             [(header::CONNECTION, "close")],

@@ -22,27 +22,28 @@ mod ignored_options;
 mod json_text;
 mod login;
 mod metrics;
+mod middleware;
 mod openapi;
 mod problem;
 pub mod proto_text;
 mod readiness;
+mod router_totals;
 mod trouble;
 mod ws;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
-use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use axum::{Extension, Router};
-use qwerq_broker::front_end::{Broker, Caller, FrontEnd, HTTP, LocalSession, Phase, Port, Task};
+use qwerq_broker::front_end::{Broker, Caller, FrontEnd, HTTP, LocalSession, Port, Task};
 use qwerq_broker::metrics::GroupsOf;
 use qwerq_json::ProblemBody;
 use qwerq_proto::ErrorCode;
-use qwerq_web::body;
 use qwerq_web::contracts::TypeCache;
 use qwerq_web::server::{self, Site};
 use serde::Deserialize;
@@ -151,41 +152,32 @@ fn router(state: HttpState) -> (Router, OpenApi) {
         router.method_not_allowed_fallback(method_not_allowed)
     };
     let access = state.access();
-    let checked = |routes: OpenApiRouter<HttpState>| {
-        routes.route_layer(from_fn_with_state(state.clone(), ignored_options::refuse))
-    };
-    let long_polls = checked(api::long_poll_routes())
-        .route_layer(from_fn_with_state(api::LONG_POLL_TIMEOUT, with_timeout));
-    let immediate = checked(api::routes())
-        .routes(routes!(asyncapi::asyncapi_json))
-        .route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout));
-    let events = OpenApiRouter::new().route("/api/v1/ws", any(events::events));
-    let api = immediate
-        .merge(long_polls)
-        .merge(events)
-        .route_layer(from_fn_with_state(state.clone(), when_ready));
+    let rest = |timeout| from_fn_with_state((state.clone(), timeout), middleware::rest);
+    let when_ready = || from_fn_with_state(state.broker.clone(), middleware::when_ready);
+    let long_polls = api::long_poll_routes().route_layer(rest(api::LONG_POLL_TIMEOUT));
+    let immediate =
+        api::routes().routes(routes!(asyncapi::asyncapi_json)).route_layer(rest(REQUEST_TIMEOUT));
+    let events =
+        OpenApiRouter::new().route("/api/v1/ws", any(events::events)).route_layer(when_ready());
+    let api = immediate.merge(long_polls).merge(events);
     let scraped =
         group(scraped()).layer(from_fn_with_state(Arc::clone(access), access::require_token));
     let open = group(
-        checked(open(state.dashboard))
+        open(state.dashboard)
+            .route_layer(from_fn_with_state(state.clone(), ignored_options::refuse))
             .route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout)),
     )
     .layer(from_fn_with_state(Arc::clone(access), access::without_token));
-    let pages =
-        (state.dashboard.pages)().route_layer(from_fn_with_state(state.clone(), when_ready));
+    let pages = (state.dashboard.pages)().route_layer(when_ready());
     let pages =
         guarded().merge(pages).route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout));
     let guarded = group(pages.merge(api))
         .fallback(not_found)
-        .layer(from_fn_with_state(Arc::clone(access), login::end_with_login))
         .layer(from_fn_with_state(Arc::clone(access), access::guard))
         .layer(from_fn_with_state(state.dashboard, dashboard::instead_of_problems));
     let all = group(probes()).merge(scraped).merge(open).merge(guarded);
-    let all = all
-        .layer(DefaultBodyLimit::max(body::BYTES_MAX))
-        .layer(from_fn(access::security_headers))
-        .layer(from_fn_with_state(state.clone(), denials::record))
-        .with_state(state);
+    let all =
+        all.layer(from_fn_with_state(state.broker.clone(), middleware::all)).with_state(state);
     (all, document)
 }
 
@@ -208,19 +200,6 @@ fn open(dashboard: Dashboard) -> OpenApiRouter<HttpState> {
 /// For clients with the token or a login, in addition to `api/`.
 fn guarded() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(openapi::openapi_json))
-}
-
-/// Middleware for routes that need the shard. It refuses requests while the broker is starting.
-async fn when_ready(State(state): State<HttpState>, request: Request, next: Next) -> Response {
-    match state.broker.phase() {
-        Phase::Starting => {
-            let problem = ErrorCode::Starting
-                .with("the broker is starting; /readyz reports when it is ready")
-                .retry_after_ms(1_000);
-            Problem::from(problem).into_response()
-        }
-        Phase::Ready | Phase::Draining => next.run(request).await,
-    }
 }
 
 /// Liveness probe
@@ -303,7 +282,7 @@ async fn method_not_allowed(request: Request) -> Problem {
 #[cfg(test)]
 mod tests {
     use qwerq_broker::config::Config;
-    use qwerq_broker::front_end::{Budget, Descriptors, StandIn};
+    use qwerq_broker::front_end::{Budget, Descriptors, Phase, StandIn};
     use qwerq_broker::metrics::QueueStats;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{TcpListener, TcpStream};

@@ -139,14 +139,10 @@ fn cookies(headers: &HeaderMap) -> impl Iterator<Item = &str> {
         .filter_map(|pair| pair.trim().strip_prefix(COOKIE)?.strip_prefix('='))
 }
 
-/// Middleware behind the check of access. A request that came with a login, such as a fetch that
+/// Runs a request after the access check. A request that came with a login, such as a fetch that
 /// waits, ends when the login ends. A WebSocket outlives its request, so it gets the [`LoginEnd`]
 /// and must watch it itself.
-pub(crate) async fn end_with_login(
-    State(access): State<Arc<Access>>,
-    mut request: Request,
-    next: Next,
-) -> Response {
+pub(crate) async fn end_with_login(access: &Access, mut request: Request, next: Next) -> Response {
     let needs_token = request
         .extensions()
         .get::<Arc<Caller>>()

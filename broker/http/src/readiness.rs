@@ -9,7 +9,10 @@ pub(crate) fn refusal(broker: &Broker, leader: bool) -> Option<Cow<'static, str>
     match broker.phase() {
         Phase::Starting => Some("starting".into()),
         Phase::Draining => Some("draining".into()),
-        Phase::Ready => of_a_node(&broker.cluster_status()?, leader),
+        Phase::Ready => match broker.disk_failure() {
+            Some(failure) => Some(failure.into()),
+            None => of_a_node(&broker.cluster_status()?, leader),
+        },
     }
 }
 

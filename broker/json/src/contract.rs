@@ -28,6 +28,9 @@ pub struct SchemaVersion {
     pub reply_type: Option<String>,
     /// Full name of the type of the results in acks.
     pub result_type: Option<String>,
+    /// Full name of the service whose router has this queue as a job type.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub router: Option<String>,
     /// SHA-256 of the content, in hexadecimal.
     pub fingerprint: String,
     /// When it was registered.
@@ -49,6 +52,7 @@ impl From<wire::SchemaVersion> for SchemaVersion {
             message_type: version.message_type,
             reply_type: non_empty(version.reply_type),
             result_type: non_empty(version.result_type),
+            router: non_empty(version.router),
             fingerprint: hex::encode(&version.fingerprint),
             registered_at: format_ms(version.registered_at_ms),
             registered_by: version.registered_by,

@@ -73,7 +73,7 @@ impl From<wire::HistoryResponse> for History {
             failed,
             handler_ms,
         };
-        let mark = |wire::HistoryMark { at_ms, kind, queue, text }| HistoryMark {
+        let mark = |wire::HistoryMark { at_ms, kind, queue, text, .. }| HistoryMark {
             at: format_ms(at_ms),
             kind,
             queue: non_empty(queue),

@@ -24,9 +24,9 @@ impl Cluster {
     /// `not-leader`: the node is empty, hears no leader, or is too far behind.
     pub(crate) async fn catch_up(&self) -> Result<(), wire::Error> {
         let (mut status, until) = (self.status(), Instant::now() + CATCH_UP_TIMEOUT);
-        // The next request may be old. The leader sends the one after it only when this node has
-        // answered, so that one is fresh.
-        let fresh = status.announced.times + 2;
+        // The next two requests may be old, because entries can follow an unanswered commit index.
+        // The leader sends the third only when this node has answered, so that one is fresh.
+        let fresh = status.announced.times + 3;
         let mut needed = None;
         while status.role != Role::Leader {
             if status.announced.times >= fresh

@@ -27,7 +27,13 @@ pub struct ClusterConfig {
 
 impl ClusterConfig {
     /// Where this node is reached, given the ports that it has got.
-    pub(crate) fn address(&self, raft: u16, client: u16, http: u16) -> Address {
+    pub(crate) fn address(
+        &self,
+        raft: u16,
+        client: u16,
+        http: u16,
+        name: Option<String>,
+    ) -> Address {
         let advertised = self.advertise.clone().unwrap_or_else(|| match self.bind.ip() {
             IpAddr::V6(ip) => format!("[{ip}]"),
             IpAddr::V4(ip) => ip.to_string(),
@@ -43,6 +49,7 @@ impl ClusterConfig {
             raft: format!("{host}:{port}"),
             client: format!("{host}:{client}"),
             http: format!("{host}:{http}"),
+            name,
         }
     }
 }

@@ -22,6 +22,8 @@ struct Asked {
     term: u64,
     serial: u64,
     at: Instant,
+    /// When to propose again. It doubles each time, so that a slow commit finishes in the end.
+    timeout: Duration,
 }
 
 /// The effect of an applied entry that the shard's current turn has not proposed.
@@ -55,14 +57,14 @@ impl Leadership {
     /// proposed now. `term` is the term in which this node leads and holds the lease.
     pub(crate) fn seeks(&mut self, term: Option<u64>, now: Instant) -> Option<(u64, u64)> {
         let term = term.filter(|_| self.serving.is_none())?;
-        let waits = |asked: Asked| {
-            asked.term == term && now.saturating_duration_since(asked.at) < QUORUM_TIMEOUT
-        };
-        if self.asked.is_some_and(waits) {
+        let earlier = self.asked.filter(|asked| asked.term == term);
+        if earlier.is_some_and(|asked| now.saturating_duration_since(asked.at) < asked.timeout) {
             return None;
         }
         let serial = self.number();
-        self.asked = Some(Asked { term, serial, at: now });
+        let timeout =
+            earlier.map_or(QUORUM_TIMEOUT, |asked| PROPOSAL_TIMEOUT.min(2 * asked.timeout));
+        self.asked = Some(Asked { term, serial, at: now, timeout });
         Some((term, serial))
     }
 

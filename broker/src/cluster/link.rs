@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::{Context, Waker};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -15,17 +15,20 @@ use tokio::sync::oneshot;
 
 use super::raft::applied_state::AppliedState;
 use super::raft::apply_queue::{ApplyQueue, Committed, Content};
+use super::raft::election::Rivals;
 use super::raft::hard_state::HardState;
 use super::raft::lease::Lease;
 use super::raft::log::Log;
 use super::raft::moment::Moment;
+use super::raft::promise::Promise;
 use super::raft::record;
+use super::raft::transfer::LastNotice;
 use super::raft::types::{Raft, Turn};
 use crate::files::{DiskFiles, Files};
 use crate::journal::Position;
-use crate::limits::{ELECTION_MAX, QUORUM_TIMEOUT};
+use crate::limits::QUORUM_TIMEOUT;
 use crate::runtime::{now, sleep};
-use crate::session::Fence;
+use crate::session::{Fence, Outbox};
 use crate::store::{RowChange, Shortage, Write};
 
 /// The state of a node that its threads share.
@@ -39,6 +42,8 @@ pub(crate) struct NodeFlags {
     pub(crate) applied: AtomicU64,
     /// The format that the shard's state needs.
     pub(crate) format: AtomicU8,
+    /// It is about to transfer the leadership, and waits for its shard to drain.
+    pub(crate) draining: AtomicBool,
     /// It is transferring the leadership, and must not serve.
     pub(crate) yielding: AtomicBool,
     /// Its heartbeats are paused, so that another node can be elected.
@@ -57,10 +62,14 @@ pub(crate) struct NodeFlags {
     announced: Mutex<Announced>,
     /// Whether it keeps up with that.
     pub(crate) readiness: super::readiness::Readiness,
-    /// When a leader was last heard.
-    heard: Mutex<Option<Instant>>,
-    /// When the node started, if it may have followed a leader until then.
-    restarted: Option<Instant>,
+    /// Its promise not to vote while its leader's lease holds.
+    pub(crate) promise: Promise,
+    /// The leadership transfer in progress.
+    pub(crate) transfer: LastNotice,
+    /// The other nodes that may be about to campaign.
+    pub(crate) rivals: Rivals,
+    /// The connections that had unsent replies when the last leadership ended.
+    closing: Mutex<Vec<Weak<Outbox>>>,
 }
 
 /// The commit index that leaders have announced to a node since its start.
@@ -75,22 +84,15 @@ pub(crate) struct Announced {
 impl NodeFlags {
     /// The flags of a node that starts now.
     pub(crate) fn new(hard_state: &HardState) -> NodeFlags {
-        let has_followed = hard_state
-            .vote
-            .is_some_and(|vote| vote.leader_id.voted_for != Some(hard_state.node_id));
-        NodeFlags { restarted: has_followed.then(now), ..NodeFlags::default() }
-    }
-
-    /// Whether a leader's lease may still rest on an answer that this node gave before it started.
-    pub(crate) fn is_starting(&self) -> bool {
-        self.restarted
-            .is_some_and(|restarted| now().saturating_duration_since(restarted) < ELECTION_MAX)
+        NodeFlags { promise: Promise::at_startup(hard_state), ..NodeFlags::default() }
     }
 
     /// The term that this node leads in, unless it hands over.
     pub(crate) fn leads(&self) -> Option<u64> {
         let term = self.led.load(Ordering::Acquire);
-        (term > 0 && !self.yielding.load(Ordering::Acquire)).then_some(term)
+        let has_drained =
+            self.draining.load(Ordering::Acquire) && self.serving.load(Ordering::Acquire) == 0;
+        (term > 0 && !has_drained && !self.yielding.load(Ordering::Acquire)).then_some(term)
     }
 
     /// Pauses or resumes all heartbeats: openraft's and those of `network/heartbeat.rs`.
@@ -99,9 +101,10 @@ impl NodeFlags {
         self.silent.store(silent, Ordering::Release);
     }
 
-    /// When a leader was last heard.
-    pub(crate) fn heard(&self) -> Option<Instant> {
-        *self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Whether a connection of the last leadership still has replies to write.
+    pub(crate) fn has_unsent_replies(&self) -> bool {
+        let closing = self.closing.lock().unwrap_or_else(PoisonError::into_inner);
+        closing.iter().filter_map(Weak::upgrade).any(|outbox| outbox.has_unsent_replies())
     }
 
     /// The commit index that leaders have announced.
@@ -117,15 +120,10 @@ impl NodeFlags {
             committed_index: committed_index.max(announced.committed_index),
         };
     }
-
-    /// Records that a leader has contacted this node now.
-    pub(crate) fn hear(&self) {
-        *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(now());
-    }
 }
 
-/// The lease of one term, for the writers of connections. It stays open during a transfer, so that
-/// the last replies are sent.
+/// The lease of one term, for the writers of connections. During a transfer it stays open until
+/// the leader resigns, so that the last replies are sent.
 #[derive(Debug)]
 pub(crate) struct TermFence {
     term: u64,
@@ -190,9 +188,20 @@ impl<F: Files> Link<F> {
         Some(self.flags.led.load(Ordering::Acquire)).filter(|term| *term > 0)
     }
 
+    /// Makes a transfer wait briefly until these connections have written their replies.
+    pub(crate) fn set_closing<'a>(&self, outboxes: impl Iterator<Item = &'a Arc<Outbox>>) {
+        let unsent = outboxes.filter(|outbox| outbox.has_unsent_replies()).map(Arc::downgrade);
+        *self.flags.closing.lock().unwrap_or_else(PoisonError::into_inner) = unsent.collect();
+    }
+
     /// Whether the cluster has other voters.
     pub(crate) fn has_replicas(&self) -> bool {
         self.lease.has_others()
+    }
+
+    /// Whether the shard should drain and then end its leadership.
+    pub(crate) fn is_handing_over(&self) -> bool {
+        self.flags.draining.load(Ordering::Acquire)
     }
 
     /// Whether the leader of `term` may serve right now.

@@ -4,6 +4,7 @@
 //! interprets the entries, and the shard decides when to apply them. `status.rs` is the interface
 //! for other modules.
 
+mod await_leader;
 mod bootstrap;
 mod catch_up;
 mod config;
@@ -12,6 +13,7 @@ mod link;
 mod membership;
 mod network;
 mod node;
+mod node_name;
 mod protocol;
 mod raft;
 mod readiness;
@@ -34,6 +36,7 @@ pub(crate) use membership::known_members::KnownMembers;
 pub use network::FrontEndStream;
 pub(crate) use network::FrontEnds;
 pub(crate) use node::{Endpoints, MemberError, Node, Opened};
+pub use node_name::NodeName;
 pub(crate) use protocol::change;
 pub use protocol::runs_alone;
 pub(crate) use raft::applied_state::{AppliedState, is_cluster_row};

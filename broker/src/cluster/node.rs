@@ -14,6 +14,7 @@ use qwerq_core::Format;
 use qwerq_proto::secret::Secret;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::await_leader::expects_leader;
 use super::bootstrap::data_dir::{self, DataDirError};
 use super::bootstrap::{BootstrapDecision, BootstrapProbe, BootstrapWait};
 use super::config::ClusterConfig;
@@ -38,7 +39,7 @@ use super::raft::state_machine::StateMachine;
 use super::raft::types::{Address, LogId, Membership, Metrics, Raft, StoredMembership, config};
 use super::raft::watch::Watch;
 use super::state::State;
-use super::status::{Change, Cluster, ClusterError, ClusterStatus, Member, Role};
+use super::status::{Change, Cluster, ClusterError, ClusterStatus, Details, Member, Role};
 use crate::files::{DiskFiles, Reserve};
 use crate::journal::{Applied, Journal};
 use crate::store::{Store, StoreOptions};
@@ -440,6 +441,11 @@ impl Node {
                 hard_state.node_id
             );
         }
+        if let Some(known) =
+            KnownMembers::of(&self.data_dir).filter(|it| it.belongs_to(&hard_state))
+        {
+            self.identity.formats.restore(&known.formats);
+        }
         let applied = next(applied_state.last);
         let name = hard_state.cluster_id.clone().unwrap_or_default();
         let io = |error: std::io::Error| MemberError::HardState(Box::new(error));
@@ -680,7 +686,7 @@ impl View {
         let serves = state.rights().serves && flags.serving.load(Ordering::Acquire) != 0;
         // One that is not heard any more is not named: clients would wait for it.
         let leader = metrics.current_leader.filter(|leader| {
-            if *leader == node_id { serves } else { election::has_recent_leader(&flags) }
+            if *leader == node_id { serves } else { flags.promise.has_recent_leader() }
         });
         let last_log_index = metrics.last_log_index.map_or(0, |index| index + 1);
         let membership = metrics.membership_config.membership();
@@ -740,6 +746,18 @@ impl View {
                 },
             }
         };
+        let transfer = flags
+            .transfer
+            .recent()
+            .filter(|it| leader.is_none() || it.term >= metrics.current_term);
+        let names = membership.nodes().filter_map(|(id, node)| Some((*id, node.name.clone()?)));
+        let details = Details {
+            successor: transfer.map(|notice| notice.successor),
+            expects_leader: !serves
+                && (transfer.is_some() || expects_leader(state, leader, &flags.promise)),
+            disks: lease.disk_reports(now),
+            names: names.collect(),
+        };
         let applied_index = flags.applied.load(Ordering::Acquire);
         ClusterStatus {
             cluster_id: hard_state.cluster_id.unwrap_or_default(),
@@ -761,6 +779,7 @@ impl View {
             waits: None,
             state: Some(state),
             members: membership.nodes().map(member).collect(),
+            details,
         }
     }
 }
@@ -785,6 +804,7 @@ fn unknown(node_id: u64, waits: Option<&BootstrapWait>) -> ClusterStatus {
         waits: waits.map(BootstrapWait::text),
         state: None,
         members: Vec::new(),
+        details: Details::default(),
     }
 }
 

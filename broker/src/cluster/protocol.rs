@@ -11,6 +11,10 @@ const HOST_BYTES_MAX: usize = 255;
 impl ClusterStatus {
     /// CLUSTER_STATUS_RESPONSE.
     pub fn to_wire(&self) -> wire::ClusterStatusResponse {
+        let member = |member: &Member| wire::ClusterMember {
+            name: self.name_of(member.id).unwrap_or_default().to_owned(),
+            ..member.to_wire()
+        };
         wire::ClusterStatusResponse {
             cluster_id: self.cluster_id.clone(),
             node_id: self.node_id,
@@ -23,7 +27,7 @@ impl ClusterStatus {
             snapshot_index: self.snapshot_index,
             purged_index: self.purged_index,
             healing: self.healing,
-            members: self.members.iter().map(Member::to_wire).collect(),
+            members: self.members.iter().map(member).collect(),
             state: self.state_text().unwrap_or_default(),
             last_log_term: self.last_log_term,
             data_format: self.data_format.0.into(),
@@ -45,6 +49,7 @@ impl Member {
             matched_index: self.matched_index,
             lag: self.lag,
             last_contact_ms: self.last_contact_ms,
+            name: String::new(),
         }
     }
 }

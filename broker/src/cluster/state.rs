@@ -4,7 +4,6 @@
 use std::sync::atomic::Ordering;
 
 use super::link::NodeFlags;
-use super::raft::election;
 use super::raft::lease::Lease;
 use super::raft::log::Log;
 use super::raft::moment::Moment;
@@ -54,9 +53,9 @@ impl State {
             State::Filling
         } else if led > 0 {
             if lease.holds(led, Moment::now()) { State::Leading } else { State::Deposed }
-        } else if election::has_recent_leader(flags) {
+        } else if flags.promise.has_recent_leader() {
             State::Following
-        } else if flags.is_starting() {
+        } else if flags.promise.is_starting() {
             State::Starting
         } else {
             State::CutOff

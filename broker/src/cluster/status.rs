@@ -4,16 +4,17 @@
 //! It exposes no Raft types. The other side of the handle is `node.rs`, or a test that calls
 //! [`Cluster::new`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use qwerq_proto::{ErrorCode, wire};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Mutex, mpsc, oneshot};
 
 use super::link::Announced;
 use super::network::Hops;
 use super::state::State;
+use crate::disk_health::DiskReport;
 use crate::limits::NODE_ALIVE;
 
 /// The HELLO feature of clients that only ask about the cluster, which any node may answer.
@@ -21,6 +22,9 @@ pub(crate) const ANY_NODE: &str = "any-node";
 
 /// When a client should retry while no leader is known.
 const LEADER_UNKNOWN_RETRY_MS: u64 = 250;
+
+/// The same during an election. It can be short, because the node holds the next HELLO.
+const ELECTION_RETRY_MS: u64 = 10;
 
 /// What a node does in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,6 +91,20 @@ pub struct ClusterStatus {
     pub state: Option<State>,
     /// All nodes, by id.
     pub members: Vec<Member>,
+    pub(crate) details: Details,
+}
+
+/// The parts of a [`ClusterStatus`] that only the broker itself reads.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Details {
+    /// The target of the leadership transfer in progress.
+    pub(crate) successor: Option<u64>,
+    /// A new leader is likely to serve within a moment.
+    pub(crate) expects_leader: bool,
+    /// The disk health of the other members. Only the leader knows it.
+    pub(crate) disks: BTreeMap<u64, DiskReport>,
+    /// The names of the members that have one.
+    pub(crate) names: BTreeMap<u64, String>,
 }
 
 /// A node of the cluster.
@@ -143,6 +161,11 @@ impl ClusterStatus {
             .or_else(|| self.state.map(|state| state.name().to_owned()))
     }
 
+    /// The name that a member was started with. `None`: it only has a number.
+    pub fn name_of(&self, id: u64) -> Option<&str> {
+        self.details.names.get(&id).map(String::as_str)
+    }
+
     /// The member that leads, if it is known.
     pub fn leading_member(&self) -> Option<&Member> {
         let leader = self.leader?;
@@ -195,22 +218,37 @@ impl ClusterStatus {
             .detail("node", older.id))
     }
 
-    /// The candidates for a leadership transfer: the voters that answer, by rising lag.
+    /// The candidates for a leadership transfer: the voters that answer, by rising lag. Those with
+    /// an unhealthy disk come last.
     pub(crate) fn successors(&self) -> Vec<u64> {
         let others = self.members.iter().filter(|member| member.voter && member.id != self.node_id);
         let mut able: Vec<(u64, u64)> = others
             .filter(|member| member.answers())
             .filter_map(|member| Some((member.lag?, member.id)))
             .collect();
-        able.sort_unstable();
+        let is_unhealthy = |id| self.details.disks.get(&id).is_some_and(|disk| !disk.is_healthy());
+        able.sort_unstable_by_key(|&(lag, id)| (is_unhealthy(id), lag, id));
         able.into_iter().map(|(_, id)| id).collect()
+    }
+
+    /// The successors whose disk is clearly better than the leader's. They must be a majority,
+    /// because commits would otherwise still depend on a bad disk.
+    pub(crate) fn successors_better_than(&self, own: &DiskReport) -> Vec<u64> {
+        let mut better = self.successors();
+        better.retain(|id| {
+            self.details.disks.get(id).is_some_and(|disk| disk.is_clearly_better_than(own))
+        });
+        let voters = self.members.iter().filter(|member| member.voter).count();
+        if better.len() > voters / 2 { better } else { Vec::new() }
     }
 
     /// The ERROR of a node that does not lead, with the leader's addresses as far as they are
     /// known.
     pub fn not_leader(&self) -> wire::Error {
+        let successor = || self.members.iter().find(|it| Some(it.id) == self.details.successor);
         let leader = self
             .leading_member()
+            .or_else(successor)
             .filter(|member| member.id != self.node_id && !member.client_address.is_empty());
         let Some(leader) = leader else {
             if let Some(waits) = &self.waits {
@@ -227,7 +265,12 @@ impl ClusterStatus {
             }
             let text = "this node knows of no cluster leader at the moment; try again, or try \
                 another node";
-            return ErrorCode::NotLeader.with(text).retry_after_ms(LEADER_UNKNOWN_RETRY_MS);
+            let retry_after_ms = if self.details.expects_leader {
+                ELECTION_RETRY_MS
+            } else {
+                LEADER_UNKNOWN_RETRY_MS
+            };
+            return ErrorCode::NotLeader.with(text).retry_after_ms(retry_after_ms);
         };
         let text = format!("node {} leads; connect to {}", leader.id, leader.client_address);
         let error = ErrorCode::NotLeader.with(text).detail("leader", &leader.client_address);
@@ -284,6 +327,8 @@ pub(crate) type Changes =
 pub(crate) struct Cluster {
     status: Arc<dyn Fn() -> ClusterStatus + Send + Sync>,
     changes: Changes,
+    /// Held by the client that polls in [`Cluster::await_leader`].
+    pub(super) leader_poll: Arc<Mutex<()>>,
     /// `None`: the node is simulated, and has no ports.
     pub(crate) hops: Option<Arc<Hops>>,
 }
@@ -300,7 +345,7 @@ impl Cluster {
         status: impl Fn() -> ClusterStatus + Send + Sync + 'static,
         changes: Changes,
     ) -> Cluster {
-        Cluster { status: Arc::new(status), changes, hops: None }
+        Cluster { status: Arc::new(status), changes, leader_poll: Arc::default(), hops: None }
     }
 
     /// The same for a node that has ports.
@@ -405,6 +450,7 @@ mod tests {
             waits: None,
             state: Some(State::Following),
             members: vec![member(1), member(2)],
+            details: Details::default(),
         }
     }
 

@@ -134,7 +134,7 @@ impl Examination {
         let known = Known { has_journal: known.has_journal || store.head().has_journal, ..known };
         let mut examination = Examination {
             report: Report::default(),
-            state: State::default(),
+            state: crate::replay::empty_state(),
             applied: store.head().applied.unwrap_or_default(),
             store,
             rows: BTreeMap::new(),

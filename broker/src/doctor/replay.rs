@@ -387,6 +387,7 @@ fn what_it_adds(body: Body, state: &State) -> Option<Body> {
         | Body::Rerouted(_)
         | Body::AttemptEnded(_)
         | Body::Leased(_)
+        | Body::Claimable(_)
         | Body::Floor { .. }
         | Body::Removed { .. }
         | Body::Cancelled { which: Cancelled::At(_), .. }

@@ -248,6 +248,10 @@ impl Examination {
             (_, Some((_, 3))) => "times to live of up to 1,024 messages; the rest is restored",
             (_, Some((_, 4 | 6))) => "idempotency keys",
             (_, Some((_, 5))) => "the delay and the delay key of a message",
+            (_, Some((_, 14))) => "up to 1,024 idempotency keys, or which of them were purged",
+            (_, Some((_, 15))) => {
+                "the delays and delay keys of up to 1,024 messages, or which of them are gone"
+            }
             (_, Some((_, 7))) => {
                 "a pause, the own options of a group, or exceptions for lanes; set them again"
             }
@@ -269,7 +273,7 @@ fn part_of(key: &[u8]) -> Option<(QueueId, u8)> {
 fn gives_positions(key: &[u8]) -> bool {
     !matches!(
         (key.first(), part_of(key)),
-        (Some(b'A' | b'F' | b'T'), _) | (_, Some((_, 1 | 4 | 6 | 7 | 30)))
+        (Some(b'A' | b'F' | b'T'), _) | (_, Some((_, 1 | 4 | 6 | 7 | 14 | 30)))
     )
 }
 

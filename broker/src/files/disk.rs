@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{File, Files, Reserve};
+use crate::disk_health::DiskHealth;
 use crate::system::forget_cache;
 
 /// A locked directory on a real disk.
@@ -19,6 +20,7 @@ pub struct DiskFiles {
     directory: Arc<Directory>,
     sync_delay: Duration,
     reserve: Arc<Reserve>,
+    health: Arc<DiskHealth>,
 }
 
 #[derive(Debug)]
@@ -48,6 +50,7 @@ impl DiskFiles {
             directory: Arc::new(Directory { path: path.to_owned(), handle }),
             sync_delay: Duration::ZERO,
             reserve: Arc::default(),
+            health: Arc::default(),
         })
     }
 
@@ -58,6 +61,7 @@ impl DiskFiles {
             directory: Arc::new(Directory { path: path.to_owned(), handle }),
             sync_delay: Duration::ZERO,
             reserve: Arc::default(),
+            health: Arc::default(),
         })
     }
 
@@ -73,8 +77,19 @@ impl DiskFiles {
         DiskFiles { reserve, ..self }
     }
 
-    fn file(&self, file: fs::File) -> DiskFile {
-        DiskFile { file, sync_delay: self.sync_delay, reserve: Arc::clone(&self.reserve) }
+    /// Reports the directory's files, writes and syncs to `health`.
+    pub(crate) fn monitored(self, health: Arc<DiskHealth>) -> DiskFiles {
+        DiskFiles { health, ..self }
+    }
+
+    fn file(&self, name: &str, file: fs::File) -> DiskFile {
+        self.health.expect_file(self.path(name));
+        DiskFile {
+            file,
+            sync_delay: self.sync_delay,
+            reserve: Arc::clone(&self.reserve),
+            health: Arc::clone(&self.health),
+        }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -123,27 +138,35 @@ impl Files for DiskFiles {
 
     fn create(&self, name: &str) -> io::Result<DiskFile> {
         let file = self.reserve.write(0, || {
-            OpenOptions::new().read(true).write(true).create_new(true).open(self.path(name))
+            self.health.track(|| {
+                OpenOptions::new().read(true).write(true).create_new(true).open(self.path(name))
+            })
         })?;
-        Ok(self.file(file))
+        Ok(self.file(name, file))
     }
 
     fn open(&self, name: &str) -> io::Result<DiskFile> {
         let file = OpenOptions::new().read(true).write(true).open(self.path(name))?;
-        Ok(self.file(file))
+        Ok(self.file(name, file))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.reserve.write(0, || fs::rename(self.path(from), self.path(to)))
+        let (from, to) = (self.path(from), self.path(to));
+        self.health.forget_file(&from);
+        self.reserve.write(0, || self.health.track(|| fs::rename(&from, &to)))?;
+        self.health.expect_file(to);
+        Ok(())
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        fs::remove_file(self.path(name))
+        let path = self.path(name);
+        self.health.forget_file(&path);
+        self.health.track(|| fs::remove_file(path))
     }
 
     fn sync_dir(&self) -> io::Result<()> {
         wait(self.sync_delay);
-        self.directory.handle.sync_all()
+        self.health.track(|| self.directory.handle.sync_all())
     }
 
     fn display(&self, name: &str) -> String {
@@ -157,6 +180,7 @@ pub struct DiskFile {
     file: fs::File,
     sync_delay: Duration,
     reserve: Arc<Reserve>,
+    health: Arc<DiskHealth>,
 }
 
 impl File for DiskFile {
@@ -179,12 +203,12 @@ impl File for DiskFile {
     }
 
     fn write_if_room(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.file.write_all_at(bytes, offset)
+        self.health.track(|| self.file.write_all_at(bytes, offset))
     }
 
     fn sync_data(&self) -> io::Result<()> {
         wait(self.sync_delay);
-        self.file.sync_data()
+        self.health.track_sync(|| self.file.sync_data())
     }
 
     fn forget_cache(&self) -> io::Result<()> {

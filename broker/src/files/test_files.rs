@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::disk;
 use super::sim::{SimFile, SimFiles};
 use super::{File, Files};
+use crate::disk_health::DiskHealth;
 
 /// Directories that lie on a simulated disk although they are opened by their path.
 static SIMULATED: Mutex<BTreeMap<PathBuf, SimFiles>> = Mutex::new(BTreeMap::new());
@@ -57,6 +58,14 @@ impl DiskFiles {
     pub fn with_reserve(self, reserve: std::sync::Arc<super::Reserve>) -> DiskFiles {
         match self {
             DiskFiles::Real(files) => DiskFiles::Real(files.with_reserve(reserve)),
+            simulated @ DiskFiles::Simulated(_) => simulated,
+        }
+    }
+
+    /// Monitors the health of a real one.
+    pub(crate) fn monitored(self, health: std::sync::Arc<DiskHealth>) -> DiskFiles {
+        match self {
+            DiskFiles::Real(files) => DiskFiles::Real(files.monitored(health)),
             simulated @ DiskFiles::Simulated(_) => simulated,
         }
     }

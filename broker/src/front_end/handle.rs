@@ -148,6 +148,17 @@ impl Broker {
         self.shared.lifecycle.phase()
     }
 
+    /// Why the disk cannot store messages, in a few words. `None`: it can, although maybe slowly.
+    #[must_use]
+    pub fn disk_failure(&self) -> Option<&'static str> {
+        let disk = self.shared.metrics.disk.report();
+        if disk.is_stalled {
+            Some("disk stalled")
+        } else {
+            disk.lost_file.map(|_| "data file lost")
+        }
+    }
+
     /// Completes when the broker tells its connections to end.
     pub fn drains(&self) -> impl Future<Output = ()> + use<> {
         let mut draining = self.shared.draining.subscribe();
@@ -257,9 +268,9 @@ impl Broker {
         caller: &Caller,
         stats: &Stats,
         checked: &[Checked],
-        limit: usize,
+        request: &wire::Status,
     ) -> Result<wire::StatusResponse, wire::Error> {
-        self.shared.status_from(caller, stats, checked, limit).await
+        self.shared.status_from(caller, stats, checked, request).await
     }
 
     /// For each queue its backlog in the last hour: at most 30 values, the oldest first. A queue

@@ -55,7 +55,7 @@ impl LocalSession {
         shared.send(opened);
         LocalSession {
             broker,
-            client: Client::new(session, caller, name),
+            client: Client::new(session, caller, name, &outbox),
             outbox,
             received: BytesMut::new(),
             last_request: 0,

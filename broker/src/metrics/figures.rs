@@ -112,6 +112,8 @@ pub struct QueueStats {
     pub takes_dead_letters: bool,
     /// It is a stream.
     pub is_stream: bool,
+    /// It is a job type of a router.
+    pub is_job: bool,
     /// Stored and not settled by all groups, delayed ones included.
     pub depth: u64,
     /// Payloads and headers of those, in bytes.
@@ -199,6 +201,13 @@ pub struct QueueStats {
 }
 
 impl QueueStats {
+    /// Returns the name of the router that it is a job type of.
+    #[must_use]
+    pub fn router(&self) -> Option<&str> {
+        let (router, _) = self.is_job.then(|| qwerq_proto::router::split(&self.name))??;
+        Some(router)
+    }
+
     /// Whether it holds another queue's dead letters.
     #[must_use]
     pub fn is_dlq(&self) -> bool {

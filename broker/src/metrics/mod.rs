@@ -20,6 +20,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use qwerq_proto::{ErrorCode, wire};
 
+use crate::disk_health::DiskHealth;
 use crate::system::past;
 
 pub use call_outcome::CallOutcome;
@@ -130,6 +131,8 @@ pub struct Metrics {
     pub journal_sync_us: Histogram,
     /// Commits that the disk was slow to take.
     pub journal_slow_commits: Arc<Counter>,
+    /// The health of the data directory's disk.
+    pub(crate) disk: Arc<DiskHealth>,
     /// Microseconds that each checkpoint took.
     pub checkpoint_us: Histogram,
     /// Lines of the log that could not be written. The log's writer counts them.
@@ -195,6 +198,7 @@ impl Default for Metrics {
             journal_batch_bytes: Histogram::new(BYTES),
             journal_sync_us: Histogram::new(SYNC_US),
             journal_slow_commits: Arc::default(),
+            disk: Arc::default(),
             checkpoint_us: Histogram::new(CHECKPOINT_US),
             log_lines_dropped: Arc::default(),
             started: Instant::now(),

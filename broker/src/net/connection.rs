@@ -211,7 +211,7 @@ async fn run_session(
                 any_node,
             });
             let mut reader = Reader {
-                client: Client::new(session, caller, &client),
+                client: Client::new(session, caller, &client, &outbox),
                 shared,
                 outbox: &outbox,
                 decoder: FrameDecoder::new(MAX_FRAME_BYTES),
@@ -338,6 +338,9 @@ async fn handshake(
     let is_wrong_token = |error: &wire::Error| {
         error.known_code() == Some(ErrorCode::Unauthorized) && !hello.token.is_empty()
     };
+    if let Some(cluster) = shared.cluster.as_ref().filter(|_| !hello::is_for_any_node(&hello)) {
+        Box::pin(cluster.await_leader()).await;
+    }
     let mut checked = hello::check(shared, session, &hello, way);
     if checked.as_ref().is_err_and(is_wrong_token) {
         checked = Box::pin(shared.learn_tokens(address))

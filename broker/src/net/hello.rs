@@ -73,12 +73,14 @@ pub(super) fn check(
         heartbeat_ms: u32::try_from(HEARTBEAT.as_millis()).expect("ten seconds"),
         session: session.0.to_string(),
         broker_version: env!("CARGO_PKG_VERSION").to_owned(),
+        claims: true,
+        broker_id: shared.broker_id.get().cloned().unwrap_or_default(),
     };
     Ok((who, ack))
 }
 
 /// Whether a client asks only about the cluster, so that a follower may serve it.
-fn is_for_any_node(hello: &wire::Hello) -> bool {
+pub(super) fn is_for_any_node(hello: &wire::Hello) -> bool {
     hello.features.iter().any(|feature| feature == ANY_NODE)
 }
 

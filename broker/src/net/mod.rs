@@ -59,6 +59,8 @@ pub(crate) struct Shared {
     pub(crate) config: Arc<Config>,
     /// The valid tokens.
     pub(crate) tokens: Arc<Tokens>,
+    /// The id of the stored data. The shard sets it before it serves clients.
+    pub(crate) broker_id: Arc<OnceLock<String>>,
     /// Counters.
     pub(crate) metrics: Arc<Metrics>,
     /// Compiled contracts.
@@ -119,6 +121,7 @@ impl Shared {
         Shared {
             config,
             tokens,
+            broker_id: Arc::default(),
             metrics,
             registry,
             policies,
@@ -211,6 +214,14 @@ impl Shared {
         let (mark, passed) = oneshot::channel();
         self.send(Command::Mark(None, mark));
         timeout(CATCH_UP_TIMEOUT, passed).await.map(drop).map_err(|_| cluster.status().not_leader())
+    }
+
+    /// Stops deliveries for good. Completes when all running jobs have finished or can be claimed.
+    pub(crate) async fn drain(&self) {
+        let (waiter, drained) = oneshot::channel();
+        self.send(Command::Drain(waiter));
+        // The shard signals by dropping the sender.
+        let _ = drained.await;
     }
 
     pub(crate) fn new_outbox(&self) -> Arc<Outbox> {

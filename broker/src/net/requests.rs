@@ -21,8 +21,8 @@ use crate::limits::{
 };
 use crate::metrics::Sender;
 use crate::session::{
-    Caller, Claim, Encoded, MemoryPermit, Operation, PublishPermit, Request, Requester, Window,
-    action_of, lists, publish,
+    Caller, Claim, Encoded, MemoryPermit, Operation, Outbox, PublishPermit, Request, Requester,
+    Window, action_of, lists, publish,
 };
 use crate::shard::{
     ActivateCommand, Check, Command, FieldLanes, FilterErrors, Protected, PublishCommand,
@@ -49,11 +49,19 @@ pub(crate) struct Client {
     /// The name that it gives itself.
     name: Excerpt,
     time_slice: TimeSlice,
+    /// For the one reply that cannot wait for the shard; see `answer_status`.
+    outbox: Arc<Outbox>,
 }
 
 impl Client {
-    pub(crate) fn new(session: SessionId, caller: Arc<Caller>, name: &str) -> Client {
+    pub(crate) fn new(
+        session: SessionId,
+        caller: Arc<Caller>,
+        name: &str,
+        outbox: &Arc<Outbox>,
+    ) -> Client {
         Client {
+            outbox: Arc::clone(outbox),
             session,
             caller,
             window: Arc::default(),
@@ -296,7 +304,7 @@ async fn carry_out(
         Request::Status(request) => {
             let (requester, status) = incoming.read(request)?;
             // Boxed, so that the future of every other request stays small.
-            Box::pin(answer_status(shared, requester, &client.caller, status)).await;
+            Box::pin(answer_status(shared, requester, client, status)).await;
             return Ok(());
         }
         Request::Hello(_) => {
@@ -344,11 +352,16 @@ async fn wait_for_large_reply(
 async fn answer_status(
     shared: &Arc<Shared>,
     requester: Requester,
-    caller: &Caller,
+    client: &Client,
     status: wire::Status,
 ) {
     shared.budget.answers.until_not_full().await;
-    reply(shared, op::Status, requester, &shared.status(caller, &status).await);
+    if let Some(stalled) = shared.status_while_stalled() {
+        let id = requester.request_id;
+        client.outbox.append(|out| encode_frame(out, Opcode::StatusResponse, id, &stalled));
+        return client.outbox.wake();
+    }
+    reply(shared, op::Status, requester, &shared.status(&client.caller, &status).await);
 }
 
 /// Sends the reply or the error of a request that the connection has handled itself.
@@ -420,12 +433,8 @@ pub(crate) async fn hand_over(shared: &Shared, client: &Client, mut command: Box
         command.violations =
             for_each_item(&error).take(command.publish.items.len()).enumerate().collect();
     }
-    if !known.is_empty() {
-        // What a front end has found in JSON says more than what the check finds in the same bytes.
-        let merged: std::collections::BTreeMap<_, _> =
-            std::mem::take(&mut command.violations).into_iter().chain(known).collect();
-        command.violations = merged.into_iter().collect();
-    }
+    // What a front end has found in JSON says more than what the check finds in the same bytes.
+    override_violations(&mut command, known);
     if let (Some(began), true) = (checking, command.schema_version != 0) {
         let checked = Some((began, Instant::now()));
         command.traced.iter_mut().for_each(|item| item.checked = checked);
@@ -462,23 +471,59 @@ async fn check(
     command.contract_unknown = choice.is_unknown;
     let Some(version) = choice.version else { return Ok(()) };
     command.schema_version = version.version;
+    let refused = choose_item_versions(contract, unknown, command);
     if contract.ruling().is_some() {
         rules::check((&shared.budget, &client.time_slice), (contract, &version), unknown, command)
             .await;
     } else {
         for (at, item) in command.publish.items.iter().enumerate() {
+            let own = command.item_versions.get(at).and_then(|number| contract.version(*number));
+            let version = own.unwrap_or(&version);
             if let Err(violation) = version.contract.validate(&item.payload, unknown) {
                 command.violations.push((at, violation.to_error(version.version)));
             }
         }
     }
+    override_violations(command, refused);
     if let Some(path) = policy.lane_by {
-        let payloads = command.publish.items.iter().map(|item| &item.payload[..]);
-        command.lanes = contract
-            .lanes(version.version, &path, payloads)
-            .map(|lanes| FieldLanes { path, lanes });
+        command.lanes = command.read_lanes(contract, &path).map(|lanes| FieldLanes { path, lanes });
     }
     Ok(())
+}
+
+/// Resolves the contracts that single items name. Returns the errors of the items whose version is
+/// retired, or unknown in strict mode.
+fn choose_item_versions(
+    contract: &QueueContract,
+    unknown: qwerq_contracts::Unknown,
+    command: &mut PublishCommand,
+) -> Vec<(usize, wire::Error)> {
+    let wire::Publish { queue, items, .. } = &command.publish;
+    let mut refused = Vec::new();
+    for (at, item) in items.iter().enumerate().filter(|(_, item)| !item.contract.is_empty()) {
+        command.item_versions.resize(items.len(), command.schema_version);
+        match contract.choose(queue, &item.contract, unknown) {
+            Ok(choice) => {
+                command.contract_unknown |= choice.is_unknown;
+                command.item_versions[at] = choice.version.map_or(0, |version| version.version);
+            }
+            Err(error) => {
+                // Only the first errors keep their details, which bounds their memory.
+                let error = for_each_item(&error).nth(refused.len()).unwrap_or(error);
+                refused.push((at, error));
+            }
+        }
+    }
+    refused
+}
+
+/// Adds `errors` to the command's violations, replacing those of the same items.
+fn override_violations(command: &mut PublishCommand, errors: Vec<(usize, wire::Error)>) {
+    if !errors.is_empty() {
+        let merged: std::collections::BTreeMap<_, _> =
+            std::mem::take(&mut command.violations).into_iter().chain(errors).collect();
+        command.violations = merged.into_iter().collect();
+    }
 }
 
 async fn register_schema(

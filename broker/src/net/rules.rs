@@ -57,6 +57,8 @@ pub(super) async fn check(
     let (mut now, mut gives_way, mut error_bytes) = (began, false, 0);
     command.rules.enforced_by = contract.enforced().cloned();
     for (at, item) in command.publish.items.iter().enumerate() {
+        let own = command.item_versions.get(at).and_then(|number| contract.version(*number));
+        let version = own.map_or(version, |own| &**own);
         gives_way = gives_way
             || (holds_memory && now - began >= STALL_TIMEOUT && budget.has_waiting_request());
         let checked = match gives_way {

@@ -4,17 +4,18 @@
 //! The rules are in `crate::troubles`.
 
 use std::cmp::Reverse;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use qwerq_proto::{ErrorCode, Opcode, excerpt, name, wire};
 
 use super::Shared;
 use crate::cluster::{Cluster, Role};
-use crate::metrics::{GroupsOf, QueueStats, Stats};
+use crate::metrics::{GroupsOf, QueueStats, Stats, now_ms};
 use crate::session::{Caller, action_of};
 use crate::shard::queue_not_found;
 use crate::token::Right;
-use crate::troubles::{self, Checked, Skipped, Surroundings, Trouble};
+use crate::troubles::{self, Alert, Checked, Finding, Skipped, Surroundings};
 
 /// How many troubles a reply describes unless the request says otherwise.
 const LIMIT_DEFAULT: usize = 20;
@@ -24,6 +25,9 @@ const LIMIT_MAX: usize = 1_000;
 
 /// How many troubles the shard describes in one turn.
 const CAUSES_AT_ONCE: usize = 5;
+
+/// How many troubles the shard examines for a common cause in one turn.
+const COMMON_CAUSES_AT_ONCE: usize = 200;
 
 impl Shared {
     /// The troubles of these queues, in their order. A queue's dead letters count only if its dead
@@ -50,6 +54,40 @@ impl Shared {
             .collect()
     }
 
+    /// Returns the statistics of a router's job types and their dead letter queues. Returns `None`
+    /// if `caller` sees no such router, or sees a queue with that name.
+    async fn stats_of_router(&self, caller: &Caller, router: &str) -> Option<Stats> {
+        if name::is_dlq(router) || self.stats_of(caller, &excerpt(router)).await.is_some() {
+            return None;
+        }
+        let mut stats = self.stats(caller, GroupsOf::None).await;
+        let jobs = stats.queues.iter().filter(|queue| queue.router() == Some(router));
+        let jobs: HashSet<Arc<str>> = jobs.map(|queue| Arc::clone(&queue.name)).collect();
+        stats.queues.retain(|queue| {
+            jobs.contains(queue.name.strip_suffix(name::DLQ_SUFFIX).unwrap_or(&queue.name))
+        });
+        (!jobs.is_empty()).then_some(stats)
+    }
+
+    /// The answer to STATUS while the shard is blocked on a stalled disk. A follower that knows a
+    /// leader has none, because that leader reports the disk.
+    pub(super) fn status_while_stalled(&self) -> Option<wire::StatusResponse> {
+        let disk = Some(self.metrics.disk.report()).filter(|disk| disk.is_stalled)?;
+        let cluster = self.cluster.as_ref().map(Cluster::status);
+        if cluster.as_ref().is_some_and(|it| it.role != Role::Leader && it.leader.is_some()) {
+            return None;
+        }
+
+        let troubles = troubles::of_disks(&disk, &self.config.data_dir, cluster.as_ref());
+        Some(wire::StatusResponse {
+            total: troubles.len() as u64,
+            troubles,
+            at_ms: now_ms(),
+            cluster: cluster.as_ref().map(troubles::cluster_text).unwrap_or_default(),
+            ..wire::StatusResponse::default()
+        })
+    }
+
     /// Answers STATUS.
     ///
     /// # Errors
@@ -59,7 +97,10 @@ impl Shared {
         caller: &Caller,
         request: &wire::Status,
     ) -> Result<wire::StatusResponse, wire::Error> {
-        let (queue, limit) = (request.queue.as_str(), request.limit as usize);
+        if let Some(stalled) = self.status_while_stalled() {
+            return Ok(stalled);
+        }
+        let queue = request.queue.as_str();
         let follows = self
             .cluster
             .as_ref()
@@ -75,7 +116,12 @@ impl Shared {
             // Only the leader knows the consumers. Without one, the cluster's trouble is all that
             // there is to say.
             stats.queues.retain(|_| follows.is_none());
-            return self.status_from(caller, &stats, &self.check(&stats.queues), limit).await;
+            return self.status_from(caller, &stats, &self.check(&stats.queues), request).await;
+        }
+        if let Some(stats) = self.stats_of_router(caller, queue).await {
+            let skipped =
+                self.skipped_at_start(|name| stats.queues.iter().any(|job| *job.name == *name));
+            return self.describe(&stats, &self.check(&stats.queues), skipped, request).await;
         }
         caller
             .who
@@ -96,7 +142,7 @@ impl Shared {
         // No name comes after this one, so the shard gives only its own figures.
         let stats = Stats { queues, ..self.stats_after(GroupsOf::None, Arc::from("~")).await };
         let skipped = self.skipped_at_start(|name| name == queue);
-        self.describe(&stats, &self.check(&stats.queues), skipped, limit).await
+        self.describe(&stats, &self.check(&stats.queues), skipped, request).await
     }
 
     /// The same as STATUS for all queues, for a caller that has all their figures and checks
@@ -109,10 +155,12 @@ impl Shared {
         caller: &Caller,
         stats: &Stats,
         checked: &[Checked],
-        limit: usize,
+        request: &wire::Status,
     ) -> Result<wire::StatusResponse, wire::Error> {
         let cluster = self.cluster.as_ref().map(Cluster::status);
-        let mut of_broker = troubles::of_broker(stats, cluster.as_ref(), &self.metrics);
+        let disk = self.metrics.disk.report();
+        let mut of_broker = troubles::of_disks(&disk, &self.config.data_dir, cluster.as_ref());
+        of_broker.extend(troubles::of_broker(stats, cluster.as_ref(), &self.metrics));
         if cluster.is_none_or(|cluster| cluster.role == Role::Leader) {
             of_broker.extend(
                 self.surroundings()
@@ -120,7 +168,7 @@ impl Shared {
             );
         }
         of_broker.extend(self.skipped_at_start(|queue| caller.who.may(Right::Look, queue)));
-        self.describe(stats, checked, of_broker, limit).await
+        self.describe(stats, checked, of_broker, request).await
     }
 
     fn skipped_at_start(&self, is_shown: impl Fn(&str) -> bool) -> Vec<wire::Trouble> {
@@ -128,45 +176,67 @@ impl Shared {
         skipped.filter(|it| is_shown(&it.queue)).map(Skipped::trouble).collect()
     }
 
+    /// Returns the problems of the queues, worst first. With `merge`, those with a common cause
+    /// form one alert.
+    async fn alerts<'a>(
+        &self,
+        queues: &'a [QueueStats],
+        checked: &[Checked],
+        merge: bool,
+    ) -> Result<Vec<Alert<'a>>, wire::Error> {
+        let mut findings = Vec::new();
+        for (queue, checked) in queues.iter().zip(checked) {
+            findings.extend(checked.troubles.iter().map(|&trouble| Finding { queue, trouble }));
+        }
+        // The sort is stable, so equal troubles stay in the order of their queues' names.
+        findings.sort_by_key(|finding| Reverse(finding.trouble.weight()));
+
+        let mut causes = Vec::new();
+        while merge && causes.len() < findings.len() {
+            let step: Vec<_> = findings[causes.len()..]
+                .iter()
+                .take(COMMON_CAUSES_AT_ONCE)
+                .map(|Finding { queue, trouble }| {
+                    (Arc::clone(&queue.name), queue.router().map(str::to_owned), *trouble)
+                })
+                .collect();
+            let found = self.query(move |shard| shard.common_causes(&step)).await;
+            causes.extend(found.ok_or_else(draining)?);
+        }
+        causes.resize_with(findings.len(), || None);
+        Ok(Alert::group(findings.into_iter().zip(causes)))
+    }
+
     async fn describe(
         &self,
         stats: &Stats,
         checked: &[Checked],
         of_broker: Vec<wire::Trouble>,
-        limit: usize,
+        request: &wire::Status,
     ) -> Result<wire::StatusResponse, wire::Error> {
-        let draining = || {
-            ErrorCode::Draining
-                .with("the broker is shutting down; retry the request after it restarts")
-        };
         // The figures of a shard that has ended are empty, which must not look like a healthy
         // broker.
         if stats.at_ms == 0 {
             return Err(draining());
         }
-        let limit = if limit == 0 { LIMIT_DEFAULT } else { limit.min(LIMIT_MAX) };
-        // The queues are in the order of their names, so their index orders equal troubles.
-        let each = checked.iter().enumerate();
-        let mut found: Vec<_> = each
-            .flat_map(|(index, checked)| {
-                checked.troubles.iter().map(move |trouble| (index, trouble))
-            })
-            .collect();
-        let order = |(index, trouble): &(usize, &Trouble)| (Reverse(trouble.weight()), *index);
-        let total = found.len() + of_broker.len();
-        if found.len() > limit {
-            found.select_nth_unstable_by_key(limit, order);
-            found.truncate(limit);
-        }
-        found.sort_by_key(order);
+        let limit = match request.limit as usize {
+            0 => LIMIT_DEFAULT,
+            limit => limit.min(LIMIT_MAX),
+        };
+        let mut alerts = self.alerts(&stats.queues, checked, request.merge).await?;
+        let total = alerts.len() + of_broker.len();
+        alerts.truncate(limit);
+
         let mut described = of_broker;
-        for step in found.chunks(CAUSES_AT_ONCE) {
-            let step: Vec<_> = step
-                .iter()
-                .map(|(index, trouble)| (Arc::clone(&stats.queues[*index].name), **trouble))
-                .collect();
-            described
-                .extend(self.query(move |shard| shard.causes(&step)).await.ok_or_else(draining)?);
+        for step in alerts.chunks(CAUSES_AT_ONCE) {
+            let worst = step.iter().map(Alert::worst);
+            let worst: Vec<_> =
+                worst.map(|one| (Arc::clone(&one.queue.name), one.trouble)).collect();
+            let causes =
+                self.query(move |shard| shard.causes(&worst)).await.ok_or_else(draining)?;
+            described.extend(
+                step.iter().zip(causes).filter_map(|(alert, worst)| Some(alert.describe(worst?))),
+            );
         }
         described.sort_by_key(|trouble| trouble.severity != "bad");
         described.truncate(limit);
@@ -193,4 +263,8 @@ impl Shared {
             last_backup_ms: Some(stats.last_backup_ms).filter(|at| *at > 0),
         })
     }
+}
+
+fn draining() -> wire::Error {
+    ErrorCode::Draining.with("the broker is shutting down; retry the request after it restarts")
 }

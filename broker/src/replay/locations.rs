@@ -89,7 +89,8 @@ impl Locations {
         debug_assert!(self.frozen.is_empty(), "one checkpoint at a time");
         self.fresh.retain(|_, positions| !positions.locations.is_empty());
         self.frozen = std::mem::take(&mut self.fresh);
-        self.frozen.values_mut().for_each(|positions| positions.locations.shrink_to_fit());
+        // Shrinking thousands of small buffers would stall the shard and free little.
+        self.frozen.values_mut().for_each(|positions| positions.locations.shrink_to(64));
         let run = |((queue, space), positions): (&(QueueId, Space), &Positions)| MessageRange {
             first: MessageKey {
                 queue: queue.0,

@@ -34,9 +34,14 @@ pub(crate) fn check_store_exists(data_dir: &Path) -> Result<(), StoreError> {
     }
 }
 
+/// Returns a state to load rows into.
+pub(crate) fn empty_state() -> State {
+    State::with_secret(rand::random())
+}
+
 /// The state as of the last checkpoint.
 pub(crate) fn load(store: &Store) -> Result<State, StoreError> {
-    let mut state = State::default();
+    let mut state = empty_state();
     store.load(
         |key, value| if cluster::is_cluster_row(key) { Ok(()) } else { state.load(key, value) },
     )?;

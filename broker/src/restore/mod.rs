@@ -213,7 +213,7 @@ fn read(
     mut each: impl FnMut(Piece<'_>) -> Result<(), StoreError>,
 ) -> Result<(Contents, State), RestoreError> {
     let (manifest, mut footprint) = (backup.manifest.clone(), Footprint::default());
-    let (mut state, mut sound, mut count) = (State::default(), Sound::default(), 0);
+    let (mut state, mut sound, mut count) = (crate::replay::empty_state(), Sound::default(), 0);
     let file_bytes = backup.read(|piece| {
         match piece {
             Piece::Row(key, value) => state.load(key, value)?,

@@ -16,7 +16,10 @@ use crate::cluster::{Cluster, ClusterConfig, Endpoints, FrontEnds, Node};
 use crate::config::Config;
 use crate::files::Reserve;
 use crate::front_end::{Broker, FrontEnd, HTTP, PROTOCOL_PORT, Task, Threads};
-use crate::limits::{DRAIN, DRAIN_MIN, FRONT_END_DRAIN, HAND_OVER, LAST_ANSWERS, LAST_FRAMES};
+use crate::limits::{
+    DRAIN, DRAIN_MIN, FINISH_JOBS, FINISH_JOBS_IN_CLUSTER, FRONT_END_DRAIN, HAND_OVER,
+    LAST_ANSWERS, LAST_FRAMES,
+};
 use crate::metrics::Metrics;
 use crate::net::{self, Phase};
 use crate::policies::Policies;
@@ -125,24 +128,54 @@ pub async fn serve_after<'a>(
     on_ready: impl FnOnce(Addresses) + 'a,
     stop: impl Future<Output = ()> + 'a,
 ) -> Result<(), ServeError> {
-    boxed(setup, config, front_ends, Box::new(on_ready), Box::pin(stop)).await
+    serve_with(ServeOptions { setup, node_name: None }, config, front_ends, on_ready, stop).await
+}
+
+/// The optional arguments of [`serve_with`].
+#[derive(Default)]
+#[non_exhaustive]
+pub struct ServeOptions<'a> {
+    /// See [`serve_after`].
+    pub setup: Option<Setup<'a>>,
+    /// The name under which the cluster's status lists this node.
+    pub node_name: Option<String>,
+}
+
+impl std::fmt::Debug for ServeOptions<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ServeOptions").field("node_name", &self.node_name).finish_non_exhaustive()
+    }
+}
+
+/// Like [`serve`], with options.
+///
+/// # Errors
+/// As [`serve`].
+pub async fn serve_with<'a>(
+    options: ServeOptions<'a>,
+    config: Config,
+    front_ends: Vec<FrontEnd>,
+    on_ready: impl FnOnce(Addresses) + 'a,
+    stop: impl Future<Output = ()> + 'a,
+) -> Result<(), ServeError> {
+    boxed(options, config, front_ends, Box::new(on_ready), Box::pin(stop)).await
 }
 
 /// A plain function, so that the broker's tasks are compiled once, and with the optimisation of
 /// this crate.
 #[inline(never)]
 fn boxed<'a>(
-    setup: Option<Setup<'a>>,
+    options: ServeOptions<'a>,
     config: Config,
     front_ends: Vec<FrontEnd>,
     on_ready: Box<dyn FnOnce(Addresses) + 'a>,
     stop: Boxed<'a, ()>,
 ) -> Boxed<'a, Result<(), ServeError>> {
-    Box::pin(serve_until_stopped(setup, config, front_ends, on_ready, stop))
+    Box::pin(serve_until_stopped(options, config, front_ends, on_ready, stop))
 }
 
 async fn serve_until_stopped(
-    setup: Option<Setup<'_>>,
+    ServeOptions { setup, node_name }: ServeOptions<'_>,
     config: Config,
     front_ends: Vec<FrontEnd>,
     on_ready: Box<dyn FnOnce(Addresses) + '_>,
@@ -200,7 +233,7 @@ async fn serve_until_stopped(
             );
             let (node, cluster) = become_node(
                 &config,
-                cluster,
+                (cluster, node_name),
                 listener,
                 tls_of_nodes.clone(),
                 &addresses,
@@ -233,6 +266,7 @@ async fn serve_until_stopped(
         policies,
         calls: Arc::clone(&calls),
         tokens: Arc::clone(&tokens),
+        broker_id: Arc::clone(&shared.broker_id),
         tracer: tracer.clone(),
         back: commands.clone(),
         reserve: Arc::clone(&reserve),
@@ -298,12 +332,18 @@ async fn serve_until_stopped(
     tokio::select! {
         biased;
         () = running => {}
+        () = Arc::clone(&shared.metrics.disk).watch(config.data_dir.clone()) => {}
         outcome = &mut shard_ended => return Err(failed(&config, outcome)),
         () = &mut stop => {}
     }
     reserve.stop_waiting();
     shared.lifecycle.advance_to(Phase::Draining);
     let told = Instant::now();
+    let finish_jobs = if cluster.is_some() { FINISH_JOBS_IN_CLUSTER } else { FINISH_JOBS };
+    tokio::select! {
+        outcome = &mut shard_ended => return Err(failed(&config, outcome)),
+        _ = timeout(finish_jobs, shared.drain()) => {}
+    }
     if let Some(cluster) = &cluster {
         tokio::select! {
             outcome = &mut shard_ended => return Err(failed(&config, outcome)),
@@ -401,7 +441,7 @@ fn run_shard(started: Started) -> Result<Option<Unsaved>, Fault> {
 /// The node of a cluster that this broker is to be.
 fn become_node(
     config: &Config,
-    cluster: &ClusterConfig,
+    (cluster, name): (&ClusterConfig, Option<String>),
     listener: TcpListener,
     tls: Option<Arc<Tls>>,
     ports: &Addresses,
@@ -414,9 +454,10 @@ fn become_node(
         .front_end(HTTP)
         .ok_or(ServeError::Lost { what: "HTTP port, which a cluster node needs" })?;
     let listener = listener.into_std().map_err(|_| lost())?;
-    let address = cluster.address(port, ports.broker.port(), http.port());
+    let address = cluster.address(port, ports.broker.port(), http.port(), name);
     tracing::info!(
         node = cluster.node_id,
+        name = address.name,
         raft = address.raft,
         client = address.client,
         http = address.http,

@@ -193,10 +193,13 @@ impl Outbox {
     }
 
     fn may_write(&self) -> bool {
-        self.fence.get().is_none_or(|fence| fence.is_open()) || {
-            let inner = self.lock();
-            inner.written >= inner.released
-        }
+        self.fence.get().is_none_or(|fence| fence.is_open()) || !self.has_unsent_replies()
+    }
+
+    /// Whether some released frames have not been written yet.
+    pub(crate) fn has_unsent_replies(&self) -> bool {
+        let inner = self.lock();
+        inner.written < inner.released
     }
 
     /// Drops the held frames, because their batch has not committed.

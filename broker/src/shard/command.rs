@@ -17,6 +17,7 @@ use crate::store::{Checkpoint, Checkpointed, StoreError};
 use crate::traces::Context;
 use qwerq_contracts::compatibility::{Candidate, Reader, Verdict};
 use qwerq_contracts::registry::ContractVersion;
+use qwerq_contracts::registry::QueueContract;
 use qwerq_contracts::{Contract, FilterConflict};
 
 use super::queries::Query;
@@ -32,6 +33,9 @@ pub struct PublishCommand {
     pub place: Option<PublishPermit>,
     /// Version of the contract that the payloads keep; 0: the queue had none.
     pub schema_version: u32,
+    /// The version of each item, overriding `schema_version`. Empty unless an item names its own
+    /// contract.
+    pub item_versions: Vec<u32>,
     /// The publisher's fingerprint is unknown; the active version checked.
     pub contract_unknown: bool,
     /// Items that break the contract, by position.
@@ -62,6 +66,7 @@ impl PublishCommand {
             publish,
             place,
             schema_version: 0,
+            item_versions: Vec::new(),
             contract_unknown: false,
             violations: Vec::new(),
             rules: RulesChecked::default(),
@@ -70,6 +75,30 @@ impl PublishCommand {
             traced: Vec::new(),
             may_create: true,
         })
+    }
+
+    /// Returns the contract version of the item at `position`.
+    #[inline]
+    pub(crate) fn version_of(&self, position: usize) -> u32 {
+        self.item_versions.get(position).copied().unwrap_or(self.schema_version)
+    }
+
+    /// Returns the fingerprint that applies to `item`: its own, or else that of the request.
+    #[inline]
+    pub(crate) fn contract_of<'a>(&'a self, item: &'a wire::PublishItem) -> &'a [u8] {
+        if item.contract.is_empty() { &self.publish.contract } else { &item.contract }
+    }
+
+    /// Reads each item's lane from the field `path`. Returns `None` if the contract lacks it.
+    pub(crate) fn read_lanes(&self, contract: &QueueContract, path: &str) -> Option<Vec<String>> {
+        let payloads = self.publish.items.iter().map(|item| &item.payload[..]);
+        if self.item_versions.is_empty() {
+            return contract.lanes(self.schema_version, path, payloads);
+        }
+        payloads
+            .zip(&self.item_versions)
+            .map(|(payload, version)| Some(contract.field(*version, path)?.lane(payload)))
+            .collect()
     }
 }
 
@@ -290,6 +319,8 @@ pub enum Command {
     Prefetched(qwerq_core::QueueId, super::storage::prefetch::Prefetched),
     /// Something is committed: by the cluster, or a batch that was in flight.
     Committed,
+    /// Stop deliveries before a shutdown. The shard drops the sender when it has drained.
+    Drain(oneshot::Sender<()>),
     /// Commit what there is and end.
     Stop,
 }
@@ -333,6 +364,7 @@ impl Command {
             | Command::Checkpointed(_)
             | Command::Prefetched(..)
             | Command::Committed
+            | Command::Drain(_)
             | Command::Stop => None,
         }
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use qwerq_core::schedule::Agenda;
-use qwerq_core::{Dispatch, Pending, QueueId, SetRetries, State, StuckSets};
+use qwerq_core::{Dispatch, IdCache, Pending, QueueId, SetRetries, State, StuckSets};
 
 use super::admin::dead_letters::redrive_cursors::RedriveCursors;
 use super::audit::backups::LastBackup;
@@ -19,6 +19,7 @@ use super::connections::large_replies::LargeReplies;
 use super::connections::reply::Reply;
 use super::dead_letters::postponed::Postponed;
 use super::delivery::DeliverFrames;
+use super::delivery::drain::Drain;
 use super::delivery::failed_attempts::FailedAttempts;
 use super::delivery::fetch::Fetches;
 use super::delivery::progress::Reports;
@@ -53,6 +54,7 @@ pub(super) struct Leader {
     pub(super) large_replies: LargeReplies,
     pub(super) frames: DeliverFrames,
     pub(super) transits: Transits,
+    pub(super) drain: Option<Drain>,
     pub(super) fetches: Fetches,
     pub(super) filters: Filters,
     pub(super) postponed: Postponed,
@@ -60,6 +62,7 @@ pub(super) struct Leader {
     pub(super) more_due: bool,
     pub(super) rule_time: RuleTime,
     pub(super) cursors: Cursors,
+    pub(super) id_cache: IdCache,
     pub(super) backups: Backups,
     pub(super) eviction: Eviction,
     pub(super) clients: Clients,
@@ -92,12 +95,14 @@ impl Leader {
             large_replies: LargeReplies::default(),
             frames: DeliverFrames::default(),
             transits: Transits::default(),
+            drain: None,
             fetches: Fetches::default(),
             filters: Filters::default(),
             postponed: Postponed::default(),
             more_due: false,
             rule_time: RuleTime::default(),
             cursors: Cursors::default(),
+            id_cache: IdCache::default(),
             backups: Backups::default(),
             eviction: Eviction::default(),
             clients: Clients::default(),

@@ -12,6 +12,7 @@
 
 mod admin;
 mod audit;
+mod broker_id;
 mod clients;
 mod command;
 mod commit;
@@ -49,6 +50,7 @@ use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 use qwerq_core::{MessageIds, State};
+use qwerq_proto::wire;
 
 use crate::clock::Clock;
 use crate::limits::BATCH_BYTES_SOFT_MAX;
@@ -335,6 +337,11 @@ impl Shard {
             Command::Unsubscribe(requester, unsubscribe) => {
                 self.unsubscribe(requester, &unsubscribe)
             }
+            Command::Settle(
+                requester,
+                opcode,
+                settle @ wire::Settle { claim: Some(number), .. },
+            ) => self.claim(requester, opcode, number, settle),
             Command::Settle(requester, opcode, settle) => self.settle(requester, opcode, &settle),
             Command::Progress(requester, progress) => self.progress(requester, &progress),
             Command::Operation(requester, operation) => {
@@ -370,6 +377,7 @@ impl Shard {
             }
             // It only wakes the shard. The turn takes committed batches by itself.
             Command::Committed => {}
+            Command::Drain(waiter) => self.drain_for_shutdown(waiter),
             Command::Stop => self.stopping = true,
         }
         Ok(())

@@ -13,7 +13,7 @@ use super::{Command, Fault, Shard};
 use crate::metrics::QueueStats;
 use crate::policies::QueueView;
 use crate::session::local::QueueNames;
-use crate::troubles::Trouble;
+use crate::troubles::{CommonCause, Trouble};
 
 /// A function that the shard runs, and the channel for its result.
 pub struct Query(Box<dyn Answer>);
@@ -80,8 +80,16 @@ impl Shard {
     pub(crate) fn causes(
         &mut self,
         troubles: &[(Arc<str>, Trouble)],
-    ) -> Result<Vec<wire::Trouble>, Fault> {
+    ) -> Result<Vec<Option<wire::Trouble>>, Fault> {
         self.reader().causes(troubles)
+    }
+
+    /// The causes by which troubles are merged, for the first one or more of `troubles`.
+    pub(crate) fn common_causes(
+        &mut self,
+        troubles: &[(Arc<str>, Option<String>, Trouble)],
+    ) -> Result<Vec<Option<CommonCause>>, Fault> {
+        self.reader().common_causes(troubles)
     }
 
     /// Lists all consumers, or those of one queue.

@@ -45,6 +45,7 @@ fn shard_with(config: Config) -> (Shard, Sender<Command>) {
     let policies = Arc::new(Policies::new(SchemaMode::Permissive));
     let (commands, inbox) = channel();
     let parts = Parts {
+        broker_id: Arc::default(),
         config: Arc::new(config),
         calls: Arc::new(Calls::new(
             Arc::clone(&registry),

@@ -122,6 +122,11 @@ const TIMERS: &[Timer] = &[
             Ok(())
         }),
     },
+    // Leases of long jobs are to be stored, or stored ones released.
+    Timer {
+        due: |shard| shard.leader.dispatch.claimable_due().map(Due::At),
+        action: Action::Batch(|shard, now| Ok(shard.store_claimable(now))),
+    },
     // Dead letters have waited, and have room now.
     Timer {
         due: |shard| shard.may_resume_dead_letters().then_some(Due::Now),
@@ -174,6 +179,11 @@ const TIMERS: &[Timer] = &[
     Timer { due: |shard| shard.leader.frames.has_more.then_some(Due::Now), action: Action::Wake },
     // Acks have waited long enough for the sync of another entry.
     Timer { due: |shard| shard.until_acks_are_due().map(Due::In), action: Action::Wake },
+    // A drain begins, or has run out of time.
+    Timer {
+        due: |shard| shard.drain_due().map(Due::At),
+        action: Action::End(Shard::continue_drain),
+    },
     // The journal is to be synced, in the durability mode `interval` or for a lease.
     Timer {
         due: |shard| shard.syncs.until_due(shard.parts.config.durability).map(Due::In),

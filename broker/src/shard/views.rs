@@ -42,7 +42,12 @@ impl Shard {
 
     /// Returns a reader together with the progress of the open dumps and lane listings.
     pub(super) fn reader_with_cursors(&mut self) -> (Reader<'_>, &mut Cursors) {
-        let reader = Reader::new(view!(self), &mut self.payloads, &mut self.leader.jobs.budget);
+        let reader = Reader::new(
+            view!(self),
+            &mut self.payloads,
+            &mut self.leader.id_cache,
+            &mut self.leader.jobs.budget,
+        );
         (reader, &mut self.leader.cursors)
     }
 
@@ -64,7 +69,12 @@ impl Shard {
         Admin {
             context,
             view,
-            reader: Reader::new(view, &mut self.payloads, &mut self.leader.jobs.budget),
+            reader: Reader::new(
+                view,
+                &mut self.payloads,
+                &mut self.leader.id_cache,
+                &mut self.leader.jobs.budget,
+            ),
             log: &mut self.log,
             pending: &mut self.leader.pending,
             replies: &mut self.leader.replies,

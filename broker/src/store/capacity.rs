@@ -92,10 +92,14 @@ impl Capacity {
     pub(super) fn measure(environment: &Environment) -> Result<Self, StoreError> {
         let info = environment.env.info();
         let map_used = environment.used_bytes(&*environment.read()?)?;
-        let disk = rustix::fs::statvfs(environment.dir()).map_err(|error| StoreError::Io {
-            action: "query the free space of",
-            path: environment.dir().to_owned(),
-            source: error.into(),
+        // If the directory was deleted, the broker must keep running until it has been backed up.
+        let existing = environment.dir().ancestors().find(|dir| dir.exists());
+        let disk = rustix::fs::statvfs(existing.unwrap_or(environment.dir())).map_err(|error| {
+            StoreError::Io {
+                action: "query the free space of",
+                path: environment.dir().to_owned(),
+                source: error.into(),
+            }
         })?;
         Ok(Self {
             map_used,

@@ -98,6 +98,8 @@ fn of_cluster(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
     cluster
         .members
         .iter()
+        // `disk_health.rs` reports a node that runs but cannot write.
+        .filter(|member| !cluster.details.disks.get(&member.id).is_some_and(|disk| disk.is_stalled))
         .filter_map(|member| {
             missing(member).or_else(|| (member.missing_bytes > 0).then(|| lacks_room(member)))
         })
@@ -256,6 +258,7 @@ mod tests {
                 waits: None,
                 state: None,
                 members: (1..).zip(silent_ms).map(member).collect(),
+                details: Default::default(),
             };
             of_cluster(&cluster, DAY_MS)
                 .into_iter()

@@ -5,8 +5,10 @@
 //! of all queues from their statistics, which is cheap. Then the shard looks for the causes of the
 //! worst few, in `shard/inspect/diagnosis/causes/`. See `trouble.rs`.
 
+mod alert;
 mod broker;
 mod check;
+mod disk_health;
 mod publishers;
 pub(crate) mod remedy;
 mod report;
@@ -14,9 +16,11 @@ mod skipped;
 mod surroundings;
 mod trouble;
 
+pub(crate) use alert::{Alert, CommonCause, Finding};
 pub(crate) use broker::{cluster_text, of_broker};
 pub use check::{Checked, check};
 pub(crate) use check::{LATELY_MS, troubles};
+pub(crate) use disk_health::of_disks;
 pub(crate) use publishers::describe_publishers;
 pub use remedy::shell_word;
 pub(crate) use report::Report;

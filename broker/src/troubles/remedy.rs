@@ -143,6 +143,10 @@ pub(crate) fn filters(queue: &str) -> wire::Remedy {
     of_queue("group-list", "Show the filters", queue)
 }
 
+pub(crate) fn resume_router(router: &str) -> wire::Remedy {
+    Line::new("queue-resume", "Resume all").with("", "router", router).flag("--router").0
+}
+
 pub(crate) fn resume_group(queue: &str, group: &str) -> wire::Remedy {
     Line::of_group("group-resume", "Resume", queue, group).0
 }

@@ -64,6 +64,18 @@ impl Report {
         self.phrase(&excerpt(name), "name")
     }
 
+    pub(crate) fn router(&mut self, router: &str) -> &mut Report {
+        self.name(router).detail("router", router)
+    }
+
+    /// Appends the description of another problem.
+    pub(crate) fn cite(&mut self, other: &wire::Trouble) -> &mut Report {
+        for wire::Phrase { text, style } in &other.phrases {
+            self.phrase(text, if style == "title-end" { "" } else { style });
+        }
+        self
+    }
+
     /// Names a client, in the sentence and in the details.
     pub(crate) fn client(&mut self, name: &str) -> &mut Report {
         if name.is_empty() {

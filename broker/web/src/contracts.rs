@@ -12,7 +12,7 @@ use prost_reflect::MessageDescriptor;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_proto::{ErrorCode, Opcode, name, op, wire};
 
-use qwerq_contracts::json::{self, JsonError};
+use qwerq_contracts::json::{JsonError, Transcoder};
 use qwerq_contracts::registry::ContractVersion;
 use qwerq_contracts::{Fingerprint, message_descriptor};
 
@@ -28,6 +28,8 @@ pub struct Types {
     pub reply: Option<MessageDescriptor>,
     /// The type of the results in acks.
     pub result: Option<MessageDescriptor>,
+    message_transcoder: Transcoder,
+    result_transcoder: Option<Transcoder>,
 }
 
 /// A version whose types are known.
@@ -145,22 +147,23 @@ impl Typed {
     /// # Errors
     /// `schema-violation`, or `invalid-argument` for too many entries.
     pub fn decode(&self, json: &[u8]) -> Result<Bytes, wire::Error> {
-        self.decode_as(&self.types.message, json)
+        self.transcode(&self.types.message_transcoder, json)
     }
 
-    /// The same for another type of this version, such as its result.
+    /// Converts a result from JSON to its payload. Returns `None` if there is no result type.
     ///
     /// # Errors
     /// See [`Typed::decode`].
-    pub fn decode_as(
-        &self,
-        descriptor: &MessageDescriptor,
-        json: &[u8],
-    ) -> Result<Bytes, wire::Error> {
+    pub fn decode_result(&self, json: &[u8]) -> Result<Option<Bytes>, wire::Error> {
+        let transcoder = self.types.result_transcoder.as_ref();
+        transcoder.map(|transcoder| self.transcode(transcoder, json)).transpose()
+    }
+
+    fn transcode(&self, transcoder: &Transcoder, json: &[u8]) -> Result<Bytes, wire::Error> {
         crate::json_lists::check_payload(json)?;
-        json::decode(descriptor, json).map_err(|error| {
+        transcoder.decode(json).map_err(|error| {
             violation(&error)
-                .detail("type", descriptor.full_name())
+                .detail("type", transcoder.descriptor().full_name())
                 .detail("version", self.version.version)
         })
     }
@@ -183,5 +186,11 @@ fn types(schema: &wire::SchemaResponse) -> Result<Types, String> {
         .map_err(|error| error.to_string())?;
     let reply = message.parent_pool().get_message_by_name(&version.reply_type);
     let result = message.parent_pool().get_message_by_name(&version.result_type);
-    Ok(Types { message, reply, result })
+    Ok(Types {
+        message_transcoder: Transcoder::new(&message),
+        result_transcoder: result.as_ref().map(Transcoder::new),
+        message,
+        reply,
+        result,
+    })
 }

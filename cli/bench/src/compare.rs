@@ -10,14 +10,14 @@ use crate::pairs::{PAIRS, order, short};
 use crate::process::{BrokerProcess, Launch};
 use crate::scenario::{Bench, Scenario, contract_word};
 use crate::target::Target;
-use crate::{call, lanes, publish, round_trip, single, stalls};
+use crate::{call, json, lanes, publish, round_trip, single, stalls};
 use qwerq_cli_support::failure::Failure;
 
 /// Default number of pairs for slow scenarios.
 const SLOW_PAIRS: usize = 3;
 
 /// The name, the value and the unit of each measurement of one run.
-type Values = Vec<(String, f64, &'static str)>;
+pub(crate) type Values = Vec<(String, f64, &'static str)>;
 
 /// Runs `scenario` with this binary and with `old`. For each measurement it adds the medians of
 /// both, and the median of the ratios.
@@ -83,6 +83,8 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
                 "msg/s",
             )]
         }
+        Scenario::Json => json::publishes(launch, &load).await?,
+        Scenario::RestReads => json::reads(launch, &load).await?,
         Scenario::Latency => {
             let latency = single::run(
                 &bench.broker_of(launch).await?.target,
@@ -133,6 +135,10 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
         }
         Scenario::Monitoring
         | Scenario::Outage
+        | Scenario::Dedup
+        | Scenario::Writes
+        | Scenario::Status
+        | Scenario::Checkpoint
         | Scenario::Fairness
         | Scenario::Lanes
         | Scenario::Contracts
@@ -145,8 +151,8 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
             let failure =
                 Failure::usage(format!("--compare does not measure {}", super::name(scenario)));
             return Err(failure.next_step(
-                "name publish, rules, round-trip, groups, keys, latency, call, cluster, memory or \
-                 stalls with --scenario, and a size with --payload-bytes",
+                "name publish, rules, round-trip, groups, keys, latency, call, json, rest-reads, \
+                 cluster, memory or stalls with --scenario, and a size with --payload-bytes",
             ));
         }
     })

@@ -45,6 +45,12 @@ impl Figures {
         self.add_beside(name, value, unit, &[]);
     }
 
+    pub(crate) fn add_all(&mut self, values: Vec<(String, f64, &'static str)>) {
+        for (name, value, unit) in values {
+            self.add(name, value, unit);
+        }
+    }
+
     /// Adds a value that is reported with its ratio to each of `others` that is measured in the
     /// same run, before or after.
     pub(crate) fn add_beside(

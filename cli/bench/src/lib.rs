@@ -14,10 +14,13 @@ mod cluster;
 mod compare;
 mod contracts;
 mod cores;
+mod dedup;
 mod fairness;
 mod figure;
 mod holding;
+mod http_client;
 mod inside;
+mod json;
 mod lanes;
 mod latency;
 mod load;
@@ -34,6 +37,7 @@ mod scenario;
 mod single;
 mod sqs;
 mod stalls;
+mod status;
 mod target;
 mod tls;
 
@@ -82,8 +86,8 @@ Examples:
 /// Arguments of `qwer-q bench`.
 #[derive(Debug, Args)]
 pub struct BenchArgs {
-    /// What to measure; can be repeated [default: all but bare-log, sizes, stalls, records and
-    /// find]
+    /// What to measure; can be repeated [default: all but bare-log, sizes, stalls, checkpoint,
+    /// dedup, writes, status, records and find]
     #[arg(long, value_enum)]
     scenario: Vec<Scenario>,
     /// Payload size in bytes
@@ -227,6 +231,7 @@ fn prepare(args: &BenchArgs, server: Server) -> Result<Bench, Failure> {
             rate: args.rate.map(f64::from),
             until,
             keeps_records: false,
+            extra: None,
         },
         sample: Sample::new(args.payload_bytes)?,
         contracts: match (args.contract, args.no_contract) {

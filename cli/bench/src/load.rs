@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use qwerq::{Message, NewSchema};
 use tokio::task::{spawn_blocking, yield_now};
 
+use crate::dedup::Extra;
 use crate::target::Target;
 use qwerq::Client;
 use qwerq_cli_support::broker::contract::JsonContract;
@@ -26,6 +27,7 @@ pub(crate) struct Load {
     pub(crate) until: Until,
     /// Its queues keep a record of each finished message.
     pub(crate) keeps_records: bool,
+    pub(crate) extra: Option<Extra>,
 }
 
 /// When a run ends.
@@ -144,7 +146,8 @@ fn small_order(note: usize) -> String {
     format!(r#"{{"quantity":"1","note":"{note}"}}"#)
 }
 
-fn compile(text: &str) -> Result<Vec<u8>, Failure> {
+/// Compiles the text of a .proto file to a descriptor set.
+pub(crate) fn compile(text: &str) -> Result<Vec<u8>, Failure> {
     let directory = tempfile::tempdir().map_err(|error| cannot_compile(&error))?;
     let path = directory.path().join("bench.proto");
     std::fs::write(&path, text).map_err(|error| cannot_compile(&error))?;
@@ -194,7 +197,10 @@ impl Load {
 
     /// The n-th message of a connection.
     pub(crate) fn message(&self, sample: &Sample, n: u64) -> Message {
-        let message = sample.message();
+        let message = match self.extra {
+            Some(extra) => extra.add_to(sample.message()),
+            None => sample.message(),
+        };
         match u64::try_from(self.keys) {
             Ok(keys) if keys > 0 => message.ordering_key(format!("key-{}", n % keys)),
             _ => message,
@@ -329,6 +335,7 @@ mod tests {
             rate: None,
             until: Until::Messages(101),
             keeps_records: false,
+            extra: None,
         };
         let mut pace = load.pace();
         assert_eq!((pace.due(50).await, pace.due(50).await), (50, 1));
@@ -347,6 +354,7 @@ mod tests {
             rate: Some(1e6),
             until: Until::Messages(20),
             keeps_records: false,
+            extra: None,
         };
         let mut pace = load.pace();
         let mut total = 0;

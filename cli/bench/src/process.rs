@@ -178,12 +178,34 @@ impl BrokerProcess {
             .expect("it is ready, and has been started with --sqs-port")
     }
 
+    /// Returns the bytes that the broker has passed to write calls.
+    pub(crate) fn written_bytes(&self) -> Result<u64, Failure> {
+        let path = format!("/proc/{}/io", self.child.id());
+        let text = fs::read_to_string(&path)
+            .map_err(|error| Failure::failed(format!("cannot read {path}: {error}")))?;
+        text.lines()
+            .find_map(|line| line.strip_prefix("wchar: ")?.parse().ok())
+            .ok_or_else(|| Failure::failed(format!("{path} has no wchar")))
+    }
+
     /// A line of /proc/PID/status in bytes, such as `VmRSS` or `RssAnon`.
     pub(crate) fn memory_bytes(&self, name: &str) -> Result<u64, Failure> {
         let path = format!("/proc/{}/status", self.child.id());
         let text = fs::read_to_string(&path)
             .map_err(|error| Failure::failed(format!("cannot read {path}: {error}")))?;
         status_bytes(&text, name).ok_or_else(|| Failure::failed(format!("{path} has no {name}")))
+    }
+
+    /// Returns the CPU time that the broker has used, in user and kernel mode.
+    pub(crate) fn cpu_time(&self) -> Result<Duration, Failure> {
+        let path = format!("/proc/{}/stat", self.child.id());
+        let text = fs::read_to_string(&path)
+            .map_err(|error| Failure::failed(format!("cannot read {path}: {error}")))?;
+        // `utime` and `stime` are the 12th and 13th fields after the process name.
+        let fields = text.rsplit(')').next().unwrap_or_default().split_whitespace();
+        let ticks: u64 =
+            fields.skip(11).take(2).filter_map(|field| field.parse::<u64>().ok()).sum();
+        Ok(Duration::from_micros(ticks * 1_000_000 / rustix::param::clock_ticks_per_second()))
     }
 
     /// Bytes that the files of the data directory take on disk.

@@ -63,6 +63,10 @@ pub(crate) enum Scenario {
     Tls,
     /// Send, receive and delete in batches of ten over SQS, compared with REST
     Sqs,
+    /// Publish nested JSON of 1 KiB over REST and SQS, singly and in batches
+    Json,
+    /// Read a queue, the statistics and a page of messages over REST
+    RestReads,
     /// Baseline: a minimal TCP server that only appends and syncs messages
     BareLog,
     /// Publish messages of 16 B to 64 KiB, compared with raw disk throughput
@@ -70,6 +74,15 @@ pub(crate) enum Scenario {
     /// How long a publish waits while others disconnect, list, delete and so on, with 5 million
     /// messages and 100,000 queues
     Stalls,
+    /// How long a publish waits during a checkpoint after 50,000 queues have changed
+    Checkpoint,
+    /// Throughput with random idempotency keys against without; memory and restart with a million
+    /// keys
+    Dedup,
+    /// Bytes written with random idempotency keys and delays against ordered ones
+    Writes,
+    /// How long the status of a message takes beside 500,000 others
+    Status,
     /// Round trips with records of finished messages against those without, in alternating pairs
     Records,
     /// How long find takes among 5 million records, and the memory of a record
@@ -84,6 +97,10 @@ impl Scenario {
             Scenario::BareLog
                 | Scenario::Sizes
                 | Scenario::Stalls
+                | Scenario::Checkpoint
+                | Scenario::Dedup
+                | Scenario::Writes
+                | Scenario::Status
                 | Scenario::Records
                 | Scenario::Find
         )
@@ -102,7 +119,13 @@ impl Scenario {
                 | Scenario::Cluster
                 | Scenario::Tls
                 | Scenario::Sqs
+                | Scenario::Json
+                | Scenario::RestReads
                 | Scenario::Stalls
+                | Scenario::Checkpoint
+                | Scenario::Dedup
+                | Scenario::Writes
+                | Scenario::Status
                 | Scenario::Find
         )
     }
@@ -195,9 +218,19 @@ impl Bench {
             Scenario::Cluster => self.cluster(figures).await,
             Scenario::Tls => self.tls(figures).await,
             Scenario::Sqs => self.sqs(figures).await,
+            Scenario::Json => crate::json::publishes(&self.launch, &self.load)
+                .await
+                .map(|all| figures.add_all(all)),
+            Scenario::RestReads => {
+                crate::json::reads(&self.launch, &self.load).await.map(|all| figures.add_all(all))
+            }
             Scenario::BareLog => self.bare_log(figures),
             Scenario::Sizes => self.sizes(figures).await,
             Scenario::Stalls => self.stalls(figures).await,
+            Scenario::Checkpoint => self.checkpoint(figures).await,
+            Scenario::Dedup => self.dedup(figures).await,
+            Scenario::Writes => self.writes(figures).await,
+            Scenario::Status => self.status(figures).await,
             Scenario::Records => self.records(figures).await,
             Scenario::Find => self.find(figures).await,
         }
@@ -537,6 +570,13 @@ impl Bench {
             let name = format!("stalls.{}", stall.during);
             figures.add(format!("{name}.worst_ms"), stall.worst_ms(), "ms");
             figures.add(format!("{name}.p99_ms"), stall.waits.percentile_us(99.0) / 1e3, "ms");
+        }
+        Ok(())
+    }
+
+    async fn checkpoint(&self, figures: &mut Figures) -> Result<(), Failure> {
+        for stall in stalls::of_changed_queues(&self.launch, self.stall_sizes()).await? {
+            figures.add("checkpoint.worst_ms", stall.worst_ms(), "ms");
         }
         Ok(())
     }

@@ -2,12 +2,10 @@
 //! them, again and again.
 //!
 //! Both sides have the same broker, new queues with the same options, the same text as payload, and
-//! connections that stay open. The client is written by hand, because an SDK would take more time
-//! than the broker.
+//! connections that stay open.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::io;
+use std::time::Instant;
 
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -15,6 +13,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::figure::Figures;
+use crate::http_client::{HttpClient, Request};
 use crate::load::{Load, Pace};
 use crate::pairs::{PAIRS, median, order, short};
 use crate::process::BrokerProcess;
@@ -30,13 +29,6 @@ const PAYLOAD_BYTES_MAX: usize = 100 << 10;
 
 /// The longest wait that SQS allows for a receive.
 const WAIT_S: u64 = 20;
-
-/// How long the broker may take for an answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// An SDK signs each request. The broker reads the key id and the region from this header.
-const SIGNED: &str = "Authorization: AWS4-HMAC-SHA256 \
-    Credential=bench/20260101/us-east-1/sqs/aws4_request, SignedHeaders=host, Signature=0";
 
 #[derive(Clone, Copy)]
 enum Api {
@@ -87,9 +79,8 @@ async fn per_second(api: Api, address: &str, load: &Load) -> io::Result<f64> {
 /// One connection that uses one queue.
 struct Client {
     api: Api,
-    address: String,
     queue: String,
-    stream: BufReader<TcpStream>,
+    http: HttpClient,
 }
 
 /// What both APIs answer to a receive. SQS leaves out an empty list.
@@ -114,15 +105,7 @@ struct BatchResult {
 
 impl Client {
     fn connect(api: Api, address: &str, queue: String) -> io::Result<Client> {
-        let stream = TcpStream::connect(address)?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
-        Ok(Client {
-            api,
-            address: address.to_owned(),
-            queue,
-            stream: BufReader::with_capacity(64 << 10, stream),
-        })
+        Ok(Client { api, queue, http: HttpClient::connect(address)? })
     }
 
     /// Returns how many messages it has sent, received and deleted.
@@ -175,24 +158,16 @@ impl Client {
     }
 
     fn rest<T: DeserializeOwned>(&mut self, route: &str, body: &Value) -> io::Result<T> {
-        self.post(
-            &format!("/api/v1/queues/{}/{route}", self.queue),
-            "Content-Type: application/json",
-            body,
-        )
+        let path = format!("/api/v1/queues/{}/{route}", self.queue);
+        Ok(serde_json::from_slice(&self.http.send(&Request::post(&path, &body.to_string()))?)?)
     }
 
-    fn sqs<T: DeserializeOwned>(&mut self, action: &str, mut parameters: Value) -> io::Result<T> {
-        parameters["QueueUrl"] =
-            format!("http://{}/000000000000/{}", self.address, self.queue).into();
-        self.post(
-            "/",
-            &format!(
-                "Content-Type: application/x-amz-json-1.0\r\nX-Amz-Target: \
-            AmazonSQS.{action}\r\n{SIGNED}"
-            ),
-            &parameters,
-        )
+    fn sqs<T: DeserializeOwned>(&mut self, action: &str, parameters: Value) -> io::Result<T> {
+        Ok(serde_json::from_slice(&self.http.send(&Request::sqs(
+            action,
+            &self.queue,
+            parameters,
+        ))?)?)
     }
 
     /// A batch whose entries each have one parameter.
@@ -207,35 +182,5 @@ impl Client {
         let BatchResult { failed } =
             self.sqs(action, Value::from_iter([("Entries", entries.collect::<Value>())]))?;
         failed.first().map_or(Ok(()), |entry| Err(io::Error::other(entry.to_string())))
-    }
-
-    fn post<T: DeserializeOwned>(
-        &mut self,
-        path: &str,
-        headers: &str,
-        body: &Value,
-    ) -> io::Result<T> {
-        let body = serde_json::to_string(body)?;
-        let request = format!(
-            "POST {path} HTTP/1.1\r\nHost: {}\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}",
-            self.address,
-            body.len()
-        );
-        self.stream.get_mut().write_all(request.as_bytes())?;
-        let mut head = String::new();
-        while !head.ends_with("\r\n\r\n") {
-            if self.stream.read_line(&mut head)? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
-        }
-        let length =
-            head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-        let mut answer =
-            vec![0; length.ok_or_else(|| io::Error::other("the response has no Content-Length"))?];
-        self.stream.read_exact(&mut answer)?;
-        if !head.starts_with("HTTP/1.1 200 ") {
-            return Err(io::Error::other(String::from_utf8_lossy(&answer)));
-        }
-        Ok(serde_json::from_slice(&answer)?)
     }
 }

@@ -152,6 +152,25 @@ pub(crate) async fn run(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall>, Fai
     Ok(stalls)
 }
 
+/// Measures checkpoints that each follow a publish to many queues.
+pub(crate) async fn of_changed_queues(
+    launch: &Launch,
+    sizes: Sizes,
+) -> Result<Vec<Stall>, Failure> {
+    let broker = BrokerProcess::start(launch)?;
+    let target = Target::of(&broker);
+    let mut clients = vec![use_queues(&target, 0..sizes.used).await?];
+    target.checkpoint().await?;
+
+    let mut stalls = Vec::new();
+    let rounds = if sizes == Sizes::FULL { 3 } else { 1 };
+    for _ in 0..rounds {
+        clients.push(use_queues(&target, 0..sizes.used).await?);
+        stalls.push(during("checkpoint", &target, checkpoint(&target)).await?);
+    }
+    Ok(stalls)
+}
+
 /// Measures on a new broker whose many queues get messages at a low rate, so that a checkpoint
 /// reads many small pieces.
 async fn beside_a_trickle(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall>, Failure> {

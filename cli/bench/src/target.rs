@@ -69,6 +69,13 @@ impl Target {
         }
     }
 
+    /// Forces a checkpoint and waits for it, by starting a backup and abandoning it.
+    pub(crate) async fn checkpoint(&self) -> Result<(), Failure> {
+        let client = self.connect(1).await?;
+        client.backup_part(0).await?;
+        Ok(client.close().await?)
+    }
+
     /// Journal batches so far, each one durable commit, if the broker reports them.
     pub(crate) fn commits(&self) -> Option<f64> {
         let metrics = http::get(self.http_address.as_deref()?, "/metrics").ok()?;

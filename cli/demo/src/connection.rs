@@ -26,6 +26,8 @@ pub(crate) struct Connection {
     pub(crate) inbox: Vec<wire::Delivered>,
     /// The lease of the message on which a handler hangs, until the broker ends it.
     pub(crate) hangs_on: Option<Bytes>,
+    /// The leases of the jobs that take several steps, each with the number of its next stage.
+    pub(crate) running: Vec<(Bytes, usize)>,
 }
 
 impl Connection {
@@ -41,6 +43,7 @@ impl Connection {
             unanswered: 0,
             inbox: Vec::new(),
             hangs_on: None,
+            running: Vec::new(),
         };
         let hello = wire::Hello {
             min_protocol: PROTOCOL_VERSION,

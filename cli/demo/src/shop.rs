@@ -8,12 +8,12 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use prost::encoding::{int64, string};
 use qwerq_codegen::compile::compile_texts;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{Opcode, router, wire};
 
 use crate::connection::Connection;
 use crate::story::{
     BLOCKED_KEY, Habit, NEW_CONTRACT_S, ORDER, ORDER_ERRORS, ORDER_S, PAYMENT_S, QUEUES, Queue,
-    STEP_S, WORKERS, WRONG_SCHEMA_S, Worker, outage_error,
+    ROUTER, STAGES, STEP_S, WORKERS, WRONG_SCHEMA_S, Worker, outage_error,
 };
 
 const CONTRACTS: &str = include_str!("shop.proto");
@@ -58,12 +58,15 @@ impl Shop {
                 &wire::QueueCreate { name: queue.name.to_owned(), options: Some(options) },
             )?;
             storefront.ask(Opcode::SchemaRegister, &for_queue(&contract, queue))?;
-            if fields != wire::QueueOptions::default() {
+            let label = router::split(queue.name)
+                .map(|_| wire::Header { name: router::LABEL.to_owned(), value: ROUTER.to_owned() });
+            if label.is_some() || fields != wire::QueueOptions::default() {
                 storefront.ask(
                     Opcode::QueueUpdate,
                     &wire::QueueUpdate {
                         name: queue.name.to_owned(),
                         options: Some(fields),
+                        labels: Vec::from_iter(label),
                         ..wire::QueueUpdate::default()
                     },
                 )?;
@@ -177,6 +180,9 @@ impl Service {
         let hangs_on = Vec::from_iter(connection.hangs_on.clone());
         connection.send(Opcode::ExtendVisibility, &settle(hangs_on, String::new()));
         connection.finish()?;
+        if matches!(worker.habit, Habit::Reports) {
+            return advance_jobs(connection);
+        }
         while !connection.inbox.is_empty() {
             let mut done = Vec::new();
             for message in std::mem::take(&mut connection.inbox) {
@@ -224,6 +230,22 @@ impl Service {
     }
 }
 
+/// Starts the jobs that have arrived, and takes each running job one stage further.
+fn advance_jobs(connection: &mut Connection) -> io::Result<()> {
+    let mut jobs = std::mem::take(&mut connection.running);
+    jobs.extend(connection.inbox.drain(..).map(|message| (message.lease_id, 0)));
+    for (lease_id, stage) in jobs {
+        let Some(&(percent, text)) = STAGES.get(stage) else {
+            connection.send(Opcode::Ack, &settle(vec![lease_id], String::new()));
+            continue;
+        };
+        connection.running.push((lease_id.clone(), stage + 1));
+        let progress = wire::Progress { lease_id, confirm: true, percent, text: text.to_owned() };
+        connection.send(Opcode::Progress, &progress);
+    }
+    connection.finish().map(drop)
+}
+
 fn bill(connection: &mut Connection, order: &wire::Delivered) {
     let (lease, mut id, mut result) = (vec![order.lease_id.clone()], Vec::new(), Vec::new());
     string::encode(1, &ORDER.to_owned(), &mut id);
@@ -253,17 +275,21 @@ fn connected(
 fn subscribe(broker: SocketAddr, worker: &Worker) -> io::Result<Connection> {
     let mut connection = Connection::open(broker, worker.client)?;
     let at_once = if matches!(worker.habit, Habit::Slow) { 1 } else { 8 };
-    let (queue, group) = (worker.queue.to_owned(), worker.group.to_owned());
-    let consume = wire::Consume {
-        subscription: 1,
-        queue,
-        group,
-        prefetch: at_once,
-        concurrency: at_once,
-        follows_controls: true,
-        ..wire::Consume::default()
+    let is_consumed = |queue: &&Queue| {
+        router::split(queue.name).map_or(queue.name, |(router, _)| router) == worker.queue
     };
-    connection.ask(Opcode::Consume, &consume)?;
+    for (subscription, queue) in (1..).zip(QUEUES.iter().filter(is_consumed)) {
+        let consume = wire::Consume {
+            subscription,
+            queue: queue.name.to_owned(),
+            group: worker.group.to_owned(),
+            prefetch: at_once,
+            concurrency: at_once,
+            follows_controls: true,
+            ..wire::Consume::default()
+        };
+        connection.ask(Opcode::Consume, &consume)?;
+    }
     Ok(connection)
 }
 

@@ -44,7 +44,7 @@ pub(crate) struct Queue {
     pub(crate) options: fn(&mut QueueOptions),
 }
 
-pub(crate) const QUEUES: [Queue; 9] = [
+pub(crate) const QUEUES: [Queue; 12] = [
     Queue {
         name: "orders",
         message_type: "Order",
@@ -84,7 +84,13 @@ pub(crate) const QUEUES: [Queue; 9] = [
             (options.mode, options.max_messages) = (Some("stream".to_owned()), Some(10_000))
         },
     },
+    Queue { name: "photos.resize", message_type: "Photo", per_minute: 15, options: keep_records },
+    Queue { name: "photos.tag", message_type: "Photo", per_minute: 6, options: keep_records },
+    Queue { name: "photos.erase", message_type: "Photo", per_minute: 1, options: keep_records },
 ];
+
+/// The service whose job types are the queues `photos.*`.
+pub(crate) const ROUTER: &str = "shop.v1.Photos";
 
 fn keep_records(options: &mut QueueOptions) {
     (options.keep_finished_ms, options.find_by) =
@@ -94,6 +100,7 @@ fn keep_records(options: &mut QueueOptions) {
 /// A service that consumes.
 pub(crate) struct Worker {
     pub(crate) client: &'static str,
+    /// A queue, or a router for all its job types.
     pub(crate) queue: &'static str,
     pub(crate) group: &'static str,
     /// Then it goes away.
@@ -111,6 +118,8 @@ pub(crate) enum Habit {
     Bills,
     /// It takes a whole step for each message, one at a time.
     Slow,
+    /// It takes three steps for each message, and reports its progress.
+    Reports,
     /// It never finishes the first message that it gets from this time on, and reports once how far
     /// it is.
     Hangs(u64),
@@ -120,7 +129,7 @@ pub(crate) enum Habit {
     Outage(Range<u64>),
 }
 
-pub(crate) static WORKERS: [Worker; 10] = [
+pub(crate) static WORKERS: [Worker; 11] = [
     Worker {
         client: "mailer-0",
         queue: "mails",
@@ -191,7 +200,17 @@ pub(crate) static WORKERS: [Worker; 10] = [
         until_s: ALWAYS,
         habit: Habit::Healthy,
     },
+    Worker {
+        client: "studio-0",
+        queue: "photos",
+        group: "studio",
+        until_s: ALWAYS,
+        habit: Habit::Reports,
+    },
 ];
+
+/// The progress that [`Habit::Reports`] reports in each step.
+pub(crate) const STAGES: [(u32, &str); 3] = [(10, "loading"), (50, "processing"), (90, "saving")];
 
 /// Returns the error of the message at `seq` during the outage, and whether it is permanent.
 pub(crate) fn outage_error(seq: u64) -> (String, bool) {

@@ -4,22 +4,24 @@
 //! - `tables.sql` creates the tables, and `insert.sql` is the statement by which the generated
 //!   clients fill them.
 //! - `database/` is how a command reaches PostgreSQL.
-//! - `relay/`, `status.rs` and `retry.rs` are the commands, each with its statements.
+//! - `binding.rs` ties an outbox to its broker.
+//! - `sql.rs`, `relay/`, `status.rs` and `retry.rs` are the commands, each with its statements.
 //!
 //! It reaches the broker through the Rust client. The broker knows nothing of it.
 
 // `output` keeps text from clients from acting on the terminal, and `println!` would bypass it.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
+mod binding;
 mod database;
 mod relay;
 mod retry;
+mod sql;
 mod status;
 
 use clap::{Args, Subcommand};
 use qwerq_cli_support::broker::block_on;
 use qwerq_cli_support::failure::Failure;
-use qwerq_cli_support::output::Output;
 
 /// The statements that create the tables.
 pub const TABLES: &str = include_str!("tables.sql");
@@ -43,11 +45,8 @@ pub struct OutboxArgs {
 #[derive(Debug, Subcommand)]
 enum OutboxCommand {
     /// Print the SQL that creates the tables
-    #[command(
-        after_help = "Examples:\n  qwer-q outbox sql > migrations/0007_outbox.sql\n  qwer-q \
-            outbox sql | psql \"$DATABASE_URL\""
-    )]
-    Sql,
+    #[command(after_help = sql::EXAMPLES)]
+    Sql(sql::SqlArgs),
     /// Move committed rows to the broker, until Ctrl-C
     #[command(after_help = relay::EXAMPLES)]
     Relay(Box<relay::RelayArgs>),
@@ -65,11 +64,7 @@ enum OutboxCommand {
 /// What the user is told.
 pub fn run(args: OutboxArgs) -> Result<(), Failure> {
     match args.command {
-        OutboxCommand::Sql => {
-            let mut output = Output::stdout();
-            output.bytes(TABLES.as_bytes())?;
-            output.flush()
-        }
+        OutboxCommand::Sql(args) => sql::run(&args),
         OutboxCommand::Relay(args) => relay::run(&args),
         OutboxCommand::Status(args) => block_on(status::run(&args)),
         OutboxCommand::Retry(args) => block_on(retry::run(&args)),

@@ -45,14 +45,17 @@ pub(crate) struct RetryArgs {
 pub(crate) async fn run(args: &RetryArgs) -> Result<(), Failure> {
     let database = Database::open(&args.database.settings()?, NEEDS, STATEMENT_TIMEOUT).await?;
     let Tables { outbox, refused, .. } = &database.tables;
+    // A JSON row keeps its time, which selects the contract version that reads it.
     let statement = format!(
         "with moved as (
             delete from {refused}
             where ($1 is null or queue = $1) and ($2 is null or error_code = $2) and (cardinality($3) = 0 or id = any($3))
             returning *
         )
-        insert into {outbox} (queue, message_id, payload, contract, body, options)
-        select queue, message_id, payload, contract, body, options from moved order by id"
+        insert into {outbox} (queue, message_id, payload, contract, body, options, created_at)
+        select queue, message_id, payload, contract, body, options,
+            case when body is null then clock_timestamp() else created_at end
+        from moved order by id"
     );
     let rows = database
         .execute(

@@ -6,12 +6,13 @@ use std::time::Duration;
 use clap::Args;
 use qwerq_broker::quantity::{age, count, counted};
 use qwerq_cli_support::failure::Failure;
-use qwerq_cli_support::output::Output;
 use qwerq_cli_support::output::table::{self, Way};
+use qwerq_cli_support::output::{Output, note};
 use qwerq_proto::duration;
 use serde::Serialize;
 
-use crate::database::{Database, DatabaseArgs, Needs, Problem, Table, Tables};
+use crate::binding;
+use crate::database::{Database, DatabaseArgs, Needs, Problem, Table, Tables, shape};
 
 /// Text that `--help` prints after the flags.
 pub(crate) const EXAMPLES: &str = "Reports a problem if no relay is active, if a row was refused, \
@@ -47,6 +48,8 @@ pub(crate) struct StatusArgs {
 struct Status {
     /// The holder of the lease.
     relay: Option<String>,
+    /// The broker or cluster that the outbox is bound to.
+    broker_id: Option<String>,
     waiting: u64,
     oldest_ms: Option<u64>,
     refused: u64,
@@ -68,6 +71,9 @@ struct Queue {
 
 pub(crate) async fn run(args: &StatusArgs) -> Result<(), Failure> {
     let database = Database::open(&args.database.settings()?, NEEDS, STATEMENT_TIMEOUT).await?;
+    if !shape::is_migrated(&database).await? {
+        note(format!("warning: {}", shape::NOT_MIGRATED));
+    }
     let mut status = read(&database).await?;
     status.troubles = troubles(&status, args.max_age);
     let mut output = Output::stdout();
@@ -126,6 +132,7 @@ async fn read(database: &Database) -> Result<Status, Problem> {
     }
     Ok(Status {
         relay,
+        broker_id: binding::read(database).await?,
         waiting: queues.iter().map(|queue| queue.waiting).sum(),
         oldest_ms: queues.iter().filter_map(|queue| queue.oldest_ms).max(),
         refused: queues.iter().map(|queue| queue.refused).sum(),
@@ -164,6 +171,9 @@ fn print(status: &Status, output: &mut Output) -> Result<(), Failure> {
     output.line(format!("relay:   {}", status.relay.as_deref().unwrap_or("none")))?;
     output.line(format!("waiting: {}{oldest}", counted(status.waiting, "row", "rows")))?;
     output.line(format!("refused: {}", counted(status.refused, "row", "rows")))?;
+    if let Some(id) = &status.broker_id {
+        output.line(format!("broker:  {id}"))?;
+    }
     if !status.queues.is_empty() {
         let mut table = table::Table::new(&["QUEUE", ">WAITING", ">OLDEST", ">REFUSED", "HELD BY"])
             .giving_way(&[("HELD BY", Way::KeepStart(16))]);

@@ -89,7 +89,7 @@ impl Service {
     /// Returns the default queue name prefix, such as `pricing_desk` for `shop.v1.PricingDesk`.
     #[must_use]
     pub fn queue_prefix(&self) -> String {
-        self.name.rsplit('.').next().unwrap_or(&self.name).to_snake_case()
+        crate::service::default_prefix(&self.name)
     }
 }
 

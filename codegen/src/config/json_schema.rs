@@ -104,7 +104,7 @@ fn section(section: Section) -> Value {
         json!({ "type": "object", "additionalProperties": false, "properties": properties });
     let needs = |key: &str| json!({ "required": [key] });
     match section {
-        Section::Queue => schema["anyOf"] = json!([needs("name"), needs("service")]),
+        Section::Queue => schema["anyOf"] = json!([needs("name"), needs("service"), needs("jobs")]),
         Section::Group => schema["required"] = json!(["name"]),
         Section::Schedule => {
             (schema["required"], schema["oneOf"]) =

@@ -49,7 +49,8 @@ const QUEUE: &[Key] = &[
     key(
         "name",
         Shape::Text,
-        "The queue name. For a service, the prefix of its queue names (the part before the dot).",
+        "The queue name. For a service or a job router, the prefix of its queue names (the part \
+         before the dot).",
         &[],
     ),
     key(
@@ -77,6 +78,13 @@ const QUEUE: &[Key] = &[
         "The fully qualified name of a service. Each of its RPCs becomes \
         a queue.",
         &[],
+    ),
+    key(
+        "jobs",
+        Shape::Text,
+        "The fully qualified name of a service to use as a job router. Each of its RPCs becomes a \
+         queue of durable jobs, with the options and groups of this table.",
+        &["router"],
     ),
     key(
         "proto",

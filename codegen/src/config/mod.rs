@@ -8,6 +8,7 @@ mod json_schema;
 mod keys;
 mod output;
 mod queue;
+mod router;
 mod table;
 
 use std::{
@@ -47,6 +48,7 @@ pub struct Config {
     keys: Keys,
     outputs: Vec<OutputConfig>,
     queues: Vec<QueueConfig>,
+    routers: Vec<router::RouterTable>,
     /// Lock files and manifests besides those that the file itself implies.
     earlier_runs: Vec<PathBuf>,
     /// Whether the configuration that this one is inside of has an `[[output]]`.
@@ -123,7 +125,7 @@ impl Config {
         };
         let mut top = DeTable::parse(&text).map_err(wrong)?;
         let mut mistakes = Vec::new();
-        let queues = queue::queues(top.get_mut().remove("queue"), &mut mistakes);
+        let (queues, routers) = queue::queues(top.get_mut().remove("queue"), &mut mistakes);
         let keys = Keys::deserialize(toml::de::Deserializer::from(top)).map_err(wrong)?;
         if mistakes.is_empty() {
             let outputs = keys.output.iter().map(|table| table.output.clone()).collect();
@@ -134,6 +136,7 @@ impl Config {
                 keys,
                 outputs,
                 queues,
+                routers,
                 earlier_runs: Vec::new(),
                 outer_has_outputs: false,
             }));
@@ -246,17 +249,10 @@ impl Config {
     /// Returns the queues that are declared with a message type, but without `keep_finished`.
     #[must_use]
     pub fn without_records(&self) -> BTreeSet<String> {
-        let keeps_records = |queue: &QueueConfig| {
-            queue.options.iter().any(|(option, value)| {
-                // `none`, `0` and `0s` all turn records off.
-                option.flag == Some("keep-finished")
-                    && value.get_ref().bytes().any(|byte| (b'1'..=b'9').contains(&byte))
-            })
-        };
         self.queues
             .iter()
             .filter(|queue| matches!(queue.carried, Some(Carried::Message { .. })))
-            .filter(|queue| !keeps_records(queue))
+            .filter(|queue| queue.keeps_records() != Some(true))
             .filter_map(|queue| Some(queue.name.as_ref()?.get_ref().clone()))
             .collect()
     }
@@ -274,7 +270,7 @@ impl Config {
     }
 
     /// The names of the declared groups, for each queue that has some. The queue may have no
-    /// contract here.
+    /// contract here. The groups of routers are only in [`Folder::groups`](crate::folder::Folder).
     #[must_use]
     pub fn groups(&self) -> Groups {
         let names = |queue: &QueueConfig| {
@@ -282,6 +278,7 @@ impl Config {
         };
         let with_groups = self.queues.iter().filter(|queue| !queue.groups.is_empty());
         with_groups
+            .filter(|queue| !matches!(queue.carried, Some(Carried::Service(_))))
             .filter_map(|queue| Some((queue.name.as_ref()?.get_ref().clone(), names(queue))))
             .collect()
     }

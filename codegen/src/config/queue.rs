@@ -11,6 +11,7 @@ use toml::Spanned;
 use toml::de::DeValue;
 
 use super::keys::Section;
+use super::router::{self, RouterTable};
 use super::table::{ConfigError, Table, Value, each};
 
 /// Queue options with their unparsed values, in command-line format.
@@ -32,7 +33,7 @@ pub struct QueueConfig {
     pub sqs_attributes: Option<Spanned<BTreeMap<String, String>>>,
     /// The key `sqs_tags`.
     pub sqs_tags: Option<Spanned<BTreeMap<String, String>>>,
-    /// The `[[queue.group]]` tables. Empty for a service.
+    /// The `[[queue.group]]` tables. Empty for a service, unless it is a job router.
     pub groups: Vec<GroupConfig>,
     /// The `[[queue.schedule]]` tables. Empty for a service.
     pub schedules: Vec<ScheduleConfig>,
@@ -51,6 +52,8 @@ pub enum Carried {
         result: Option<Spanned<String>>,
     },
     /// A service, which is a queue for each rpc.
+    /// [`Config::router_name`](super::Config::router_name) tells a job router from a request/reply
+    /// service.
     Service(Spanned<String>),
 }
 
@@ -102,11 +105,27 @@ impl QueueConfig {
             || !self.groups.is_empty()
             || !self.schedules.is_empty()
     }
+
+    /// Returns whether `keep_finished` enables records, or `None` if the table lacks that key.
+    pub(super) fn keeps_records(&self) -> Option<bool> {
+        let (_, value) =
+            self.options.iter().find(|(option, _)| option.flag == Some("keep-finished"))?;
+        // `none`, `0` and `0s` all turn records off.
+        Some(value.get_ref().bytes().any(|byte| (b'1'..=b'9').contains(&byte)))
+    }
 }
 
-/// Reads the value of the key `queue`.
-pub(super) fn queues(list: Option<Value<'_>>, mistakes: &mut Vec<ConfigError>) -> Vec<QueueConfig> {
-    let queues = each(list, Section::Queue, mistakes, queue);
+/// Reads the value of the key `queue`. Also returns which of the tables declare a router.
+pub(super) fn queues(
+    list: Option<Value<'_>>,
+    mistakes: &mut Vec<ConfigError>,
+) -> (Vec<QueueConfig>, Vec<RouterTable>) {
+    let tables = each(list, Section::Queue, mistakes, |table| {
+        let is_router = router::check_keys(table);
+        Some((queue(table)?, is_router))
+    });
+    let routers = router::tables(&tables, mistakes);
+    let queues: Vec<QueueConfig> = tables.into_iter().map(|(queue, _)| queue).collect();
     // `gen push` has always accepted a queue that is named twice with nothing but contracts.
     let single =
         || queues.iter().filter(|queue| !matches!(queue.carried, Some(Carried::Service(_))));
@@ -119,14 +138,15 @@ pub(super) fn queues(list: Option<Value<'_>>, mistakes: &mut Vec<ConfigError>) -
         single().filter_map(|queue| queue.name.as_ref()).filter(|name| set_up.contains(name)),
         mistakes,
     );
-    queues
+    (queues, routers)
 }
 
 fn queue(table: &mut Table<'_, '_>) -> Option<QueueConfig> {
-    let [has_name, has_message, has_service] =
-        ["name", "message", "service"].map(|key| table.has(key));
-    let [name, message, reply, result, service, proto] =
-        ["name", "message", "reply", "result", "service", "proto"].map(|key| table.text(key));
+    let [has_name, has_message, has_service, has_jobs] =
+        ["name", "message", "service", "jobs"].map(|key| table.has(key));
+    let [name, message, reply, result, service, jobs, proto] =
+        ["name", "message", "reply", "result", "service", "jobs", "proto"]
+            .map(|key| table.text(key));
     let options = table.options();
     let [sqs_attributes, sqs_tags] =
         ["sqs_attributes", "sqs_tags"].map(|key| attributes(table, key));
@@ -136,6 +156,7 @@ fn queue(table: &mut Table<'_, '_>) -> Option<QueueConfig> {
     refuse_repeated("schedule", schedules.iter().map(|schedule| &schedule.name), table.mistakes);
     let at = table.span.start;
     match (has_message, has_service) {
+        _ if has_jobs => {}
         (true, true) => {
             table.note(at, "`message` and `service` cannot be used together", "remove one of them")
         }
@@ -158,7 +179,8 @@ fn queue(table: &mut Table<'_, '_>) -> Option<QueueConfig> {
         (false, true) if !groups.is_empty() || !schedules.is_empty() => table.note(
             at,
             "a service expands to several queues, so it cannot have groups or schedules",
-            "give each rpc a [[queue]] of its own, with `name`, `message` and `reply`",
+            "give each rpc a [[queue]] of its own, with `name`, `message` and `reply`; for \
+             durable jobs, write `jobs` instead of `service`",
         ),
         (false, false) if reply.is_some() || result.is_some() || proto.is_some() => {
             table.missing("`message`", "add `message = \"shop.v1.Order\"`")
@@ -168,7 +190,7 @@ fn queue(table: &mut Table<'_, '_>) -> Option<QueueConfig> {
     }
     let carried = message
         .map(|message| Carried::Message { message, reply, result })
-        .or(service.map(Carried::Service));
+        .or(service.or(jobs).map(Carried::Service));
     let queue =
         QueueConfig { name, carried, proto, options, sqs_attributes, sqs_tags, groups, schedules };
     if let Some(name) = queue.name.as_ref().filter(|_| queue.has_settings()) {

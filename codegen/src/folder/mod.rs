@@ -13,6 +13,7 @@ mod files;
 mod layout;
 mod missing_imports;
 mod queues;
+mod routers;
 mod types;
 
 use std::{
@@ -206,7 +207,8 @@ fn contracts(
     let mut errors = Diagnostics::default();
     let (mut contracts, mut tables, mut sources) = (Vec::new(), Vec::new(), BTreeMap::new());
     for (table, queue) in config.queues().iter().enumerate() {
-        match queues::contracts(files, config, queue, &mut warnings) {
+        let is_router = config.router_name(table).is_some();
+        match queues::contracts(files, config, queue, is_router, &mut warnings) {
             Ok(found) => {
                 for (contract, texts) in found {
                     sources.insert(contract.queue.clone(), texts);
@@ -234,7 +236,7 @@ fn contracts(
         );
     }
     let groups = config.groups();
-    Ok(Folder {
+    let mut folder = Folder {
         contracts,
         tables,
         types: TypeSource::default(),
@@ -242,7 +244,11 @@ fn contracts(
         groups,
         warnings: Diagnostics(warnings),
         breaches: files.breaches.clone(),
-    })
+    };
+    routers::add_groups(&mut folder, config);
+    let jobs = config.routers(&folder);
+    folder.warnings.0.extend(routers::stray_overrides(&jobs, config));
+    Ok(folder)
 }
 
 /// Appends the hint about `exclude` to the diagnostic's help.

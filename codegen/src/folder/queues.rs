@@ -10,6 +10,7 @@ use qwerq_contracts::Contract;
 use toml::Spanned;
 
 use super::compiled::{Closure, Files, FolderFile, defines, services};
+use super::routers::{self, NO_RESULT};
 use crate::{
     config::{Carried, Config, QueueConfig},
     contract::{ContractSource, UNKNOWN_FINGERPRINT},
@@ -46,6 +47,7 @@ pub(super) fn contracts(
     files: &Files,
     config: &Config,
     queue: &QueueConfig,
+    is_router: bool,
     warnings: &mut Vec<Diagnostic>,
 ) -> Result<Vec<Found>, Diagnostic> {
     if let Some(proto) = &queue.proto
@@ -63,7 +65,7 @@ pub(super) fn contracts(
             (message, messages(files, config, queue, message, reply.as_ref().or(result.as_ref()))?)
         }
         Some(Carried::Service(service)) => {
-            (service, rpcs(files, config, queue, service, warnings)?)
+            (service, rpcs(files, config, queue, service, is_router, warnings)?)
         }
     };
     // Among equivalent definitions, prefer the file whose path matches its package.
@@ -103,7 +105,7 @@ pub(super) fn contracts(
     let texts: Vec<(String, String)> = first.closure.texts.clone().into_iter().collect();
     let found = |(name, message_type, answer): Rpc| {
         let (reply_type, result_type) =
-            if has_result(queue) { (None, answer) } else { (answer, None) };
+            if is_router || has_result(queue) { (None, answer) } else { (answer, None) };
         let contract = ContractSource {
             queue: name,
             version: 0,
@@ -229,6 +231,7 @@ fn rpcs(
     config: &Config,
     queue: &QueueConfig,
     name: &Spanned<String>,
+    is_router: bool,
     warnings: &mut Vec<Diagnostic>,
 ) -> Result<Vec<Definition>, Diagnostic> {
     let placed =
@@ -247,8 +250,12 @@ fn rpcs(
         streaming.extend(
             queues.warning(&service.name).map(|warning| (warning.message.clone(), placed(warning))),
         );
-        let rpc =
-            |RpcQueue { queue, message_type, reply_type }| (queue, message_type, Some(reply_type));
+        if is_router {
+            routers::check_job_names(&queues).map_err(placed)?;
+        }
+        let rpc = |RpcQueue { queue, message_type, reply_type }| {
+            (queue, message_type, Some(reply_type).filter(|name| !is_router || name != NO_RESULT))
+        };
         definitions.push(Definition {
             file: file.name.clone(),
             reply_file: None,
@@ -258,11 +265,12 @@ fn rpcs(
     }
     warnings.extend(streaming.into_values());
     if definitions.is_empty() {
+        let key = if is_router { "jobs" } else { "service" };
         return Err(placed(Diagnostic::error(format!(
             "no file of the folder defines the service {}",
             name.get_ref()
         )))
-        .help("write the full name, package included: `service = \"shop.v1.Pricing\"`"));
+        .help(format!("write the full name, package included: `{key} = \"shop.v1.Pricing\"`")));
     }
     Ok(definitions)
 }

@@ -1,17 +1,19 @@
-//! The language-neutral client model: one member per queue, plus the services whose RPCs are
-//! queues.
+//! The language-neutral client model: one member per queue, plus the services and routers whose
+//! RPCs are queues.
 //!
 //! Names are in snake case; `lower/` cases them and decides how they are written.
 
 use std::collections::BTreeMap;
 
 use super::QueueContract;
+use super::routers::{self, Router};
 use crate::{
     contract::UNKNOWN_FINGERPRINT,
     diagnostic::Diagnostics,
     groups::QueueGroups,
-    members::{self, KnownMembers},
+    members,
     naming::{self, Names},
+    settings::Settings,
 };
 
 /// The contents of the generated clients file.
@@ -20,6 +22,8 @@ pub(crate) struct ClientModel<'s> {
     pub(crate) members: Vec<Member<'s>>,
     /// Sorted by name.
     pub(crate) services: Vec<Service<'s>>,
+    /// Sorted by name.
+    pub(crate) routers: Vec<Router<'s>>,
     /// The constants of declared groups.
     pub(crate) groups: Vec<QueueGroups<'s>>,
 }
@@ -57,16 +61,16 @@ pub(crate) struct ServiceRpc<'s> {
 }
 
 impl<'s> ClientModel<'s> {
-    /// Builds the model, preserving the names of existing members and their services.
+    /// Builds the model, preserving the names of existing members, services and routers.
     pub(crate) fn new(
         contracts: &'s [QueueContract],
         reserved: Reserved,
-        known: &KnownMembers,
+        settings: &'s Settings,
         diagnostics: &mut Diagnostics,
     ) -> ClientModel<'s> {
         let queues: Vec<&str> = contracts.iter().map(|contract| contract.queue.as_str()).collect();
         let mut names = Names::new(reserved.members);
-        let mut words = names.keep(&queues, known, reserved.members);
+        let mut words = names.keep(&queues, &settings.known, reserved.members);
         let mut rpcs: BTreeMap<&str, Vec<ServiceRpc>> = BTreeMap::new();
         for (place, contract) in contracts.iter().enumerate() {
             if let (Some(rpc), Some(reply_type)) = (&contract.rpc, &contract.reply_type) {
@@ -81,15 +85,22 @@ impl<'s> ClientModel<'s> {
             |rpcs: &[ServiceRpc]| rpcs.iter().any(|rpc| words.contains_key(queues[rpc.member]));
         let (old, new): (Vec<_>, Vec<_>) = rpcs.into_iter().partition(|(_, rpcs)| is_old(rpcs));
         let mut services = with_free_names(old, reserved, &mut names);
+        let mut routers = routers::find(contracts, settings, diagnostics);
+        let (old_routers, new_routers): (Vec<_>, Vec<_>) = routers.iter_mut().partition(|router| {
+            router.jobs.iter().any(|job| words.contains_key(queues[job.member]))
+        });
+        old_routers.into_iter().for_each(|router| router.claim_name(&mut names, diagnostics));
+
         names.name(&queues, &mut words);
         services.extend(with_free_names(new, reserved, &mut names));
+        new_routers.into_iter().for_each(|router| router.claim_name(&mut names, diagnostics));
         services.sort_by_key(|service| service.name);
         names.warn(&words, diagnostics);
         let members = contracts
             .iter()
             .map(|contract| Member { contract, words: words[contract.queue.as_str()].clone() })
             .collect();
-        ClientModel { members, services, groups: Vec::new() }
+        ClientModel { members, services, routers, groups: Vec::new() }
     }
 
     /// Returns the member names to record for the next run.

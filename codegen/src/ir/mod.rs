@@ -14,6 +14,7 @@ pub(crate) mod merge;
 mod part;
 mod reconcile;
 mod retention;
+pub(crate) mod routers;
 mod rpc;
 mod union;
 mod unique_names;

@@ -3,8 +3,8 @@
 //!
 //! The lock is sorted TOML with one `[[contract]]` a queue; the descriptors of all contracts are
 //! one FileDescriptorSet, each file once, source info kept because doc comments come from there
-//! (docs/adr/clients/0012). Declared groups are comments, which older versions skip. Nothing here
-//! knows where contracts come from or what is made of them.
+//! (docs/adr/clients/0012). Declared groups and job types are comments, which older versions skip.
+//! Nothing here knows where contracts come from or what is made of them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,6 +23,7 @@ use crate::groups::Groups;
 use crate::members::{self, Member};
 use crate::output::{Stale, difference};
 use crate::raw_files::{self, FileName, RawFiles};
+use crate::routers::Routers;
 use crate::saved_text;
 
 /// The name of the lock file.
@@ -47,6 +48,8 @@ pub struct Lock {
     file_paths: BTreeSet<String>,
     /// The declared groups.
     pub groups: DeclaredGroups,
+    /// The job types of routers.
+    pub routers: Routers,
     /// The Go packages that are imported instead of generated, as (output, import path).
     pub go_imports: BTreeSet<(String, String)>,
 }
@@ -211,6 +214,7 @@ impl Lock {
         let (members, groups) =
             (text.lines().filter_map(member).collect(), DeclaredGroups::read(&text));
         let go_imports = text.lines().filter_map(go_import).collect();
+        let routers = text.lines().filter_map(job).collect();
         let file_paths = path_lines(&text);
         let text: Text = toml::from_str(&text).map_err(|error: toml::de::Error| {
             // The error's first line has the location. The rest quotes the file.
@@ -250,6 +254,7 @@ impl Lock {
             members,
             file_paths,
             groups,
+            routers,
             go_imports,
             ..Lock::new(contracts.collect::<Result<_, _>>()?)
         }))
@@ -358,6 +363,13 @@ impl Lock {
         let groups = self.groups.lines();
         if !groups.is_empty() {
             write!(text, "\n# The declared consumer groups:\n{groups}")
+                .expect("writing to a String cannot fail");
+        }
+        if !self.routers.is_empty() {
+            text.push_str("\n# The job types of routers:\n");
+        }
+        for (queue, service) in &self.routers {
+            writeln!(text, "# job {queue} of service {service}")
                 .expect("writing to a String cannot fail");
         }
         if !self.go_imports.is_empty() {
@@ -472,6 +484,12 @@ fn is_same(name: &str, there: &[u8], fresh: &[u8]) -> bool {
 /// A TOML string.
 fn quoted(text: &str) -> String {
     toml::Value::from(text).to_string()
+}
+
+/// Parses the comment that records a job type into (queue, service).
+fn job(line: &str) -> Option<(String, String)> {
+    let (queue, service) = line.trim().strip_prefix("# job ")?.split_once(" of service ")?;
+    Some((queue.to_owned(), service.to_owned()))
 }
 
 /// Parses the comment that records an imported Go package into (output, import path).

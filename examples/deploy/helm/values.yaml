@@ -42,6 +42,26 @@ backup:
   # The image that deletes old files. The broker's image has no shell.
   pruneImage: busybox:1.37.0
 
+# The outbox relay; see docs/outbox-relay.md.
+relay:
+  # The secret that has the PostgreSQL URL under the key `url`. Empty: no relay.
+  databaseSecret: ""
+  # A secret with the certificates that the URL names. It is mounted at /database-tls.
+  databaseTlsSecret: ""
+  # The secret that has a token with the publish permission under the key `token`. Empty: the admin token.
+  tokenSecret: ""
+  # One relay is active, and the others stand by.
+  replicas: 2
+  # Further arguments of `qwer-q outbox relay`, such as --schema=qwerq.
+  args: []
+  resources:
+    requests:
+      cpu: 100m
+      memory: 64Mi
+    limits:
+      memory: 512Mi
+  podAnnotations: {}
+
 resources:
   requests:
     cpu: 500m

@@ -72,15 +72,15 @@ func TestAnOrderThatComesTwiceGetsOneInvoiceAndOneMail(t *testing.T) {
 
 func TestARequestBecomesAHundredPartsAndOneLastStep(t *testing.T) {
 	broker := start(t, &fakeDB{})
-	broker.Deliver("report-requests", qwerqtest.Message{Body: &shopv1.ReportRequest{}})
-	if parts, last := len(broker.Published("report-parts")), len(broker.Delayed("reports")); parts != 100 || last != 1 {
+	broker.Deliver("reports.split", qwerqtest.Message{Body: &shopv1.ReportRequest{}})
+	if parts, last := len(broker.Published("reports.count")), len(broker.Delayed("reports.add_up")); parts != 100 || last != 1 {
 		t.Errorf("%d parts, %d last steps", parts, last)
 	}
 }
 
 func TestAReportWithoutAllPartsIsRejected(t *testing.T) {
 	broker := start(t, &fakeDB{rows: []row{{99, 1, 990}}})
-	handled := broker.Deliver("reports", qwerqtest.Message{Body: &shopv1.ReportRequest{}})
+	handled := broker.Deliver("reports.add_up", qwerqtest.Message{Body: &shopv1.ReportRequest{}})
 	if handled.Settlement != qwerqtest.Rejected {
 		t.Errorf("%+v", handled)
 	}

@@ -31,15 +31,15 @@ type backend struct {
 }
 
 func (b backend) worker() *qwerq.Worker {
-	return &qwerq.Worker{
+	worker := &qwerq.Worker{
 		Handlers: []qwerq.Handler{
 			b.q.Orders.ProcessHandler(b.bill, qwerq.Group(queues.OrdersGroup_Billing), qwerq.Concurrency(4)),
-			b.q.ReportRequests.Handler(b.split),
-			b.q.ReportParts.Handler(b.count),
-			b.q.Reports.ProcessHandler(b.addUp),
 		},
 		OnReady: func() { fmt.Println("the backend is ready") },
 	}
+	// This compiles only if backend has a method for every job of the service Reports.
+	b.q.Reports.Implement(worker, b, qwerq.Concurrency(4))
+	return worker
 }
 
 func main() {

@@ -12,8 +12,8 @@ import (
 
 const parts = 100
 
-// split publishes the parts of a report, and the last step that waits for them. It is safe to repeat.
-func (b backend) split(ctx context.Context, m *qwerq.Message[*shopv1.ReportRequest]) error {
+// Split publishes the parts of a report, and the last step that waits for them. It is safe to repeat.
+func (b backend) Split(ctx context.Context, m *qwerq.Message[*shopv1.ReportRequest]) error {
 	day, id := cmp.Or(m.Body.Day, m.PublishedAt.UTC().AddDate(0, 0, -1).Format(time.DateOnly)), m.ID.String()
 	if _, err := time.Parse(time.DateOnly, day); err != nil {
 		return qwerq.Reject(fmt.Errorf("%q is no day; write one as 2026-03-31", day))
@@ -26,13 +26,13 @@ func (b backend) split(ctx context.Context, m *qwerq.Message[*shopv1.ReportReque
 		all[index] = &shopv1.ReportPart{Report: id, Day: day, Index: int32(index)}
 	}
 	// The last step gets the id of the request, so that the page can follow both.
-	last := b.q.Reports.AfterParts(&shopv1.ReportRequest{Day: day}, id, time.Hour, qwerq.ID(m.ID), qwerq.IdempotencyKey(id))
-	_, err := b.q.ReportParts.PublishParts(ctx, all, last)
+	last := b.q.Reports.AddUp.AfterParts(&shopv1.ReportRequest{Day: day}, id, time.Hour, qwerq.ID(m.ID), qwerq.IdempotencyKey(id))
+	_, err := b.q.Reports.Count.PublishParts(ctx, all, last)
 	return err
 }
 
-// count saves the sales of one part.
-func (b backend) count(ctx context.Context, m *qwerq.Message[*shopv1.ReportPart]) error {
+// Count saves the sales of one part.
+func (b backend) Count(ctx context.Context, m *qwerq.Message[*shopv1.ReportPart]) error {
 	const insert = `insert into report_parts (report, index, orders, total_cents)
 		select $1, $2::int, count(*), coalesce(sum(total_cents), 0) from orders where day = $3::date and id % $4 = $2::int
 		on conflict do nothing`
@@ -40,8 +40,8 @@ func (b backend) count(ctx context.Context, m *qwerq.Message[*shopv1.ReportPart]
 	return err
 }
 
-// addUp is the last step. It also comes if parts have failed or are late, and then gives no wrong sum.
-func (b backend) addUp(ctx context.Context, m *qwerq.Message[*shopv1.ReportRequest]) (*shopv1.Report, error) {
+// AddUp is the last step. It also comes if parts have failed or are late, and then gives no wrong sum.
+func (b backend) AddUp(ctx context.Context, m *qwerq.Message[*shopv1.ReportRequest]) (*shopv1.Report, error) {
 	report, counted := &shopv1.Report{Day: m.Body.Day}, int64(0)
 	const sum = "select count(*), coalesce(sum(orders), 0), coalesce(sum(total_cents), 0) from report_parts where report = $1"
 	if err := b.db.QueryRow(ctx, sum, m.ID.String()).Scan(&counted, &report.Orders, &report.TotalCents); err != nil {

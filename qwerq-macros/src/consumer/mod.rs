@@ -87,7 +87,12 @@ fn contract(
     let type_assertion = (!options.unchecked)
         .then(|| binding::assert_message_type(message, scope, "holds", &contract.message_type));
     let info = binding::consumer_info(contract, message);
-    let call = if source.is_some() { TokenStream::new() } else { quote!(.contract(#info)) };
+    let oneofs = binding::oneofs(scope);
+    let call = if source.is_some() {
+        TokenStream::new()
+    } else {
+        quote!(.contract(#info).oneofs(#oneofs))
+    };
     let result_type = contract.result_type.as_ref().filter(|_| source.is_none());
     let returns_results = result_type
         .map(|result_type| binding::returns_results(&signature.output, scope, result_type));
@@ -139,8 +144,7 @@ fn worker(
         }
     };
     let results = locked.returns_results.as_ref().map(|returns| quote!(.returns_results(#returns)));
-    // Point at the return type if its error cannot be converted to a failure.
-    let failure = quote_spanned!(output.span()=> (&error).failure_kind());
+    let failure = binding::into_failure(output);
 
     quote! {
         #(#outer)*
@@ -176,11 +180,7 @@ fn worker(
                         };)*
                         match #returned {
                             ::core::result::Result::Ok(()) => ::qwerq::__private::Outcome::Done,
-                            ::core::result::Result::Err(error) => {
-                                use ::qwerq::__private::{ByCauses as _, ByDebug as _, BySaying as _, ByText as _, NotDebug as _};
-                                let (kind, debug) = (#failure, (&error).failure_debug());
-                                ::qwerq::__private::Outcome::Failed(kind.failure(error).with_debug(&debug))
-                            }
+                            ::core::result::Result::Err(error) => ::qwerq::__private::Outcome::Failed(#failure),
                         }
                     })
                 }

@@ -10,6 +10,7 @@ pub(crate) mod schema;
 mod text;
 
 use std::{
+    collections::BTreeMap,
     env, fs, io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
@@ -47,6 +48,8 @@ pub(crate) struct Lock {
     files: Vec<File>,
     /// The declared groups, as `(queue, group)` pairs.
     groups: Vec<(String, String)>,
+    /// The queues that are jobs of a router.
+    jobs: Vec<String>,
 }
 
 /// One queue's contract.
@@ -118,6 +121,18 @@ impl Lock {
     /// The declared groups of a queue.
     pub(crate) fn groups(&self, queue: &str) -> Vec<&str> {
         self.groups.iter().filter(|(of, _)| of == queue).map(|(_, group)| group.as_str()).collect()
+    }
+
+    /// The contracts of each router's jobs, by the router's name.
+    pub(crate) fn routers(&self) -> BTreeMap<&str, Vec<&LockedContract>> {
+        let mut routers = BTreeMap::<_, Vec<_>>::new();
+        for contract in self.contracts.iter().filter(|contract| self.jobs.contains(&contract.queue))
+        {
+            if let Some((router, _)) = contract.queue.rsplit_once('.') {
+                routers.entry(router).or_default().push(contract);
+            }
+        }
+        routers
     }
 
     /// Looks up a message type in a contract.
@@ -238,6 +253,7 @@ impl Lock {
             location,
             files,
             groups: text.groups,
+            jobs: text.jobs,
         })
     }
 }

@@ -19,6 +19,8 @@ pub(crate) struct LockFile {
     pub(crate) contracts: Vec<ContractEntry>,
     /// The declared groups, as `(queue, group)` pairs.
     pub(crate) groups: Vec<(String, String)>,
+    /// The queues that are jobs of a router.
+    pub(crate) jobs: Vec<String>,
 }
 
 /// One `[[contract]]`.
@@ -68,6 +70,7 @@ pub(crate) fn read(text: &str) -> Result<LockFile, String> {
         sha256: descriptors.string("sha256")?,
         contracts: contracts.into_iter().map(contract).collect::<Result<_, _>>()?,
         groups: text.lines().filter_map(group).collect(),
+        jobs: text.lines().filter_map(job).collect(),
     };
     descriptors.finish("[descriptors]")?;
     Ok(lock)
@@ -96,6 +99,12 @@ fn contract(mut table: Table<'_>) -> Result<ContractEntry, String> {
 fn group(line: &str) -> Option<(String, String)> {
     let (group, queue) = line.trim().strip_prefix("# group ")?.split_once(" of queue ")?;
     Some((queue.split(',').next()?.to_owned(), group.to_owned()))
+}
+
+/// Parses `# job QUEUE of service SERVICE` into the queue's name.
+fn job(line: &str) -> Option<String> {
+    let (queue, _) = line.trim().strip_prefix("# job ")?.split_once(" of service ")?;
+    Some(queue.to_owned())
 }
 
 /// A TOML table whose entries are removed as they are read.

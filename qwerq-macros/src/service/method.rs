@@ -1,5 +1,5 @@
-//! A method of a service: its name, its request, its reply. Checks the form of the signature; the
-//! types are compared with the contract by the compiler.
+//! A method of a service or router: its name, its request, its reply. Checks the form of the
+//! signature; the types are compared with the contract by the compiler.
 
 use syn::ext::IdentExt;
 use syn::{
@@ -9,12 +9,20 @@ use syn::{
 
 use crate::diagnostics::Diagnostics;
 
+/// The terms that error messages use for a kind of method.
+pub(crate) struct Wording {
+    pub(crate) kind: &'static str,
+    /// The type of the optional last argument.
+    pub(crate) context: &'static str,
+    pub(crate) output: &'static str,
+}
+
 pub(crate) struct Method {
     pub(crate) attributes: Vec<Attribute>,
     pub(crate) name: Ident,
     /// The request's pattern and type.
     pub(crate) request: (Pat, Type),
-    /// The pattern and type of an argument `CallInfo`.
+    /// The pattern and type of an argument `CallInfo` or `Ctx`.
     pub(crate) info: Option<(Pat, Type)>,
     pub(crate) reply: Type,
     /// The return type as written.
@@ -23,24 +31,31 @@ pub(crate) struct Method {
 
 impl Method {
     /// Parses a method. Reports errors and returns `None` if it is invalid.
-    pub(crate) fn read(method: &TraitItemFn, errors: &mut Diagnostics) -> Option<Method> {
+    pub(crate) fn read(
+        method: &TraitItemFn,
+        wording: &Wording,
+        errors: &mut Diagnostics,
+    ) -> Option<Method> {
+        let Wording { kind, context, output: expected } = wording;
         let mut found = Diagnostics::default();
         let signature = &method.sig;
         let name = &signature.ident;
         if signature.asyncness.is_none() {
-            found.on(&signature.fn_token, "a service method must be an `async fn`");
+            found.on(&signature.fn_token, format!("a {kind} method must be an `async fn`"));
         }
         if let Some(body) = &method.default {
             found.on(
                 body,
-                "a service method cannot have a default body; move it to the trait's \
-                 implementation",
+                format!(
+                    "a {kind} method cannot have a default body; move it to the trait's \
+                 implementation"
+                ),
             );
         }
         if !signature.generics.params.is_empty() || signature.generics.where_clause.is_some() {
             found.on(
                 &signature.generics,
-                "a service method cannot be generic: its contract has one request type",
+                format!("a {kind} method cannot be generic: its contract has one request type"),
             );
         }
         let mut inputs = signature.inputs.iter();
@@ -50,17 +65,19 @@ impl Method {
                 if matches!(&receiver.kind, ReceiverKind::Reference(_, _, None)) => {}
             Some(FnArg::Receiver(receiver)) => found.on(
                 receiver,
-                "a service method must take `&self`, because calls are handled \
-                    concurrently",
+                format!(
+                    "a {kind} method must take `&self`, because calls are handled \
+                    concurrently"
+                ),
             ),
             Some(other) => {
-                found.on(other, "a service method must take `&self` first");
+                found.on(other, format!("a {kind} method must take `&self` first"));
                 arguments.extend(argument(other));
             }
             None => found.on(
                 name,
                 format!(
-                    "a service method must take `&self` and the request: `async fn {name}(&self, \
+                    "a {kind} method must take `&self` and the request: `async fn {name}(&self, \
                      request: ..)`"
                 ),
             ),
@@ -69,16 +86,19 @@ impl Method {
         if let Some((_, extra)) = arguments.get(2) {
             found.on(
                 extra,
-                "too many arguments: a service method takes the request and an \
-                optional `CallInfo`",
+                format!(
+                    "too many arguments: a {kind} method takes the request and an \
+                optional `{context}`"
+                ),
             );
         }
         let mut arguments = arguments.into_iter();
         let (request, info) = (arguments.next(), arguments.next());
         match &request {
-            None if signature.receiver().is_some() => {
-                found.on(name, "a service method must take a request message, even an empty one")
-            }
+            None if signature.receiver().is_some() => found.on(
+                name,
+                format!("a {kind} method must take a request message, even an empty one"),
+            ),
             Some((_, reference @ Type::Reference(_))) => {
                 found.on(reference, "the request must be taken by value")
             }
@@ -90,9 +110,9 @@ impl Method {
         };
         let reply = output.as_ref().and_then(ok_type);
         match (&output, &reply) {
-            (None, _) => found.on(name, "a service method must return `Result<Reply, Status>`"),
+            (None, _) => found.on(name, format!("a {kind} method must return `{expected}`")),
             (Some(output), None) => {
-                found.on(output, "a service method must return `Result<Reply, Status>`")
+                found.on(output, format!("a {kind} method must return `{expected}`"))
             }
             _ => {}
         }

@@ -3,7 +3,7 @@
 //! Each method has its own contract, on the queue `<service>.<method>`. The RPC runtime is in the
 //! `qwerq` crate.
 
-mod method;
+pub(crate) mod method;
 
 use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote, quote_spanned};
@@ -17,8 +17,11 @@ use crate::lock::Lock;
 use crate::name;
 use crate::outline::Scope;
 
-use method::Method;
 pub(crate) use method::ok_type;
+use method::{Method, Wording};
+
+const WORDING: Wording =
+    Wording { kind: "service", context: "CallInfo", output: "Result<Reply, Status>" };
 
 pub(crate) fn expand(tokens: TokenStream, item: TokenStream) -> TokenStream {
     let mut errors = Diagnostics::default();
@@ -44,7 +47,7 @@ pub(crate) fn expand(tokens: TokenStream, item: TokenStream) -> TokenStream {
     let tracked = lock.map(|lock| lock.tracked());
     let assertions = rpcs.iter().map(|rpc| &rpc.assertions);
     let (interface, client, server) = (
-        interface(&service, &rpcs),
+        interface(&service, rpcs.iter().map(|rpc| &rpc.method)),
         client(&service, &name, &rpcs),
         server(&service, &name, &rpcs),
     );
@@ -66,7 +69,7 @@ fn methods(service: &ItemTrait, errors: &mut Diagnostics) -> Vec<Method> {
     let mut methods = Vec::new();
     for item in &service.items {
         match item {
-            TraitItem::Fn(method) => methods.extend(Method::read(method, errors)),
+            TraitItem::Fn(method) => methods.extend(Method::read(method, &WORDING, errors)),
             other => errors.on(other, "a service trait can only contain methods"),
         }
     }
@@ -123,10 +126,13 @@ impl Rpc {
 }
 
 /// Generates the trait, with methods that return `Send` futures.
-fn interface(service: &ItemTrait, rpcs: &[Rpc]) -> TokenStream {
+pub(crate) fn interface<'m>(
+    service: &ItemTrait,
+    methods: impl IntoIterator<Item = &'m Method>,
+) -> TokenStream {
     let ItemTrait { attrs, vis, ident, supertraits, .. } = service;
     let supertraits = supertraits.iter();
-    let methods = rpcs.iter().map(|Rpc { method, .. }| {
+    let methods = methods.into_iter().map(|method| {
         let Method { attributes, name, request: (pattern, request), info, output, .. } = method;
         let info = info.iter().map(|(pattern, info)| quote!(#pattern: #info));
         quote! {

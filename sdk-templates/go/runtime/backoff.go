@@ -1,4 +1,4 @@
-// Reconnect backoff: exponential with full jitter.
+// Reconnect backoff: exponential with full jitter, shortened while a broker hands over.
 
 package qwerq
 
@@ -7,13 +7,62 @@ import (
 	"time"
 )
 
-// The backoff resets after a connection has lasted this long.
-const goodConnection = 5 * time.Second
+const (
+	// The backoff resets after a connection has lasted this long.
+	goodConnection = 5 * time.Second
+	// A connection that was made without delay must last this long to earn another such attempt.
+	briefConnection = time.Second
+	// For failoverWindow after losing a cluster's leader, delays are at most failoverPauseMax.
+	failoverWindow   = 3 * time.Second
+	failoverPauseMax = 100 * time.Millisecond
+	// Maximum delay while there are leases to claim, which the broker reserves only briefly.
+	claimPauseMax = time.Second
+)
 
 type backoff struct {
 	policy    Reconnect
 	doublings int
 	failures  int
+	// Whether the next attempt has no delay, and whether the last one had none.
+	immediate, wasImmediate bool
+	failoverUntil           time.Time
+}
+
+// hurryAfter shortens the next delays if the lost session probably has a successor.
+func (b *backoff) hurryAfter(lost *session) {
+	if b.policy.Attempts < 0 {
+		return
+	}
+	isFlapping := b.wasImmediate && lost.lasted() < briefConnection
+	b.immediate = (lost.draining || lost.deposed || lost.agreed.claims) && !isFlapping
+	if lost.agreed.cluster && lost.agreed.claims {
+		b.failoverUntil = time.Now().Add(failoverWindow)
+	}
+}
+
+// isFailingOver reports whether failed attempts are still expected while a new leader takes over.
+func (b *backoff) isFailingOver() bool { return time.Now().Before(b.failoverUntil) }
+
+// nextAfter is like next for a reconnect whose last attempt failed with err. Shortened delays never
+// use up a limited number of attempts, which would make the client give up sooner.
+func (b *backoff) nextAfter(err error, hasClaims bool) (time.Duration, bool) {
+	b.wasImmediate, b.immediate = b.immediate, false
+	if b.wasImmediate {
+		return 0, true
+	}
+	if b.isFailingOver() {
+		return rand.N(failoverPauseMax), true
+	}
+
+	pause, ok := b.next()
+	if electing, isElecting := electingFor(err); isElecting {
+		// The cluster is reachable and elections are short, so retry soon.
+		pause = max(electing, min(pause, electionPauseMax)) + rand.N(electing+1)
+	}
+	if hasClaims && b.policy.Attempts == 0 {
+		pause = min(pause, claimPauseMax)
+	}
+	return pause, ok
 }
 
 // next returns the delay before the next attempt, or false if no attempts remain.

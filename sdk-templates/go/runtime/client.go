@@ -40,7 +40,9 @@ type Client struct {
 	telling sync.WaitGroup
 
 	mu               sync.Mutex
-	session          *session // nil while there is no connection
+	session          *session          // nil while there is no connection
+	suspended        *session          // the lost session, until its leases are claimed
+	excluded         map[exclusion]int // number of survivors that block each message or key
 	out              []*request
 	cancelled        int // upper bound on cancelled requests in out
 	publishQueues    map[destination]*publishQueue
@@ -74,6 +76,7 @@ func Dial(ctx context.Context, address string, options ...DialOption) (*Client, 
 	c := &Client{
 		settings: newSettings(address, options), wakeUp: make(chan struct{}, 1), ended: make(chan struct{}),
 		publishQueues: map[destination]*publishQueue{}, subscriptions: map[uint32]*Subscription{}, retryKeys: newRetryKeys(),
+		excluded: map[exclusion]int{},
 	}
 	if c.settings.dial == nil {
 		// Dial errors quote the address, which would leak credentials. A custom dialer may define
@@ -182,6 +185,7 @@ func (c *Client) run(s *session) {
 		c.stopReconnecting()
 		c.mu.Unlock()
 		patience.connectedFor(s.lasted())
+		patience.hurryAfter(s)
 		if s.successor != nil {
 			s = c.newSession(s.successor)
 			continue
@@ -209,7 +213,8 @@ func (c *Client) fail(err error) {
 	}
 	asked := c.closing
 	c.beginClosing()
-	unsent, submitted, maybeStored := false, false, false
+	unsent, submitted, maybeStored := c.hasUnsentSettlements(), false, false
+	c.dropClaims()
 	for _, l := range c.listed {
 		for _, b := range l.batches {
 			if b.sweep(); len(b.entries) == 0 {

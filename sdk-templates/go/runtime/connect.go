@@ -52,6 +52,7 @@ type agreed struct {
 	flowControl    bool          // the broker knows lanes, priorities, limits and delay keys
 	v011           bool          // the broker has the feature `0.1.1`
 	v012           bool          // the broker has the feature `0.1.2`
+	claims         bool          // leases can be claimed on a later connection
 }
 
 // refusedHello is a permanent handshake failure.
@@ -263,6 +264,7 @@ func agree(ack *wireHelloAck, wanted time.Duration) agreed {
 		flowControl: slices.Contains(ack.Features, featureFlowControl),
 		v011:        slices.Contains(ack.Features, featureV011),
 		v012:        slices.Contains(ack.Features, featureV012),
+		claims:      ack.Claims,
 		version:     ack.BrokerVersion,
 	}
 	if a.maxFrameBytes == 0 {
@@ -278,13 +280,12 @@ func agree(ack *wireHelloAck, wanted time.Duration) agreed {
 func (c *Client) reconnect(patience *backoff, leader string) (*link, error) {
 	var last error = &DisconnectedError{}
 	for {
-		pause, ok := patience.next()
+		c.mu.Lock()
+		hasClaims := c.suspended != nil && len(c.suspended.leases) > 0 || c.hasUnsentSettlements()
+		c.mu.Unlock()
+		pause, ok := patience.nextAfter(last, hasClaims)
 		if !ok {
 			return nil, last
-		}
-		if electing, ok := electingFor(last); ok {
-			// The cluster is reachable and elections are short, so retry soon.
-			pause = max(electing, min(pause, electionPauseMax)) + rand.N(electing+1)
 		}
 		timer := time.NewTimer(pause)
 		select {
@@ -308,7 +309,9 @@ func (c *Client) reconnect(patience *backoff, leader string) (*link, error) {
 			// The refusal is permanent.
 			return nil, err
 		}
-		c.cannotConnect(err)
+		if !patience.isFailingOver() {
+			c.cannotConnect(err)
+		}
 		last = err
 	}
 }

@@ -24,7 +24,12 @@ type consumeOptions struct {
 	reads          *wireReads
 	declaredGroups []string
 	requestedLimit *SharedLimit
+	// Routers only.
+	perJob        map[string][]ConsumeOption
+	fallbackLimit *SharedLimit // applies if no limit is requested
+	invalid       error        // fails the subscription
 	// Handlers only.
+	isHandler      bool
 	limit          *SharedLimit
 	timeout        time.Duration
 	adaptive       bool
@@ -46,6 +51,7 @@ func newHandlerOptions(handler any, options []ConsumeOption) *consumeOptions {
 	if !o.returnsResults {
 		definedAs(handler)(o)
 	}
+	o.isHandler = true
 	o.concurrency = max(o.concurrency, 1)
 	o.adaptive = !o.prefetchChosen && !o.inBatches
 	return o

@@ -45,24 +45,31 @@ func newPauseOptions(options []PauseOption) (o pauseOptions) {
 // Pause stops deliveries to all consumers of the queue. Running handlers finish, and publishes are
 // still accepted. It needs the "manage" permission.
 func (q *Queue[M]) Pause(ctx context.Context, options ...PauseOption) error {
+	return q.client.pause(ctx, q.Name(), options)
+}
+
+func (c *Client) pause(ctx context.Context, queue string, options []PauseOption) error {
 	o := newPauseOptions(options)
 	if err := checkDuration("length of the pause", o.length); err != nil {
 		return err
 	}
 	pause := &wirePauseFor{ForMS: optionalMilliseconds(o.length)}
-	return q.control(ctx, &wireControl{Group: o.group, Lane: o.lane, Pause: pause})
+	return c.control(ctx, &wireControl{Queue: queue, Group: o.group, Lane: o.lane, Pause: pause})
 }
 
 // Resume ends the pause that was set with the same group and lane. Other pauses stay in effect.
 func (q *Queue[M]) Resume(ctx context.Context, options ...PauseOption) error {
-	o := newPauseOptions(options)
-	return q.control(ctx, &wireControl{Group: o.group, Lane: o.lane, Resume: optional(true)})
+	return q.client.resume(ctx, q.Name(), options)
 }
 
-func (q *Queue[M]) control(ctx context.Context, control *wireControl) error {
-	control.Queue = q.Name()
+func (c *Client) resume(ctx context.Context, queue string, options []PauseOption) error {
+	o := newPauseOptions(options)
+	return c.control(ctx, &wireControl{Queue: queue, Group: o.group, Lane: o.lane, Resume: optional(true)})
+}
+
+func (c *Client) control(ctx context.Context, control *wireControl) error {
 	r := &request{op: opControl, repeats: true, flowControl: "pauses"}
-	return q.client.exchange(ctx, r, control, opControlled, &wireControlled{})
+	return c.exchange(ctx, r, control, opControlled, &wireControlled{})
 }
 
 // QueueCounts holds a queue's message counts by state.
@@ -83,45 +90,50 @@ type QueueCounts struct {
 
 // Counts returns the queue's message counts by state. It needs the "look" permission.
 func (q *Queue[M]) Counts(ctx context.Context) (QueueCounts, error) {
-	name := &wireQueueName{Name: q.Name()}
+	counts, _, err := q.client.counts(ctx, q.Name())
+	return counts, err
+}
+
+// counts returns a queue's counts and the name of its dead letter queue.
+func (c *Client) counts(ctx context.Context, queue string) (QueueCounts, string, error) {
+	name := &wireQueueName{Name: queue}
 	var info wireQueueInfo
-	if err := q.client.request(ctx, opQueueInfo, name, opQueueInfoResponse, &info, true); err != nil {
-		return QueueCounts{}, err
+	if err := c.request(ctx, opQueueInfo, name, opQueueInfoResponse, &info, true); err != nil {
+		return QueueCounts{}, "", err
 	}
 
 	var controls wireControls
 	r := &request{op: opControlsGet, repeats: true, flowControl: "pauses"}
-	err := q.client.exchange(ctx, r, name, opControls, &controls)
+	err := c.exchange(ctx, r, name, opControls, &controls)
 	if err != nil && !errors.Is(err, ErrUnsupported) {
-		return QueueCounts{}, err
+		return QueueCounts{}, "", err
 	}
 
-	dead, err := q.countDead(ctx, info.Options)
-	if err != nil {
-		return QueueCounts{}, err
-	}
-	return QueueCounts{
+	counts := QueueCounts{
 		Ready: info.Ready, Delayed: info.Delayed, InFlight: info.InFlight,
-		BackingOff: info.BackingOff, Dead: dead, Paused: controls.Pause != nil,
-	}, nil
+		BackingOff: info.BackingOff, Paused: controls.Pause != nil,
+	}
+	if strings.HasSuffix(queue, deadLetterSuffix) {
+		return counts, "", nil
+	}
+
+	deadLetterQueue := deadLetterQueueOf(queue, info.Options)
+	dead, err := c.QueueInfo(ctx, deadLetterQueue)
+	if err != nil && !errors.Is(err, ErrQueueNotFound) {
+		return QueueCounts{}, "", err
+	}
+	counts.Dead = dead.Depth
+	return counts, deadLetterQueue, nil
 }
 
-func (q *Queue[M]) countDead(ctx context.Context, options *wireQueueOptions) (uint64, error) {
-	if strings.HasSuffix(q.Name(), deadLetterSuffix) {
-		return 0, nil
-	}
-	name := q.Name() + deadLetterSuffix
+func deadLetterQueueOf(queue string, options *wireQueueOptions) string {
 	if options != nil && options.DeadLetterQueue != nil {
 		// The broker reports the default as "none".
 		if custom := *options.DeadLetterQueue; custom != "" && custom != "none" {
-			name = custom
+			return custom
 		}
 	}
-	info, err := q.client.QueueInfo(ctx, name)
-	if errors.Is(err, ErrQueueNotFound) {
-		return 0, nil
-	}
-	return info.Depth, err
+	return queue + deadLetterSuffix
 }
 
 func optionalMilliseconds(d *time.Duration) *uint64 {

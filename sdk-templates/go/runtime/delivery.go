@@ -95,7 +95,8 @@ func (d *Delivery) LeaseID() []byte {
 }
 
 // Stale reports whether the lease is known to have ended: settled, taken back by the broker, or
-// ended with its connection or its subscription.
+// ended with its subscription. A disconnect ends only the leases of [Client.Fetch], and those from
+// brokers older than 0.1.2.
 func (d *Delivery) Stale() bool {
 	if d.lease == nil {
 		return false
@@ -108,11 +109,11 @@ func (d *Delivery) Stale() bool {
 // Ack acknowledges that the message was processed. It does not wait for the broker.
 //
 // Ack, Nack, Reject and Release always return nil. If the lease was already lost, for example after
-// a disconnect, the message is redelivered. Use [Delivery.AckConfirmed] to detect this.
+// a long outage, the message is redelivered. Use [Delivery.AckConfirmed] to detect this.
 func (d *Delivery) Ack() error { return d.settle(say{op: opAck}) }
 
 // AckConfirmed acknowledges the message and waits until the acknowledgement is durable. It returns
-// [ErrStaleLease] if the lease is no longer held.
+// [ErrStaleLease] if the lease is no longer held. While the client is reconnecting, it waits.
 func (d *Delivery) AckConfirmed(ctx context.Context) error {
 	return d.settleConfirmed(ctx, say{op: opAck})
 }

@@ -61,7 +61,8 @@ func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 }
 
 // Reconnect is the policy for reconnecting after a lost connection. It uses exponential backoff
-// with full jitter, so that clients do not all reconnect at once.
+// with full jitter, so that clients do not all reconnect at once. When a broker restarts or
+// hands over, the first attempts are made sooner, and do not count toward Attempts.
 type Reconnect struct {
 	// First is the upper bound of the first delay. The bound doubles after each attempt.
 	First time.Duration

@@ -1,4 +1,4 @@
-// Lease tracking, renewal and settlement for one connection. Leases end with their connection.
+// Lease tracking, renewal and settlement for one connection. claims.go moves leases to the next.
 // Settlements are batched into notes, each of which becomes one frame. All state is guarded by
 // Client.mu.
 
@@ -27,6 +27,8 @@ const (
 	giveUpEarly = 100 * time.Millisecond
 	// Minimum time without renewal before the client assumes that a lease is lost.
 	overdueMin = 2 * time.Second
+	// The logged reason for a lease that could not be claimed.
+	connectionEnded = "its connection has ended"
 )
 
 type lease struct {
@@ -37,6 +39,7 @@ type lease struct {
 	fetch        uint64 // which FETCH; 0: it came by subscription
 	detached     bool   // it outlives the connection
 	taken        bool   // the program has got the message
+	carried      bool   // it has outlived a connection
 	reportBegun  bool   // the broker wants to know at once when it is taken
 	awaited      *share // set while shutdown must wait for the settlement
 	grantedAt    time.Time
@@ -51,7 +54,7 @@ type lease struct {
 	run atomic.Pointer[run]
 	// The handler's result, or nil.
 	result atomic.Pointer[ackResult]
-	// Set when the broker revokes the lease.
+	// Set when the broker revokes the lease, or it is lost with its connection.
 	ended atomic.Bool
 	// If not nil, the consumer must wait on this before processing. See nextTurn.
 	turn chan struct{}
@@ -75,6 +78,10 @@ type say struct {
 	snooze   bool
 	waiting  bool       // nobody has taken the messages, so the broker may recall them
 	result   *ackResult // compared by pointer, so each result gets its own frame
+	// Whether the leases are from an earlier connection, and which subscription a renewal claims
+	// them for.
+	claims       bool
+	subscription uint32
 }
 
 type note struct {
@@ -92,6 +99,9 @@ func (n *note) payload() []byte {
 	rest := wireSettle{Confirm: n.waiters != nil, Reason: n.reason, VisibilityTimeoutMS: n.lengthMS, Waiting: n.waiting, Snooze: n.snooze, Stack: n.stack}
 	if n.hasDelay {
 		rest.DelayMS = &n.delayMS
+	}
+	if n.claims {
+		rest.Claim = &n.subscription
 	}
 	if n.result != nil {
 		rest.Result, rest.Contract = &n.result.payload, []byte(n.result.contract)
@@ -194,14 +204,27 @@ func (s *session) runOut(l *lease, now time.Time) {
 // forfeit drops a lease that the broker ended. Its handler may continue until the maximum lease
 // time.
 func (s *session) forfeit(l *lease, why string) {
-	if r := l.run.Load(); r != nil && !r.decided.Load() {
-		left := s.client.settings.maxLease - time.Since(l.grantedAt)
-		r.unlessReturned(max(left, left+l.length), func() { r.cancel(errLeaseRanOut) }) // The sum may overflow.
-	}
+	l.afterMaxLease(func(r *run) { r.cancel(errLeaseRanOut) })
 	if l.taken {
 		s.logLost(l, why)
 	}
 	s.drop(l)
+}
+
+// strand forfeits a lease that ends with its connection. Its handler either never starts, or
+// becomes a survivor.
+func (s *session) strand(l *lease, why string) {
+	l.ended.Store(true)
+	s.client.addSurvivor(l)
+	s.forfeit(l, why)
+}
+
+// afterMaxLease schedules act for the maximum lease time, unless the lease's handler returns first.
+func (l *lease) afterMaxLease(act func(*run)) {
+	if r := l.run.Load(); r != nil && !r.decided.Load() {
+		left := l.session.client.settings.maxLease - time.Since(l.grantedAt)
+		r.unlessReturned(max(left, left+l.length), func() { act(r) }) // The sum may overflow.
+	}
 }
 
 func (s *session) logLost(l *lease, why string) {
@@ -225,6 +248,13 @@ func (s *session) write(what say, id []byte, confirm bool) chan error {
 	waiter := make(chan error, 1)
 	n.waiters = append(n.waiters, waiter)
 	return waiter
+}
+
+// writeEach queues settlements without confirmation.
+func (s *session) writeEach(settlements []settlement) {
+	for _, each := range settlements {
+		s.write(each.say, each.lease, false)
+	}
 }
 
 // noteFor returns the note to append to. A confirmation also confirms all earlier settlements, so

@@ -1,6 +1,6 @@
 // A queue's outbox in PostgreSQL: a publish inserts a row in the program's transaction, and `qwer-q
 // outbox relay` sends it after the commit. Knows no connection to a broker, and imports no driver.
-// The row is made in outbox_row.go.
+// The row is made in outbox_row.go, and inserted in outbox_transaction.go.
 
 package qwerq
 
@@ -8,46 +8,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"reflect"
-	"runtime"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 )
-
-const outboxInsert = "insert into qwerq_outbox (queue, message_id, payload, contract, options) select m ->> 'queue', coalesce(cast(m ->> 'id' as uuid), gen_random_uuid()), decode(m ->> 'payload', 'base64'), decode(m ->> 'contract', 'hex'), m -> 'options' from json_array_elements(cast(cast($1 as text) as json)) with ordinality as messages (m, n) order by n"
-
-// Transaction is an open PostgreSQL transaction for use with a [QueueOutbox]. Create one with [Tx].
-type Transaction struct {
-	exec func(ctx context.Context, statement, parameter string) error
-	// refusal is set if exec does not belong to a transaction.
-	refusal error
-}
-
-// commitAlone lists the method name prefixes of types that autocommit.
-var commitAlone = []string{"database/sql.(*DB).", "database/sql.(*Conn).", "/pgx/v5.(*Conn).", "/pgxpool.(*Pool).", "/pgxpool.(*Conn)."}
-
-// Tx adapts a database transaction for the outbox. Use Tx(tx.Exec) for pgx and Tx(tx.ExecContext)
-// for database/sql.
-//
-// Publishing fails with [ErrInvalidArgument] if exec belongs to a pool or a connection, which would
-// autocommit. This check cannot see through interfaces or wrapper functions.
-func Tx[R any](exec func(ctx context.Context, statement string, arguments ...any) (R, error)) Transaction {
-	if exec == nil {
-		return Transaction{}
-	}
-	name := runtime.FuncForPC(reflect.ValueOf(exec).Pointer()).Name()
-	for _, of := range commitAlone {
-		if strings.Contains(name, of) {
-			const text = "the outbox got %s, which would commit the message by itself, outside your transaction; begin a transaction, and pass its method"
-			return Transaction{refusal: Fail(ErrInvalidArgument, fmt.Sprintf(text, strings.TrimSuffix(name, "-fm")))}
-		}
-	}
-	return Transaction{exec: func(ctx context.Context, statement, parameter string) error {
-		_, err := exec(ctx, statement, parameter)
-		return err
-	}}
-}
 
 // QueueOutbox publishes messages of type M as part of a PostgreSQL transaction. `qwer-q outbox
 // relay` forwards them to the broker after the commit.
@@ -87,7 +50,7 @@ func (o QueueOutbox[M]) PublishAll(ctx context.Context, tx Transaction, messages
 	}
 	parameter, err := json.Marshal(rows)
 	if err == nil && len(rows) > 0 {
-		err = tx.exec(ctx, outboxInsert, string(parameter))
+		err = tx.insert(ctx, string(parameter), int64(len(rows)))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("qwerq: insert into the outbox of queue %s: %w", o.contract.Queue, err)

@@ -50,12 +50,13 @@ type Queue[M proto.Message] struct {
 	to       destination
 	// A nil pointer of the generated message type. M itself is an interface in a SubsetQueue.
 	prototype M
+	oneofs    *oneofWatch
 }
 
 // NewQueue returns a typed handle for a contract's queue. It is called by generated code.
 func NewQueue[M proto.Message](client *Client, contract *Contract) *Queue[M] {
 	to := destination{contract.Queue, string(contract.fingerprint())}
-	return &Queue[M]{client: client, contract: contract, to: to}
+	return &Queue[M]{client: client, contract: contract, to: to, oneofs: &oneofWatch{}}
 }
 
 // Contract returns the contract that the code was generated from.
@@ -222,6 +223,7 @@ func (q *Queue[M]) typed(d *Delivery, read parts) (*Message[M], error) {
 	if err := read.unmarshal(d.Payload, body); err != nil {
 		return &Message[M]{Delivery: d}, &DecodeError{Queue: d.Queue, Seq: d.Seq, MessageType: q.contract.MessageType, cause: err}
 	}
+	q.oneofs.check(d, body, read)
 	return &Message[M]{d, body}, nil
 }
 

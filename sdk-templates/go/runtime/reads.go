@@ -26,6 +26,12 @@ func partsOf(message protoreflect.MessageDescriptor, paths []string) parts {
 	return read
 }
 
+// has reports whether the mask selects a field, in whole or in part.
+func (p parts) has(number protowire.Number) bool {
+	_, selected := p[number]
+	return p == nil || selected
+}
+
 func (p parts) add(message protoreflect.MessageDescriptor, steps []string) bool {
 	found := false
 	for i := range message.Fields().Len() {

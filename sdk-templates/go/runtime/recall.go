@@ -34,6 +34,10 @@ func (s *session) endLeases(leases []*lease, why string, cancel bool) {
 		// A handler stores its run and then reads this. So either it leaves the message out, or its
 		// run is found below.
 		l.ended.Store(true)
+		if l.carried {
+			// Its handler may have started after the disconnect.
+			s.client.addSurvivor(l)
+		}
 		s.client.stopAwaiting(l)
 		s.drop(l)
 	}

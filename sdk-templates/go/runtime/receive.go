@@ -55,7 +55,7 @@ func (s *session) receive(f frame, now time.Time) error {
 // depose records the new leader after a not-leader error. Pending requests have unknown outcomes,
 // as after a disconnect.
 func (s *session) depose(said error) error {
-	s.leader = notLeader(said).Details["leader"]
+	s.leader, s.deposed = notLeader(said).Details["leader"], true
 	return said
 }
 
@@ -389,7 +389,11 @@ func (s *session) onGoAway(f frame, now time.Time) error {
 // lost handles a disconnect. It requeues the requests that are safe to resend and fails the rest.
 func (s *session) lost() {
 	c := s.client
-	s.end()
+	if s.agreed.claims {
+		s.suspend()
+	} else {
+		s.end()
+	}
 	sent := slices.SortedFunc(maps.Values(s.sent), func(a, b *request) int { return cmp.Compare(a.end, b.end) })
 	var again []*request
 	var publishes []*request
@@ -406,6 +410,10 @@ func (s *session) lost() {
 		case kindUnsubscribe:
 			c.unsubscribed(r, nil)
 		case kindNote:
+			if s.agreed.claims && r.op == opExtendVisibility {
+				s.notes = append(s.notes, r.note)
+				continue
+			}
 			r.note.fail(&DisconnectedError{MaybeStored: maybeStored})
 			unconfirmed = true
 		case kindRequest:
@@ -433,6 +441,7 @@ func (s *session) lost() {
 		case kindRequest:
 			again = append(again, r)
 		case kindUnsubscribe:
+			s.writeEach(r.after)
 			c.unsubscribed(r, nil)
 		}
 	}
@@ -450,18 +459,23 @@ func (s *session) closed() { s.end() }
 
 // end forfeits the connection's leases and fails its unsent settlements.
 func (s *session) end() {
-	s.over = true
+	s.stopWriting()
 	for l := range s.leases {
-		s.forfeit(l, "its connection has ended")
-	}
-	if s.turn != nil {
-		close(s.turn)
-		s.turn = nil
+		s.strand(l, connectionEnded)
 	}
 	for _, n := range s.notes {
 		n.fail(staleLease())
 	}
 	s.notes = nil
+}
+
+// stopWriting marks the connection as gone, and wakes the goroutines that wait for its next write.
+func (s *session) stopWriting() {
+	s.over = true
+	if s.turn != nil {
+		close(s.turn)
+		s.turn = nil
+	}
 }
 
 func sortedNumbers(subscriptions map[uint32]*Subscription) []uint32 {

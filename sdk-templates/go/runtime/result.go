@@ -49,11 +49,17 @@ func (d *Delivery) ackWith(result *ackResult) error {
 	if result == nil {
 		return d.Ack()
 	}
-	if d.lease != nil && !d.lease.session.agreed.v011 {
+	if d.lease != nil && !d.brokerKeepsResults() {
 		return unsupported("results", false)
 	}
 	_ = d.settle(say{op: opAck, result: result})
 	return result.wrong
+}
+
+func (d *Delivery) brokerKeepsResults() bool {
+	d.client.mu.Lock()
+	defer d.client.mu.Unlock()
+	return d.lease.session.agreed.v011
 }
 
 // returned saves a handler's result until the hooks have run. They see an invalid result as a

@@ -43,6 +43,9 @@ type run struct {
 	decided atomic.Bool
 	// Fires if the handler does not return in time. After the return it is `returned`.
 	watch atomic.Pointer[time.Timer]
+	// Whether the call has outlived a connection, and what it blocks. See survivors.go.
+	survives atomic.Bool
+	excludes []exclusion // guarded by Client.mu
 }
 
 var returned = new(time.Timer)
@@ -136,6 +139,9 @@ func (r *run) unlessReturned(after time.Duration, act func()) {
 func (r *run) finish() bool {
 	if timer := r.watch.Swap(returned); timer != nil {
 		timer.Stop()
+	}
+	if r.survives.Load() {
+		r.subscription.client.removeSurvivor(r)
 	}
 	if !r.decided.Swap(true) {
 		return true

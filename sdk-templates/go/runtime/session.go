@@ -47,6 +47,7 @@ type session struct {
 	leases          map[*lease]struct{}
 	calls           int // incoming calls awaiting a reply
 	notes           []*note
+	recent          recentSettlements
 	reports         map[*lease]Progress // unsent progress reports
 	reportsDue      time.Time           // earliest time to send them
 	noted, notedOut uint64              // lease updates queued and written
@@ -62,6 +63,7 @@ type session struct {
 	successor       *link    // connection to the new leader
 	draining        bool     // GOAWAY received; send no new requests
 	drainUntil      time.Time
+	deposed         bool // the broker is no longer the leader
 	leader          string
 	finished        bool // closing, with everything confirmed
 	over            bool
@@ -84,6 +86,7 @@ func (c *Client) newSession(l *link) *session {
 	c.frameRoom = max(int(l.agreed.maxFrameBytes)-frameOverheadBytes, 1024)
 	c.cluster = l.agreed.cluster
 	c.session = s
+	s.resume(now)
 	waiting := c.out
 	c.out = nil
 	for _, number := range sortedNumbers(c.subscriptions) {
@@ -237,11 +240,20 @@ func (s *session) done(now time.Time) bool {
 	case s.finished:
 		return true
 	case s.draining:
-		settled := s.client.closing || len(s.leases) == 0 && s.calls == 0
+		settled := s.client.closing || !s.hasUnclaimableLeases() && s.calls == 0
 		return len(s.sent) == 0 && settled || !now.Before(s.drainUntil)
 	default:
 		return false
 	}
+}
+
+func (s *session) hasUnclaimableLeases() bool {
+	for l := range s.leases {
+		if !l.isClaimable() {
+			return true
+		}
+	}
+	return false
 }
 
 // deadline is when tick must be called next.
@@ -307,9 +319,7 @@ func (s *session) pump() {
 			c.out = append(c.out, r)
 		} else {
 			s.send(r)
-			for _, settlement := range r.after {
-				s.write(settlement.say, settlement.lease, false)
-			}
+			s.writeEach(r.after)
 		}
 	}
 	s.sayNotes()
@@ -329,6 +339,9 @@ func (s *session) sayNotes() {
 
 func (s *session) sayNote(n *note) {
 	r := &request{op: n.op, kind: kindNote, payload: n.payload(), note: n}
+	if s.agreed.claims {
+		s.recent.add(*n, r.payload)
+	}
 	if n.waiters != nil {
 		r.id = s.client.nextRequest()
 		s.unconfirmed = false

@@ -4,6 +4,7 @@
 package qwerq
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -46,7 +47,7 @@ func Limit(limit *SharedLimit) ConsumeOption {
 
 // applyLimit activates a handler's shared limit and fits its concurrency to it.
 func applyLimit(o *consumeOptions) {
-	if o.limit = o.requestedLimit; o.limit == nil {
+	if o.limit = cmp.Or(o.requestedLimit, o.fallbackLimit); o.limit == nil {
 		return
 	}
 	slots := uint32(max(o.limit.size, 0))
@@ -150,7 +151,7 @@ func (s *Subscription) nextWithSlot(ctx context.Context) ([]*Delivery, error) {
 func (s *Subscription) awaitBuffered(ctx context.Context, count int, timeout <-chan time.Time) error {
 	for ctx.Err() == nil {
 		s.client.mu.Lock()
-		buffered, over, err := len(s.items), s.over, s.err
+		buffered, over, err := s.startable(), s.over, s.err
 		s.client.mu.Unlock()
 
 		switch {

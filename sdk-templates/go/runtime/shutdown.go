@@ -72,10 +72,8 @@ func (s *share) end() {
 func (s *Subscription) giveUp() {
 	c := s.client
 	c.mu.Lock()
-	if c.session != nil {
-		for _, said := range c.session.partWith(s.number, true) {
-			c.session.write(said.say, said.lease, false)
-		}
+	if holder := c.leaseHolder(); holder != nil {
+		holder.writeEach(holder.partWith(s.number, true))
 	}
 	c.mu.Unlock()
 	for range s.work.running.Swap(math.MinInt64 / 2) {
@@ -188,6 +186,9 @@ func (c *Client) stopTaking() {
 
 // hasWork reports whether anything waits for a connection. The caller must hold Client.mu.
 func (c *Client) hasWork() bool {
+	if c.hasUnsentSettlements() {
+		return true
+	}
 	for _, l := range c.listed {
 		for _, b := range l.batches {
 			if len(b.entries) > b.gone {
@@ -201,8 +202,8 @@ func (c *Client) hasWork() bool {
 // leave flushes and confirms pending work, then closes the connection.
 func (c *Client) leave(ctx context.Context) error {
 	c.mu.Lock()
-	if c.session != nil {
-		c.session.giveBack(true)
+	if holder := c.leaseHolder(); holder != nil {
+		holder.giveBack(true)
 	}
 	c.beginClosing()
 	c.cancelWaiting(opFetch, opCall)
@@ -295,12 +296,12 @@ func (c *Client) cancelWaiting(waits ...opcode) {
 
 // giveBack returns all leases except detached ones. If counts is true, messages in progress use up
 // an attempt. Of a fetch, only the oldest does, because fetched messages are assumed to be
-// processed in order.
+// processed in order. If counts is false, claimable leases are kept for the next connection.
 func (s *session) giveBack(counts bool) {
 	failed := map[uint64]bool{}
 	for _, l := range oldestFirst(s.leases) {
 		switch {
-		case l.detached:
+		case l.detached, !counts && l.isClaimable():
 			continue
 		case counts && l.taken && !failed[l.fetch]:
 			failed[l.fetch] = l.fetch != 0
@@ -311,7 +312,7 @@ func (s *session) giveBack(counts bool) {
 		if counts {
 			s.drop(l)
 		} else {
-			s.forfeit(l, "the broker is going away")
+			s.strand(l, "the broker is going away")
 		}
 	}
 }

@@ -1,5 +1,5 @@
-// Subscriptions to messages and calls. A subscription is restored after a reconnect, but its leases
-// are not: prefetched messages are discarded and redelivered.
+// Subscriptions to messages and calls. A subscription is restored after a reconnect. Its prefetched
+// messages are discarded and redelivered; claims.go keeps those in progress.
 
 package qwerq
 
@@ -67,7 +67,7 @@ func (c *Client) subscribe(ctx context.Context, queue string, options *consumeOp
 		client: c, queue: queue, options: options, serve: serve, arrived: make(chan struct{}, 1), opened: make(chan error, 1),
 		leaving: make(chan struct{}), done: make(chan struct{}), returned: make(chan struct{}, 1), suspects: suspects, work: c.work.share(),
 	}
-	if err := cmp.Or(checkTexts(s.toWire()), options.checkGroup(queue), options.limit.check()); err != nil {
+	if err := cmp.Or(options.invalid, checkTexts(s.toWire()), options.checkGroup(queue), options.limit.check()); err != nil {
 		return nil, err
 	}
 	c.mu.Lock()
@@ -161,6 +161,7 @@ func (s *Subscription) Next(ctx context.Context) (*Delivery, error) {
 		if d.awaitTurn(ctx); !d.isEnded() {
 			return d, nil
 		}
+		_ = d.Release() // Shutdown must not wait for a skipped message.
 	}
 }
 
@@ -176,11 +177,16 @@ func (s *Subscription) add(d *Delivery) {
 	s.items = slices.Insert(s.items, at, d)
 }
 
-// takeNext takes the next delivery that is here and whose lease has not ended. The caller must hold
-// Client.mu.
+// takeNext takes the next delivery that may start and whose lease has not ended. The caller must
+// hold Client.mu.
 func (s *Subscription) takeNext() (*Delivery, bool) {
-	for len(s.items) > 0 {
-		d := s.items[0]
+	for {
+		at := slices.IndexFunc(s.items, s.mayStart)
+		if at < 0 {
+			return nil, false
+		}
+		d := s.items[at]
+		copy(s.items[1:], s.items[:at])
 		s.items[0] = nil
 		s.items = s.items[1:]
 		if d.lease == nil {
@@ -197,7 +203,6 @@ func (s *Subscription) takeNext() (*Delivery, bool) {
 			return d, true
 		}
 	}
-	return nil, false
 }
 
 // next blocks until take returns an item. It calls take under Client.mu.
@@ -213,7 +218,7 @@ func next[T any](ctx context.Context, s *Subscription, take func() (*T, bool)) (
 			s.err = nil // report the error only once
 		}
 		s.client.mu.Unlock()
-		if more || over {
+		if ok && more || over {
 			s.ring()
 		}
 		switch {
@@ -370,7 +375,9 @@ const (
 
 // sendConsume queues the subscription's CONSUME request. The caller must hold Client.mu.
 func (c *Client) sendConsume(s *Subscription) {
-	c.out = append(c.out, &request{id: c.nextRequest(), op: opConsume, kind: kindConsume, payload: marshal(s.toWire()), subscription: s})
+	consume := s.toWire()
+	consume.Claims = consume.FollowsControls && c.session != nil && c.session.agreed.claims
+	c.out = append(c.out, &request{id: c.nextRequest(), op: opConsume, kind: kindConsume, payload: marshal(consume), subscription: s})
 	if s.credit != nil {
 		c.postLocked(opCredit, marshal(s.credit))
 	}
@@ -395,6 +402,9 @@ func (c *Client) unsubscribeLocked(s *Subscription, keepTaken bool) chan error {
 	close(s.leaving)
 	s.items = nil
 	if c.session == nil {
+		if c.suspended != nil {
+			c.suspended.writeEach(c.suspended.partWith(s.number, !keepTaken))
+		}
 		delete(c.subscriptions, s.number)
 		s.end(nil)
 		ended <- nil

@@ -539,6 +539,10 @@ func (p *player) handle(ctx context.Context, payload string) error {
 	switch {
 	case strings.HasPrefix(payload, "hold"):
 		return p.wait(ctx, p.gate(p.finish, payload))
+	case strings.HasPrefix(payload, "stubborn"):
+		uncancelled, cancel := context.WithTimeout(context.Background(), stepTimeout)
+		defer cancel()
+		return p.wait(uncancelled, p.gate(p.finish, payload))
 	case strings.HasPrefix(payload, "fail"):
 		return fmt.Errorf("no invoice: %w", errors.New("no customer"))
 	case strings.HasPrefix(payload, "panic"):

@@ -26,6 +26,8 @@ type wireHelloAck struct {
 	HeartbeatMS           uint32   `wire:"7,heartbeat_ms"`
 	Session               string   `wire:"8,session"`
 	BrokerVersion         string   `wire:"9,broker_version"`
+	Claims                bool     `wire:"10,claims"`
+	BrokerID              string   `wire:"11,broker_id"`
 }
 
 type wireHeader struct {
@@ -57,6 +59,7 @@ type wirePublishItem struct {
 	UniqueKey      string        `wire:"14,unique_key"`
 	Parts          *wireParts    `wire:"15,parts"`
 	Part           *wirePart     `wire:"16,part"`
+	Contract       []byte        `wire:"17,contract"`
 }
 
 type wireParts struct {
@@ -124,6 +127,7 @@ type wireConsume struct {
 	ReturnsResults      bool         `wire:"15,returns_results"`
 	SharedLimitID       uint32       `wire:"16,shared_limit_id"`
 	SharedLimit         uint32       `wire:"17,shared_limit"`
+	Claims              bool         `wire:"18,claims"`
 }
 
 type wireReads struct {
@@ -180,6 +184,7 @@ type wireSettle struct {
 	Stack               string   `wire:"8,stack"`
 	Result              *[]byte  `wire:"9,result"`
 	Contract            []byte   `wire:"10,contract"`
+	Claim               *uint32  `wire:"11,claim"`
 }
 
 type wireRecall struct {
@@ -373,6 +378,7 @@ type wireSchemaVersion struct {
 	Active         bool   `wire:"8,active"`
 	Retired        bool   `wire:"9,retired"`
 	ResultType     string `wire:"10,result_type"`
+	Router         string `wire:"11,router"`
 }
 
 type wireSchemaList struct {
@@ -975,6 +981,7 @@ type wireRecords struct {
 type wireStatus struct {
 	Queue string `wire:"1,queue"`
 	Limit uint32 `wire:"2,limit"`
+	Merge bool   `wire:"3,merge"`
 }
 
 type wireStatusResponse struct {
@@ -1000,6 +1007,7 @@ type wireTrouble struct {
 	Phrases  []*wirePhrase     `wire:"6,phrases"`
 	Remedies []*wireRemedy     `wire:"7,remedies"`
 	Details  map[string]string `wire:"8,details"`
+	Queues   []string          `wire:"9,queues"`
 }
 
 type wirePhrase struct {
@@ -1059,6 +1067,7 @@ type wireHistoryMark struct {
 	Kind  string `wire:"2,kind"`
 	Queue string `wire:"3,queue"`
 	Text  string `wire:"4,text"`
+	More  uint32 `wire:"5,more"`
 }
 
 type wireAudit struct {
@@ -1128,6 +1137,7 @@ type wireClusterMember struct {
 	MatchedIndex  *uint64 `wire:"7,matched_index"`
 	Lag           *uint64 `wire:"8,lag"`
 	LastContactMS *uint64 `wire:"9,last_contact_ms"`
+	Name          string  `wire:"10,name"`
 }
 
 type wireClusterChange struct {

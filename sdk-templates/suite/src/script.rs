@@ -430,7 +430,9 @@ impl Script {
 }
 
 fn is_renewal(frame: &Received) -> bool {
-    frame.opcode == Opcode::ExtendVisibility && frame.request_id.is_none()
+    frame.opcode == Opcode::ExtendVisibility
+        && frame.request_id.is_none()
+        && frame.fields.get("claim").is_none_or(Value::is_null)
 }
 
 /// A socket that has the address and does not listen yet. Several of one program can have the same

@@ -16,7 +16,7 @@ use qwerq_broker::troubles::Skipped;
 use qwerq_proto::{COMMAND_LINE, ErrorCode};
 use tokio::time::sleep;
 
-use super::plan::{Compiled, Plan, Run};
+use super::plan::{Compiled, Plan, Run, removed_jobs};
 use super::registry::Registry;
 use super::report::Report;
 use super::{PLANS_MAX, drift, offline, steps, wanted};
@@ -70,7 +70,7 @@ impl StartFile {
         let (mut queues, mut skipped, mut races) = (self.queues.clone(), Vec::new(), 0);
         loop {
             let found = super::read_broker(&client, &queues).await?;
-            let plans = super::plan_all(&run, &queues, &found).await?;
+            let mut plans = super::plan_all(&run, &queues, &found).await?;
             if skipped.is_empty() {
                 self.refuse_invalid(&plans, &mut report).await?;
             }
@@ -80,7 +80,14 @@ impl StartFile {
                 continue;
             }
 
-            report.plans(&plans, &found.others)?;
+            // A node with an older file must not take newer job types out of their router.
+            for queue in removed_jobs::plan(&self.queues, &found, &mut plans, false) {
+                tracing::warn!(
+                    "--apply: the file has no rpc for {queue}; `qwer-q apply` removes \
+                    it from its router"
+                );
+            }
+            report.plans(&plans, &found)?;
             let Some((queue, error)) = super::first_error(&client, &plans).await else {
                 let changes = plans.iter().map(|plan| plan.changes.len() as u64).sum();
                 report.summary(&format!("made {}", counted(changes, "change", "changes")))?;

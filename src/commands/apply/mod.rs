@@ -27,7 +27,7 @@ use qwerq_proto::{name, size};
 
 pub(super) use self::at_start::StartFile;
 use self::mistakes::Mistakes;
-use self::plan::{Action, Kind, Plan, Run, Undeclared};
+use self::plan::{Action, Kind, Plan, Run, Undeclared, removed_jobs};
 use self::registry::Registry;
 use self::report::Report;
 pub(super) use self::report::annotation;
@@ -36,6 +36,7 @@ use crate::broker::{self, BrokerArgs};
 use crate::commands::r#gen::{ForceArgs, repository};
 use crate::failure::Failure;
 use crate::output::annotation::Where;
+use crate::output::note;
 
 /// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "The whole file is validated before anything changes. Settings \
@@ -130,10 +131,16 @@ async fn apply(
     queues: &[wanted::Queue],
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let (mut plans, others) = judged(client, run, queues, report, "nothing is changed").await?;
-    report.plans(&plans, &others)?;
+    let (mut plans, found) = judged(client, run, queues, report, "nothing is changed").await?;
+    report.plans(&plans, &found)?;
+    if found.defaults.is_none() && queues.iter().any(|queue| queue.router.is_some()) {
+        note(
+            "warning: the broker is too old to record routers, so it treats their job types as \
+            unrelated queues",
+        );
+    }
     let changes = match plans.iter().map(|plan| plan.changes.len()).sum() {
-        0 => return report.summary(&unchanged(&report.config, &plans, &others)),
+        0 => return report.summary(&unchanged(&report.config, &plans, &found.others)),
         1 => "1 change".to_owned(),
         count => format!("{count} changes"),
     };
@@ -184,7 +191,7 @@ fn unchanged(file: &str, plans: &[Plan], others: &[String]) -> String {
     format!("nothing to change, but the broker has more than {file} names{advice}")
 }
 
-/// The plans of all queues and the names of the other queues, unless the broker would refuse a
+/// The plans of all queues and the broker's state, unless the broker would refuse a
 /// step. `consequence` ends the sentence of that failure.
 async fn judged(
     client: &Client,
@@ -192,12 +199,19 @@ async fn judged(
     queues: &[wanted::Queue],
     report: &mut Report,
     consequence: &str,
-) -> Result<(Vec<Plan>, Vec<String>), Failure> {
+) -> Result<(Vec<Plan>, Found), Failure> {
     let found = read_broker(client, queues).await?;
     let mut plans = plan_all(run, queues, &found).await?;
     let mistakes = take_mistakes(&mut plans);
     if mistakes.is_empty() {
-        return Ok((plans, found.others));
+        for queue in removed_jobs::plan(queues, &found, &mut plans, true) {
+            if !run.is_dry {
+                let allowed = client.check_may_manage(queue).await;
+                allowed
+                    .map_err(|error| broker::failure(error, Some(queue)).context(consequence))?;
+            }
+        }
+        return Ok((plans, found));
     }
     report.breaks(&plans)?;
     Err(report.mistakes(
@@ -206,11 +220,17 @@ async fn judged(
     ))
 }
 
-/// Reads the broker's state of the queues and of their `.dlq` queues.
+/// Reads the broker's state of the queues, of possible former job types of their routers, and of
+/// the `.dlq` queues of both.
 async fn read_broker(client: &Client, queues: &[wanted::Queue]) -> Result<Found, Failure> {
     let names: BTreeSet<&str> = queues.iter().map(|queue| queue.name.as_str()).collect();
-    let wants = |queue: &str| names.contains(queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue));
+    let wants = |queue: &str| {
+        let queue = queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue);
+        names.contains(queue) || removed_jobs::siblings(queues, queue).next().is_some()
+    };
     let mut found = setup::read(client, wants).await?;
+    found.others.extend(found.queues.keys().filter(|it| !names.contains(it.as_str())).cloned());
+    found.others.sort();
     found.others.retain(|queue| !name::is_dlq(queue));
     Ok(found)
 }

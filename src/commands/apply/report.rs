@@ -1,17 +1,21 @@
 //! Prints a plan and the errors in a file: as a diff, as JSON, and as annotations for a pull
 //! request.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use qwerq_broker::quantity::counted;
 use qwerq_codegen::diagnostic::{Diagnostic, Diagnostics, Place, Severity};
 use qwerq_contracts::compatibility::{describe, is_break};
 use qwerq_json::Finding;
 use qwerq_proto::controls::named;
-use qwerq_proto::{Excerpt, printable};
+use qwerq_proto::{Excerpt, printable, router};
 use serde_json::{Value, json};
 
 use super::ApplyArgs;
+use super::plan::removed_jobs::Leftover;
 use super::plan::{Action, Change, Kind, Plan, Undeclared};
+use crate::broker::setup::Found;
 use crate::commands::contract::{print_findings, repository_top};
 use crate::failure::Failure;
 use crate::output::annotation::{Annotator, Spot};
@@ -120,24 +124,44 @@ impl Report {
         self.output.line(text)
     }
 
-    /// `others` are the queues that the file does not name.
-    pub(super) fn plans(&mut self, plans: &[Plan], others: &[String]) -> Result<(), Failure> {
+    /// Prints the changes, and then what the broker has beyond the file.
+    pub(super) fn plans(&mut self, plans: &[Plan], found: &Found) -> Result<(), Failure> {
+        // A router's job types share their files, so each edit refreshes all of them.
+        let mut refreshes: BTreeMap<&str, Vec<(&str, &Change)>> = BTreeMap::new();
         for plan in plans {
-            plan.changes.iter().try_for_each(|change| self.change(&plan.queue, change))?;
+            let router = router::split(&plan.queue).filter(|_| plan.refreshes_job && !self.is_json);
+            for change in &plan.changes {
+                match router.filter(|_| change.kind == Kind::Contract) {
+                    Some((router, _)) => {
+                        refreshes.entry(router).or_default().push((&plan.queue, change))
+                    }
+                    None => self.change(&plan.queue, change)?,
+                }
+            }
             let mut findings = plan.changes.iter().flat_map(|change| &change.findings);
             if self.warns_of_breaks && findings.any(is_break) {
                 self.line(format!(
-                    "warning: accepted a breaking change to {0}; `qwer-q apply` refuses it without \
-                     `--force {0}`",
+                    "warning: accepted a breaking change to {0}; `qwer-q apply` refuses it \
+                     without `--force {0}`",
                     plan.queue
                 ))?;
             }
         }
+        for (router, jobs) in refreshes {
+            let (queue, change) = jobs[0];
+            self.change(queue, change)?;
+            if jobs.len() > 1 {
+                let more = counted(jobs.len() as u64 - 1, "more job type", "more job types");
+                self.line(format!("~ the files of {more} of {router}"))?;
+            }
+        }
+
         for plan in plans {
             plan.undeclared
                 .iter()
                 .try_for_each(|undeclared| self.undeclared(&plan.queue, undeclared))?;
         }
+        let others = &found.others;
         let shown = if self.is_json { others.len() } else { OTHERS_MAX };
         for queue in others.iter().take(shown) {
             self.undeclared(
@@ -157,7 +181,48 @@ impl Report {
                 self.config
             ))?;
         }
+        self.other_routers(&found.other_jobs)?;
+        for plan in plans {
+            plan.leftover.iter().try_for_each(|leftover| self.leftover(&plan.queue, leftover))?;
+        }
         self.output.flush()
+    }
+
+    /// Prints the backlog of each router that the file lacks, such as that of a renamed service.
+    fn other_routers(&mut self, backlogs: &BTreeMap<String, u64>) -> Result<(), Failure> {
+        let mut routers: BTreeMap<&str, u64> = BTreeMap::new();
+        for (queue, backlog) in backlogs.iter().filter(|_| !self.is_json) {
+            if let Some((router, _)) = router::split(queue) {
+                *routers.entry(router).or_default() += backlog;
+            }
+        }
+        routers.into_iter().take(OTHERS_MAX).try_for_each(|(router, backlog)| {
+            let jobs = counted(backlog, "waiting job", "waiting jobs");
+            self.line(format!("? router {router} is not in {}, and stays with {jobs}", self.config))
+        })
+    }
+
+    fn leftover(&mut self, queue: &str, leftover: &Leftover) -> Result<(), Failure> {
+        if self.is_json {
+            return self.output.json(&json!({
+                "action": "undeclared",
+                "kind": "job",
+                "queue": queue,
+                "name": null,
+                "waiting": leftover.waiting,
+                "dead": leftover.dead,
+                "schedules": leftover.schedules,
+            }));
+        }
+        let text = leftover.describe(queue);
+        self.line(format!("warning: {text}"))?;
+        let Some(annotator) = &self.annotator else { return Ok(()) };
+        self.output.line(annotator.line(
+            "warning",
+            Some(spot(&leftover.place)),
+            "removed job type",
+            &text,
+        ))
     }
 
     fn undeclared(

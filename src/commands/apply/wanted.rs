@@ -40,6 +40,8 @@ pub(super) struct Queue {
     pub(super) name: String,
     pub(super) place: Place,
     pub(super) contract: Option<Given<(wire::SchemaRegister, Fingerprint)>>,
+    /// The service whose router has this queue as a job type.
+    pub(super) router: Option<String>,
     pub(super) options: Vec<GivenOption>,
     /// `None`: the file names no attribute or tag of SQS.
     pub(super) sqs: Option<Given<Declared>>,
@@ -94,6 +96,34 @@ impl Queue {
             || !self.groups.is_empty()
             || !self.schedules.is_empty()
     }
+
+    /// Overrides the settings that a job type inherits from its router, key by key.
+    fn override_with(&mut self, own: Queue) {
+        override_options(&mut self.options, own.options);
+        match (&mut self.sqs, own.sqs) {
+            (Some(inherited), Some(Given { value, .. })) => {
+                inherited.value.attributes.extend(value.attributes);
+                inherited.value.tags.extend(value.tags);
+            }
+            (None, sqs) => self.sqs = sqs,
+            (Some(_), None) => {}
+        }
+        for group in own.groups {
+            let Some(inherited) = self.groups.iter_mut().find(|it| it.name == group.name) else {
+                self.groups.push(group);
+                continue;
+            };
+            inherited.from = group.from.or(inherited.from.take());
+            inherited.filter = group.filter.or(inherited.filter.take());
+            override_options(&mut inherited.options, group.options);
+        }
+        self.schedules.extend(own.schedules);
+    }
+}
+
+fn override_options(inherited: &mut Vec<GivenOption>, own: Vec<GivenOption>) {
+    inherited.retain(|(option, _)| own.iter().all(|(other, _)| other.name != option.name));
+    inherited.extend(own);
 }
 
 /// The queues in the order of the files.
@@ -104,7 +134,8 @@ pub(super) fn queues(repository: &Repository, mistakes: &mut Mistakes) -> Vec<Qu
         for (at, table) in config.queues().iter().enumerate() {
             let contracts =
                 repository.contracts.get(at).filter(|_| number + 1 == repository.files.len());
-            for queue in reader.queues(table, contracts.map_or(&[], Vec::as_slice)) {
+            let is_router = config.router_name(at).is_some();
+            for queue in reader.queues(table, is_router, contracts.map_or(&[], Vec::as_slice)) {
                 let known = match positions.entry(queue.name.clone()) {
                     Entry::Occupied(position) => &mut queues[*position.get()],
                     Entry::Vacant(position) => {
@@ -113,11 +144,16 @@ pub(super) fn queues(repository: &Repository, mistakes: &mut Mistakes) -> Vec<Qu
                         continue;
                     }
                 };
-                // The outer file may set up a queue whose contract the inner one names.
-                if known.place.file != queue.place.file
+                if known.router.is_some() && queue.contract.is_none() {
+                    known.override_with(queue);
+                } else if queue.router.is_some() && known.contract.is_none() {
+                    let own = std::mem::replace(known, queue);
+                    known.override_with(own);
+                } else if known.place.file != queue.place.file
                     && known.contract.is_none()
                     && !queue.has_settings()
                 {
+                    // The outer file may set up a queue whose contract the inner one names.
                     known.contract = queue.contract;
                 } else {
                     let what =
@@ -140,6 +176,7 @@ impl Reader<'_> {
     fn queues(
         &mut self,
         table: &QueueConfig,
+        is_router: bool,
         contracts: &[(wire::SchemaRegister, Fingerprint)],
     ) -> Vec<Queue> {
         let type_name = table
@@ -195,6 +232,7 @@ impl Reader<'_> {
                 name,
                 place: place.clone(),
                 contract,
+                router: type_name.filter(|_| is_router).map(|name| name.get_ref().clone()),
                 options: options.clone(),
                 sqs: sqs.clone(),
                 groups,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use qwerq_broker::NodeName;
 
 use super::{leader, refused};
 use crate::broker::BrokerArgs;
@@ -16,7 +17,7 @@ const SOON: Duration = Duration::from_secs(1);
 pub(super) struct AddArgs {
     /// ID of the node, and the address that other nodes use to reach it
     #[arg(value_name = "ID=HOST:PORT", value_parser = node)]
-    node: (u64, String),
+    node: (NodeName, String),
     #[command(flatten)]
     broker: BrokerArgs,
 }
@@ -24,7 +25,7 @@ pub(super) struct AddArgs {
 pub(super) async fn run(args: AddArgs) -> Result<(), Failure> {
     let (id, address) = &args.node;
     let client = leader(&args.broker).await?;
-    let mut added = std::pin::pin!(client.add_node(*id, address));
+    let mut added = std::pin::pin!(client.add_node(id.number(), address));
     let outcome = match tokio::time::timeout(SOON, &mut added).await {
         Ok(outcome) => outcome,
         Err(_) => {
@@ -37,15 +38,11 @@ pub(super) async fn run(args: AddArgs) -> Result<(), Failure> {
 }
 
 /// A value parser for `ID=HOST:PORT`.
-fn node(text: &str) -> Result<(u64, String), String> {
+fn node(text: &str) -> Result<(NodeName, String), String> {
     const FORM: &str = "write ID=HOST:PORT, such as 4=node4:9878";
     let (id, address) =
         crate::broker::address::without_secret(text)?.split_once('=').ok_or(FORM)?;
-    let id = id
-        .parse()
-        .ok()
-        .filter(|id| *id > 0)
-        .ok_or_else(|| format!("`{id}` is not a node ID; {FORM}"))?;
+    let id = id.parse().map_err(|_| format!("`{id}` is not a node ID; {FORM}"))?;
     let port = address
         .rsplit_once(':')
         .filter(|(host, _)| !host.is_empty())
@@ -62,9 +59,9 @@ mod tests {
 
     #[test]
     fn a_node_is_an_id_and_an_address() {
-        assert_eq!(node("4=node4:9878"), Ok((4, "node4:9878".to_owned())));
+        assert_eq!(node("4=node4:9878"), Ok(("4".parse().unwrap(), "node4:9878".to_owned())));
         for wrong in
-            ["", "4", "4=", "4=node4", "4=:9878", "4=node4:0", "0=node4:9878", "x=node4:9878"]
+            ["", "4", "4=", "4=node4", "4=:9878", "4=node4:0", "0=node4:9878", "x y=node4:9878"]
         {
             assert!(node(wrong).unwrap_err().contains("4=node4:9878"), "{wrong}");
         }

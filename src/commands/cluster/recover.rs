@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use qwerq_broker::{Recovery, RecoveryError, Survivor};
+use qwerq_broker::{NodeName, Recovery, RecoveryError, Survivor};
 
 use crate::failure::Failure;
 use crate::input::confirmation::ask_for;
@@ -22,14 +22,14 @@ pub(super) struct RecoverArgs {
     cluster: Option<String>,
     /// ID of the node; required only if the files that store it are lost
     #[arg(long, value_name = "ID", env = "QWERQ_CLUSTER_NODE_ID")]
-    cluster_node_id: Option<u64>,
+    cluster_node_id: Option<NodeName>,
 }
 
 pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
     let votes = args.cluster_data_dir.as_ref().unwrap_or(&args.data_dir);
-    let recovery =
-        Recovery::open(&args.data_dir, votes, args.cluster_node_id, args.cluster.as_deref())
-            .map_err(|error| failure(&error))?;
+    let node_id = args.cluster_node_id.as_ref().map(NodeName::number);
+    let recovery = Recovery::open(&args.data_dir, votes, node_id, args.cluster.as_deref())
+        .map_err(|error| failure(&error))?;
     let survivor = recovery.survivor();
     output::note_lines(warning(&survivor));
     let wanted = match &args.cluster {

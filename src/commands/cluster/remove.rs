@@ -1,6 +1,7 @@
 //! `qwer-q cluster remove`.
 
 use clap::Args;
+use qwerq_broker::NodeName;
 
 use super::{leader, refused};
 use crate::broker::BrokerArgs;
@@ -11,8 +12,8 @@ use crate::output::say;
 #[derive(Debug, Args)]
 pub(super) struct RemoveArgs {
     /// ID of the node
-    #[arg(value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
-    id: u64,
+    #[arg(value_name = "ID")]
+    id: NodeName,
     #[command(flatten)]
     confirmation: ConfirmationArgs,
     #[command(flatten)]
@@ -21,6 +22,6 @@ pub(super) struct RemoveArgs {
 
 pub(super) async fn run(args: RemoveArgs) -> Result<(), Failure> {
     args.confirmation.ask(&format!("remove node {} from the cluster", args.id))?;
-    leader(&args.broker).await?.remove_node(args.id).await.map_err(refused)?;
+    leader(&args.broker).await?.remove_node(args.id.number()).await.map_err(refused)?;
     say(format!("node {} is no longer a member; stop it if it still runs", args.id))
 }

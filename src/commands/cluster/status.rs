@@ -204,7 +204,10 @@ fn table(status: &ClusterStatus, versions: &Versions) -> Table {
     .giving_way(&ways);
     for member in &status.members {
         table.row(vec![
-            member.id.to_string(),
+            match member.name.as_str() {
+                "" => member.id.to_string(),
+                name => format!("{name} ({})", member.id),
+            },
             role_of(member, status.leader).unwrap_or("-").to_owned(),
             if member.voter { "yes" } else { "no" }.to_owned(),
             or_dash(&member.client_address),

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use qwerq::Reconnect;
+use qwerq_broker::NodeName;
 
 use super::{leader, refused};
 use crate::broker::BrokerArgs;
@@ -11,8 +12,8 @@ use crate::output::say;
 #[derive(Debug, Args)]
 pub(super) struct TransferArgs {
     /// Node ID of the new leader
-    #[arg(value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
-    id: u64,
+    #[arg(value_name = "ID")]
+    id: NodeName,
     #[command(flatten)]
     broker: BrokerArgs,
 }
@@ -21,12 +22,12 @@ pub(super) async fn run(args: TransferArgs) -> Result<(), Failure> {
     // Asked once: a leader that tries in vain stops serving meanwhile.
     let once = Reconnect { attempts: Some(0), ..Reconnect::default() };
     let client = args.broker.builder().reconnect(once).connect().await?;
-    match client.transfer_leadership(args.id).await {
+    match client.transfer_leadership(args.id.number()).await {
         Ok(()) => {}
         // The outgoing leader closes its connections, and its answer may be lost with them.
         Err(qwerq::Error::Disconnected { .. }) => {
             let leads = leader(&args.broker).await?.cluster_status().await?.leader;
-            if leads != Some(args.id) {
+            if leads != Some(args.id.number()) {
                 let leads = leads.map_or_else(
                     || "no node leads".to_owned(),
                     |leads| format!("node {leads} leads"),

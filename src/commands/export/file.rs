@@ -13,18 +13,19 @@ use qwerq_sqs::declared::Declared;
 use toml::Value;
 
 use super::PROTO;
+use super::router::{JobOptions, Router, take_common, take_common_groups};
+use super::tree::Tree;
 use crate::broker::contract::JsonContract;
 use crate::broker::setup::{HOLDING_GROUP, Setup};
 use crate::input::queue_option::flags;
 use crate::input::setting::Setting;
 use crate::output::keys::{self, Keys};
 
-/// The text, and a sentence for each thing that it leaves out. `chosen` has the key `proto` of the
-/// queues that need one.
+/// The text, and a sentence for each thing that it leaves out.
 pub(super) fn text(
     queues: &BTreeMap<String, Setup>,
     contracts: &BTreeMap<String, Schema>,
-    chosen: &BTreeMap<String, String>,
+    Tree { chosen, routers, .. }: &Tree,
     all_options: bool,
 ) -> (String, Vec<String>) {
     let mut file = File { text: String::new(), notes: Vec::new(), all_options };
@@ -32,7 +33,11 @@ pub(super) fn text(
         file.text = format!("from = \"{PROTO}\"\n");
     }
     for (name, queue) in queues {
-        if !name::is_dlq(name) {
+        if let Some(router) = routers.iter().find(|router| router.queues.contains(name)) {
+            if router.queues[0] == *name {
+                file.router(router, queues, contracts, chosen);
+            }
+        } else if !name::is_dlq(name) {
             file.queue(name, queue, contracts.get(name), chosen.get(name));
         } else if !queue.groups.is_empty()
             || !changed(&queue.options, &QueueOptions::for_dead_letters()).is_empty()
@@ -78,6 +83,27 @@ fn changed(options: &wire::QueueOptions, defaults: &QueueOptions) -> Keys {
         .collect()
 }
 
+fn sqs_keys(queue: &Setup) -> Keys {
+    keys::of_sqs(&Declared::of(&queue.labels, &queue.options))
+}
+
+/// Returns the keys of each group.
+fn group_keys(queue: &Setup) -> BTreeMap<String, Keys> {
+    let mut groups = BTreeMap::new();
+    for (group, own) in queue.groups.iter().filter(|(group, _)| *group != HOLDING_GROUP) {
+        // A field can be called `none`, too.
+        let filter = if own.filter.trim() == NO_FILTER {
+            format!("({NO_FILTER})")
+        } else {
+            own.filter.clone()
+        };
+        let filter = (!filter.is_empty()).then(|| ("where".to_owned(), Value::from(filter)));
+        let options = keys::of_options(&own.options, queue.options.retry_backoff_max_ms());
+        groups.insert(group.clone(), filter.into_iter().chain(options).collect());
+    }
+    groups
+}
+
 struct File {
     text: String,
     notes: Vec<String>,
@@ -100,26 +126,57 @@ impl File {
         proto: Option<&String>,
     ) {
         let mut keys = contract.map(|schema| contract_keys(schema, proto)).unwrap_or_default();
-        keys.extend(self.options(name, &queue.options, contract.is_some()));
-        keys.extend(keys::of_sqs(&Declared::of(&queue.labels, &queue.options)));
+        keys.extend(self.options(name, &queue.options, contract.is_some(), self.all_options));
+        keys.extend(sqs_keys(queue));
         self.add("queue", name, keys);
-        for (group, own) in queue.groups.iter().filter(|(group, _)| *group != HOLDING_GROUP) {
-            // A field can be called `none`, too.
-            let filter = if own.filter.trim() == NO_FILTER {
-                format!("({NO_FILTER})")
-            } else {
-                own.filter.clone()
-            };
-            let filter = (!filter.is_empty()).then(|| ("where".to_owned(), Value::from(filter)));
-            self.add(
-                "queue.group",
-                group,
-                filter
-                    .into_iter()
-                    .chain(keys::of_options(&own.options, queue.options.retry_backoff_max_ms()))
-                    .collect(),
-            );
+        self.groups(group_keys(queue));
+        self.schedules(name, queue, contract);
+    }
+
+    /// Adds a router's table, and a table for each job type that differs from it.
+    fn router(
+        &mut self,
+        router: &Router,
+        queues: &BTreeMap<String, Setup>,
+        contracts: &BTreeMap<String, Schema>,
+        chosen: &BTreeMap<String, String>,
+    ) {
+        let jobs: Vec<&Setup> = router.queues.iter().map(|queue| &queues[queue]).collect();
+        let options: Vec<_> = jobs.iter().map(|job| self.job_options(job)).collect();
+        let mut sqs: Vec<_> = jobs.iter().map(|job| sqs_keys(job)).collect();
+        let mut groups: Vec<_> = jobs.iter().map(|job| group_keys(job)).collect();
+
+        let shared = JobOptions::shared(&options);
+        let settings = [shared.clone(), take_common(&mut sqs)].concat();
+        self.text.push('\n');
+        self.text.push_str(&router.table(chosen, settings));
+        self.groups(take_common_groups(&mut groups));
+
+        for (((job, options), sqs), groups) in jobs.into_iter().zip(options).zip(sqs).zip(groups) {
+            let name = &job.info.name;
+            let keys = [options.overrides(&shared), sqs].concat();
+            let has_schedules = job.schedules.values().any(|schedule| !schedule.is_from_code);
+            if !keys.is_empty() || !groups.is_empty() || has_schedules {
+                self.add("queue", name, keys);
+                self.groups(groups);
+            }
+            self.schedules(name, job, contracts.get(name));
         }
+    }
+
+    fn job_options(&mut self, job: &Setup) -> JobOptions {
+        let listed = self.options(&job.info.name, &job.options, true, self.all_options);
+        let noted = self.notes.len();
+        let all = self.options(&job.info.name, &job.options, true, true);
+        self.notes.truncate(noted);
+        JobOptions { listed, all }
+    }
+
+    fn groups(&mut self, groups: BTreeMap<String, Keys>) {
+        groups.into_iter().for_each(|(name, keys)| self.add("queue.group", &name, keys));
+    }
+
+    fn schedules(&mut self, name: &str, queue: &Setup, contract: Option<&Schema>) {
         let contract = contract.filter(|_| !queue.schedules.is_empty());
         let json = contract.and_then(|schema| {
             JsonContract::new(&schema.descriptor_set, &schema.version.message_type).ok()
@@ -140,11 +197,17 @@ impl File {
         }
     }
 
-    fn options(&mut self, queue: &str, options: &wire::QueueOptions, has_contract: bool) -> Keys {
+    fn options(
+        &mut self,
+        queue: &str,
+        options: &wire::QueueOptions,
+        has_contract: bool,
+        with_defaults: bool,
+    ) -> Keys {
         let mode =
             wire::QueueOptions { mode: options.mode.clone(), ..wire::QueueOptions::default() };
         let defaults = merged(&QueueOptions::default(), &mode, true).unwrap_or_default();
-        let mut keys = match self.all_options {
+        let mut keys = match with_defaults {
             true => keys::of_options(options, defaults.retry_backoff_max_ms),
             // A stream has other defaults, but its mode is none of them.
             false => {

@@ -5,6 +5,7 @@
 //! before both are complete.
 
 mod file;
+mod router;
 mod tree;
 
 use std::collections::BTreeMap;
@@ -55,8 +56,8 @@ pub(crate) struct ExportArgs {
 pub(crate) fn run(args: &ExportArgs) -> Result<(), Failure> {
     let (queues, contracts) = broker::block_on(read(args))?;
     let folder = args.output.join(PROTO);
-    let tree = tree::of(&contracts, &names_in(&folder))?;
-    let (text, notes) = file::text(&queues, &contracts, &tree.chosen, args.all_options);
+    let tree = tree::of(&contracts, router::find(&queues, &contracts), &names_in(&folder))?;
+    let (text, notes) = file::text(&queues, &contracts, &tree, args.all_options);
     let in_folder = tree.files.into_iter().map(|(name, bytes)| (folder.join(name), bytes));
     // qwerq.toml comes last, so a folder that has it is complete.
     let mut files: Vec<_> =

@@ -11,11 +11,13 @@ use std::path::{Component, Path};
 
 use qwerq::{Schema, SourceFile};
 use qwerq_codegen::config::{CONFIG, Config};
+use qwerq_codegen::service;
 use qwerq_contracts::{message_descriptor, proto_text};
 
 use super::file::{contract_keys, table};
-use crate::broker::predefined::{Predefined, Rules};
-use crate::commands::r#gen::repository;
+use super::router::Router;
+use crate::broker::predefined::Predefined;
+use crate::commands::r#gen::repository::{self, Identity};
 use crate::failure::Failure;
 
 /// The folder of contracts.
@@ -25,6 +27,8 @@ pub(super) struct Tree {
     pub(super) files: BTreeMap<String, Vec<u8>>,
     /// The key `proto` of the queues that need one.
     pub(super) chosen: BTreeMap<String, String>,
+    /// The routers whose services the files reproduce.
+    pub(super) routers: Vec<Router>,
     pub(super) notes: Vec<String>,
 }
 
@@ -38,10 +42,13 @@ enum Form {
     Descriptors,
 }
 
-/// One contract, with the queues that have it.
+/// One contract with the queues that have it, or a router with its job types.
 struct Entry<'a> {
+    /// The first one supplies the files.
     schemas: Vec<&'a Schema>,
-    rules: Rules,
+    router: Option<Router>,
+    /// The contracts that its table must compile to.
+    expected: Vec<Identity>,
     form: Form,
     /// Its files as they lie in the folder.
     files: Vec<(String, Vec<u8>)>,
@@ -52,24 +59,67 @@ struct Entry<'a> {
 /// `present` has the names of the files that the folder has already.
 pub(super) fn of(
     contracts: &BTreeMap<String, Schema>,
+    routers: Vec<Router>,
     present: &[String],
 ) -> Result<Tree, Failure> {
-    let (predefined, mut by_content) = (Predefined::default(), BTreeMap::<_, Vec<&Schema>>::new());
-    for schema in contracts.values() {
-        by_content
-            .entry((&schema.version.fingerprint, predefined.of_stored(schema)))
-            .or_default()
-            .push(schema);
+    let predefined = Predefined::default();
+    let mut ungrouped: BTreeMap<&String, &Schema> = contracts.iter().collect();
+    let (mut entries, mut notes) = (Vec::new(), Vec::new());
+    for router in routers {
+        if let Some(entry) = router_entry(&router, contracts, &predefined) {
+            ungrouped.retain(|queue, _| !router.queues.contains(queue));
+            entries.push(entry);
+        } else {
+            notes.push(format!(
+                "the job types of {} are written as separate queues, because the exported queues \
+                 do not match the rpcs of {}",
+                router.name, router.service
+            ));
+        }
     }
-    let entry = |((_, rules), schemas)| Entry {
-        schemas,
-        rules,
-        form: Form::Registered,
-        files: Vec::new(),
-        prefix: String::new(),
-    };
-    let mut entries: Vec<Entry<'_>> = by_content.into_iter().map(entry).collect();
-    entries.sort_by_key(|entry| &entry.schemas[0].version.queue);
+
+    let mut by_content = BTreeMap::<_, Vec<&Schema>>::new();
+    for schema in ungrouped.into_values() {
+        let content = (&schema.version.fingerprint, predefined.of_stored(schema));
+        by_content.entry(content).or_default().push(schema);
+    }
+    entries.extend(by_content.into_values().map(|schemas| Entry::new(schemas, None, &predefined)));
+    // Routers come first, so that the outdated files of a removed job type are the ones to move.
+    entries.sort_by_key(|entry| (entry.router.is_none(), &entry.schemas[0].version.queue));
+
+    let mut tree = arrange(entries, present)?;
+    tree.notes.extend(notes);
+    Ok(tree)
+}
+
+/// Looks for a job type whose files compile to exactly the router's queues and contracts.
+fn router_entry<'a>(
+    router: &Router,
+    contracts: &'a BTreeMap<String, Schema>,
+    predefined: &Predefined,
+) -> Option<Entry<'a>> {
+    let schemas = router.queues.iter().map(|queue| &contracts[queue]).collect();
+    let mut entry = Entry::new(schemas, Some(router.clone()), predefined);
+    let mut tried = BTreeSet::new();
+    for index in 0..entry.schemas.len() {
+        entry.schemas.swap(0, index);
+        if !tried.insert(&entry.schemas[0].descriptor_set[..]) {
+            continue;
+        }
+        for form in [Form::Registered, Form::Printed, Form::Descriptors] {
+            entry.form = form;
+            let alone = std::slice::from_mut(&mut entry);
+            lay_out(alone);
+            if check(&tree(alone, true), alone).is_ok() {
+                return Some(entry);
+            }
+        }
+    }
+    None
+}
+
+/// Finds the best form of each entry in which all of them compile together.
+fn arrange(mut entries: Vec<Entry<'_>>, present: &[String]) -> Result<Tree, Failure> {
     loop {
         lay_out(&mut entries);
         // The key `proto` is needed only if files define one message in different ways. A file that
@@ -140,7 +190,32 @@ fn lay_out(entries: &mut [Entry<'_>]) {
     }
 }
 
-impl Entry<'_> {
+impl<'a> Entry<'a> {
+    fn new(schemas: Vec<&'a Schema>, router: Option<Router>, predefined: &Predefined) -> Entry<'a> {
+        let identity = |schema: &&Schema| {
+            let version = &schema.version;
+            (version.queue.clone(), version.fingerprint.to_vec(), predefined.of_stored(schema))
+        };
+        let distinct = if router.is_some() { schemas.len() } else { 1 };
+        Entry {
+            expected: schemas.iter().take(distinct).map(identity).collect(),
+            schemas,
+            router,
+            form: Form::Registered,
+            files: Vec::new(),
+            prefix: String::new(),
+        }
+    }
+
+    /// Renders a `[[queue]]` table that declares only its contracts.
+    fn table(&self, chosen: &BTreeMap<String, String>) -> String {
+        let queue = &self.schemas[0].version.queue;
+        match &self.router {
+            Some(router) => router.table(chosen, Vec::new()),
+            None => table("queue", queue, contract_keys(self.schemas[0], chosen.get(queue))),
+        }
+    }
+
     /// The text of its form, or of the next form that it has. `None`: it is written as descriptors.
     fn texts(&mut self) -> Option<Vec<SourceFile>> {
         let schema = self.schemas[0];
@@ -168,17 +243,25 @@ impl Entry<'_> {
         printed
     }
 
-    /// The file that defines its message, unless that is a well-known one.
+    /// The file that defines its service or message, unless that is a well-known one.
     fn main_file(&self) -> Option<String> {
         let schema = self.schemas[0];
         if self.form == Form::Descriptors
-            && !schema.version.message_type.starts_with("google.protobuf.")
+            && (self.router.is_some()
+                || !schema.version.message_type.starts_with("google.protobuf."))
         {
             return self.files.first().map(|(path, _)| path.clone());
         }
-        let message =
-            message_descriptor(&schema.descriptor_set, &schema.version.message_type).ok()?;
-        Some(format!("{}{}", self.prefix, message.parent_file().name()))
+        let file = match &self.router {
+            Some(router) => service::defining_file(&schema.descriptor_set, &router.service)?,
+            None => {
+                let message =
+                    message_descriptor(&schema.descriptor_set, &schema.version.message_type)
+                        .ok()?;
+                message.parent_file().name().to_owned()
+            }
+        };
+        Some(format!("{}{file}", self.prefix))
             .filter(|main| self.files.iter().any(|(path, _)| path == main))
     }
 }
@@ -205,6 +288,7 @@ fn moved(files: &[SourceFile], prefix: &str) -> Vec<(String, Vec<u8>)> {
 fn tree(entries: &[Entry<'_>], chooses: bool) -> Tree {
     let mut tree = Tree::default();
     for entry in entries {
+        tree.routers.extend(entry.router.clone());
         tree.files.extend(entry.files.iter().cloned());
         if let Some(main) = chooses.then(|| entry.main_file()).flatten() {
             tree.chosen.extend(
@@ -239,24 +323,14 @@ fn check(tree: &Tree, entries: &[Entry<'_>]) -> Result<(), String> {
         super::write(&folder.path().join(path), bytes)
             .map_err(|error| format!("cannot write {path}: {error}"))?;
     }
-    let schemas = || entries.iter().map(|entry| entry.schemas[0]);
-    let queue = |schema: &Schema| {
-        table(
-            "queue",
-            &schema.version.queue,
-            contract_keys(schema, tree.chosen.get(&schema.version.queue)),
-        )
-    };
-    let config = Config::of(Path::new(CONFIG), Ok(schemas().map(queue).collect()))
-        .map_err(|found| found.to_string())?;
+    let text = entries.iter().map(|entry| entry.table(&tree.chosen)).collect();
+    let config = Config::of(Path::new(CONFIG), Ok(text)).map_err(|found| found.to_string())?;
     let written = repository::identities(folder.path(), &config.unwrap_or_default())?;
-    let mut pairs = entries.iter().zip(written);
-    match pairs.find(|(entry, (fingerprint, rules))| {
-        entry.schemas[0].version.fingerprint != fingerprint[..] || entry.rules != *rules
-    }) {
-        Some((entry, _)) => Err(format!(
-            "the files of {} compile to a contract that differs from the broker's",
-            entry.schemas[0].version.queue
+    let written: BTreeSet<&Identity> = written.iter().collect();
+    let expected = entries.iter().flat_map(|entry| &entry.expected).collect();
+    match written.symmetric_difference(&expected).next() {
+        Some((queue, ..)) => Err(format!(
+            "the files of {queue} compile to a contract that differs from the broker's"
         )),
         None => Ok(()),
     }

@@ -15,11 +15,12 @@ use qwerq_codegen::diagnostic::{Diagnostic, Diagnostics, Severity};
 use qwerq_codegen::folder::{self, Folder};
 use qwerq_codegen::groups::Groups;
 use qwerq_codegen::lock::{DeclaredGroups, Lock};
+use qwerq_codegen::routers::Routers;
 use qwerq_contracts::{SchemaError, StoredFiles};
-use qwerq_proto::wire::SchemaRegister;
+use qwerq_proto::wire::{QueueListResponse, SchemaRegister};
 
 use super::repository::registration;
-use super::{failure, warn};
+use super::{failure, routers, warn};
 use crate::broker::BrokerArgs;
 use crate::failure::Failure;
 use crate::output;
@@ -34,6 +35,7 @@ pub(super) struct Input {
     /// contract from a descriptor set.
     pub(super) sources: BTreeMap<String, Vec<(String, String)>>,
     pub(super) groups: DeclaredGroups,
+    pub(super) routers: Routers,
     /// The lock as it was before the run; empty where there is none.
     pub(super) before: Lock,
 }
@@ -45,8 +47,14 @@ impl Input {
             types: None,
             sources: BTreeMap::new(),
             groups: DeclaredGroups::default(),
+            routers: Routers::new(),
             before: Lock::default(),
         }
+    }
+
+    /// Splits the job types into the project's own and those of other projects.
+    pub(super) fn own_and_foreign_jobs(&self) -> (Routers, Routers) {
+        self.routers.clone().into_iter().partition(|(queue, _)| self.sources.contains_key(queue))
     }
 
     /// Returns the requests that register the project's own contracts.
@@ -72,9 +80,13 @@ pub(super) async fn of_broker(
     known: &Groups,
 ) -> Result<Input, Failure> {
     let client = broker.connect().await?;
+    let mut versions = client.list_schemas().await?;
+    versions.retain(|version| wants(&version.queue));
+    let QueueListResponse { queues, labels, .. } = client.list_queues_with_setup().await?;
+    let routers = routers::of_broker(&versions, &labels);
+
     let mut contracts = Vec::new();
-    for version in client.list_schemas().await?.into_iter().filter(|version| wants(&version.queue))
-    {
+    for version in versions {
         let schema = client.schema(&version.queue, Some(version.version)).await?;
         let fingerprint = <[u8; 32]>::try_from(&*version.fingerprint).map_err(|_| {
             Failure::failed(format!("the fingerprint of {} is not 32 bytes long", version.queue))
@@ -89,7 +101,6 @@ pub(super) async fn of_broker(
             descriptor_set: schema.descriptor_set,
         });
     }
-    let queues = client.list_queues().await?;
     client.close().await?;
     let mut of_broker = Groups::new();
     for (queue, groups) in known {
@@ -114,6 +125,7 @@ pub(super) async fn of_broker(
     }
     Ok(Input {
         groups: DeclaredGroups { of_broker, ..DeclaredGroups::default() },
+        routers,
         ..Input::new(contracts)
     })
 }
@@ -128,7 +140,9 @@ pub(super) fn of_folder(
     known: &Lock,
 ) -> Result<Input, Failure> {
     let read = if all_types { folder::read_with } else { folder::read_queues };
-    of_compiled(read(dir, includes, queues).map_err(|found| failure(&found))?, all_types, known)
+    let folder = read(dir, includes, queues).map_err(|found| failure(&found))?;
+    let routers = queues.routers(&folder);
+    Ok(Input { routers, ..of_compiled(folder, all_types, known)? })
 }
 
 /// Like `of_folder`, for a directory that is already compiled.
@@ -184,7 +198,11 @@ pub(super) fn of_lock(lock: &Lock) -> Result<Input, Failure> {
             ));
         }
     }
-    Ok(Input { groups: lock.groups.clone(), ..Input::new(lock.contracts().to_vec()) })
+    Ok(Input {
+        groups: lock.groups.clone(),
+        routers: lock.routers.clone(),
+        ..Input::new(lock.contracts().to_vec())
+    })
 }
 
 /// The fingerprint of each contract.

@@ -10,6 +10,7 @@ use qwerq_codegen::lock::Lock;
 use qwerq_codegen::members::KnownMembers;
 use qwerq_codegen::output::{Output as Generated, Stale, generator_version};
 use qwerq_contracts::compatibility::Version;
+use qwerq_proto::router;
 
 use super::contracts::Input;
 use super::go_imports::GoImports;
@@ -42,6 +43,7 @@ impl Emission {
         let mut said = BTreeSet::new();
         let mut lock = Lock::new(contracts.contracts.clone());
         lock.groups = contracts.groups.clone();
+        lock.routers.clone_from(&contracts.routers);
         for target in &plan.targets {
             let groups: Groups = contracts
                 .groups
@@ -62,7 +64,8 @@ impl Emission {
             settings.file_paths = stable.paths.clone();
             settings.go_imports.clone_from(&imports.packages);
             settings.groups = groups;
-            settings.without_records = plan.without_records();
+            settings.without_records = plan.without_records(&contracts.routers);
+            settings.routers.clone_from(&contracts.routers);
             let generated = qwerq_codegen::generate_with(&request, &settings);
             let mut generated = generated.map_err(|found| failure(&found))?;
             lock.remember(&name, &generated.members);
@@ -266,9 +269,12 @@ fn request(target: &Target, contracts: &Input, groups: &Groups) -> Result<Reques
             "{}: there is no contract for the queue {missing}",
             target.out.display()
         ));
-        return Err(
+        let is_its_job = |queue: &String| router::split(queue).is_some_and(|it| it.0 == missing);
+        return Err(if contracts.routers.keys().any(is_its_job) {
+            failure.next_step(format!("to select the router, write `{missing}.*`"))
+        } else {
             failure.next_step("register one, or remove the queue from `queues` in qwerq.toml")
-        );
+        });
     }
     if let Some(unknown) =
         target.subset.keys().find(|queue| !queues.contains(&queue.as_str()) || !target.wants(queue))

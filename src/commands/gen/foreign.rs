@@ -52,6 +52,7 @@ impl Foreign {
         let why_missing = broker.map(|broker| match fetch(broker) {
             Ok(fetched) => {
                 input.contracts.extend(fetched.contracts);
+                input.routers.extend(fetched.routers);
                 input.groups.of_broker = fetched.groups.of_broker;
                 // Only the groups of locked contracts can be restored offline.
                 let is_typed = |queue: &String| input.contracts.iter().any(|it| it.queue == *queue);
@@ -69,6 +70,8 @@ impl Foreign {
                 input.contracts.push(locked.clone());
                 let groups = lock.groups.of_broker.get(queue).cloned();
                 input.groups.of_broker.extend(groups.map(|groups| (queue.clone(), groups)));
+                let service = lock.routers.get(queue).cloned();
+                input.routers.extend(service.map(|service| (queue.clone(), service)));
                 kept.push(queue.as_str());
             }
         }

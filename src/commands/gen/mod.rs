@@ -19,6 +19,7 @@ mod plan;
 mod proto_tree;
 mod push;
 pub(crate) mod repository;
+pub(crate) mod routers;
 mod stable_paths;
 mod suffix;
 mod target;

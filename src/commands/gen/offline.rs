@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use qwerq_codegen::lock::LOCK;
+use qwerq_codegen::routers::Routers;
 use qwerq_proto::wire::SchemaRegister;
 
 use super::contracts::Input;
@@ -33,6 +34,11 @@ impl Project {
     pub(crate) fn foreign_contracts(&self) -> Vec<SchemaRegister> {
         let Input { contracts, sources, .. } = &self.input;
         contracts.iter().filter(|it| !sources.contains_key(&it.queue)).map(registration).collect()
+    }
+
+    /// Returns the job types among the foreign contracts.
+    pub(crate) fn foreign_jobs(&self) -> Routers {
+        self.input.own_and_foreign_jobs().1
     }
 
     /// Writes the outputs and the lock, and reports the changes to `output`.

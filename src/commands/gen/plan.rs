@@ -6,6 +6,7 @@ use std::path::{Component, Path, PathBuf};
 use qwerq_codegen::config::{CONFIG, Config};
 use qwerq_codegen::groups::Groups;
 use qwerq_codegen::lock::{LOCK, Lock, LockError};
+use qwerq_codegen::routers::Routers;
 
 use super::contracts::{self, Input};
 use super::foreign::Foreign;
@@ -190,9 +191,11 @@ impl Plan {
     }
 
     /// Returns the project's own queues that keep no records.
-    pub(super) fn without_records(&self) -> BTreeSet<String> {
+    pub(super) fn without_records(&self, jobs: &Routers) -> BTreeSet<String> {
         match &self.source {
-            Source::Folder { queues, .. } => queues.without_records(),
+            Source::Folder { queues, .. } => {
+                &queues.without_records() | &queues.jobs_without_records(jobs)
+            }
             Source::Broker | Source::Lock => BTreeSet::new(),
         }
     }
@@ -209,7 +212,9 @@ impl Plan {
         let typed = queues.queues().iter().filter(|table| table.carried.is_some());
         let named = typed.filter_map(|table| Some(table.name.as_ref()?.get_ref().as_str()));
         let unnumbered = lock.contracts().iter().filter(|contract| contract.version == 0);
-        let own: Vec<&str> = named.chain(unnumbered.map(|it| it.queue.as_str())).collect();
+        let jobs = lock.routers.keys().filter(|job| queues.router_table(job).is_some());
+        let locked = unnumbered.map(|it| &it.queue).chain(jobs).map(String::as_str);
+        let own: Vec<&str> = named.chain(locked).collect();
         Foreign::new(&self.used, &own).contains(queue)
     }
 

@@ -3,11 +3,12 @@
 use clap::Args;
 use qwerq::Schema;
 use qwerq_codegen::config::Config;
+use qwerq_codegen::routers::Routers;
 use qwerq_proto::wire;
 
 use super::emission::Emission;
 use super::plan::{self, Plan};
-use super::{ConfigArgs, ForceArgs, failure, repository};
+use super::{ConfigArgs, ForceArgs, failure, repository, routers};
 use crate::broker::{self, BrokerArgs};
 use crate::commands::contract::print_findings;
 use crate::failure::Failure;
@@ -51,7 +52,8 @@ pub(super) fn run(args: &PushArgs) -> Result<(), Failure> {
     };
     let candidates = contracts.candidates().into_iter().map(forced).collect();
     let files = repository::read(&args.config.config).map_err(|found| failure(&found))?.files;
-    let registered = broker::block_on(push(args, candidates, &files))?;
+    let (jobs, _) = contracts.own_and_foreign_jobs();
+    let registered = broker::block_on(push(args, candidates, &files, &jobs))?;
     if args.record {
         for contract in &mut contracts.contracts {
             let number = registered.iter().find(|schema| schema.version.queue == contract.queue);
@@ -67,6 +69,7 @@ async fn push(
     args: &PushArgs,
     candidates: Vec<wire::SchemaRegister>,
     files: &[Config],
+    jobs: &Routers,
 ) -> Result<Vec<Schema>, Failure> {
     let client = args.broker.connect().await?;
     let mut output = Output::stdout();
@@ -94,7 +97,7 @@ async fn push(
         ));
     }
     if !args.check {
-        create_streams(&client, &allowed, files).await?;
+        create_streams(&client, &allowed, files, jobs).await?;
     }
     let registered = if args.check { allowed } else { register(&client, candidates).await? };
     for schema in &registered {
@@ -110,6 +113,10 @@ async fn push(
         print_findings(&schema.findings, &mut output)?;
     }
     output.flush()?;
+    if !args.check {
+        routers::record(&client, jobs).await?;
+    }
+    routers::warn_of_removed(&client, jobs).await?;
     client.close().await?;
     Ok(registered)
 }
@@ -120,10 +127,13 @@ async fn create_streams(
     client: &qwerq::Client,
     checked: &[Schema],
     files: &[Config],
+    jobs: &Routers,
 ) -> Result<(), Failure> {
     for schema in checked.iter().filter(|schema| !schema.existed && schema.version.version == 1) {
         let queue = schema.version.queue.as_str();
-        if is_stream(files, queue) && client.queue_info(queue).await.is_err() {
+        if is_stream(files, queue, jobs.contains_key(queue))
+            && client.queue_info(queue).await.is_err()
+        {
             let options = wire::QueueOptions {
                 mode: Some(STREAM.to_owned()),
                 ..wire::QueueOptions::default()
@@ -141,14 +151,16 @@ async fn create_streams(
     Ok(())
 }
 
-fn is_stream(files: &[Config], queue: &str) -> bool {
+fn is_stream(files: &[Config], queue: &str, is_job: bool) -> bool {
     let tables = files
         .iter()
         .flat_map(Config::queues)
         .filter(|table| table.name.as_ref().is_some_and(|name| name.get_ref() == queue));
-    tables
-        .flat_map(|table| &table.options)
-        .any(|(option, value)| option.name == "mode" && value.get_ref() == STREAM)
+    let router = files.iter().find_map(|file| file.router_table(queue)).filter(|_| is_job);
+    let mut options = tables.chain(router).flat_map(|table| &table.options);
+    options
+        .find(|(option, _)| option.name == "mode")
+        .is_some_and(|(_, mode)| mode.get_ref() == STREAM)
 }
 
 async fn register(

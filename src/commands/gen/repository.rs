@@ -95,19 +95,23 @@ impl Repository {
     }
 }
 
-/// The fingerprint and the predefined rules of each contract that `config` names in `dir`, in its
+/// A queue with the fingerprint and the predefined rules of its contract.
+pub(crate) type Identity = (String, Vec<u8>, Rules);
+
+/// The identity of each contract that `config` names in `dir`, in its
 /// order. It prints nothing.
-pub(crate) fn identities(dir: &Path, config: &Config) -> Result<Vec<(Fingerprint, Rules)>, String> {
+pub(crate) fn identities(dir: &Path, config: &Config) -> Result<Vec<Identity>, String> {
     let compiled = folder::read_queues(dir, &[], config).map_err(|found| found.to_string())?;
     let fingerprints =
         contracts::fingerprints(&compiled.contracts).map_err(|failure| failure.sentence())?;
     let predefined = Predefined::default();
-    let rules = compiled.contracts.iter().map(|of| {
-        predefined.of(
+    let identities = compiled.contracts.iter().zip(fingerprints).map(|(of, fingerprint)| {
+        let rules = predefined.of(
             &of.descriptor_set,
             &of.message_type,
             Answer::either(of.reply_type.as_deref(), of.result_type.as_deref()),
-        )
+        );
+        (of.queue.clone(), fingerprint.to_vec(), rules)
     });
-    Ok(fingerprints.into_iter().zip(rules).collect())
+    Ok(identities.collect())
 }

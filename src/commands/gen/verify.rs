@@ -18,6 +18,7 @@ use qwerq_proto::wire::QueueOptions;
 
 use super::ConfigArgs;
 use super::plan::{self, Plan};
+use super::routers::are_siblings;
 use crate::broker::{self, BrokerArgs};
 use crate::commands::contract::print_findings;
 use crate::failure::Failure;
@@ -160,6 +161,12 @@ async fn check_all(args: &VerifyArgs, plan: &Plan, lock: &Lock) -> Result<Vec<Ch
             }
         });
     }
+    for one in &mut checked {
+        if let Some(change) = router_change(&one.queue, lock, &active) {
+            one.standing = one.standing.max(Standing::Compatible);
+            one.what = format!("{}; {change}", one.what);
+        }
+    }
     let unlocked = active.keys().filter(|queue| {
         plan.fetches(queue, lock) && !locked.iter().any(|contract| contract.queue == **queue)
     });
@@ -169,6 +176,22 @@ async fn check_all(args: &VerifyArgs, plan: &Plan, lock: &Lock) -> Result<Vec<Ch
     }));
     client.close().await?;
     Ok(checked)
+}
+
+/// Describes how the lock and the broker disagree about whether a queue is a job type.
+fn router_change(
+    queue: &str,
+    lock: &Lock,
+    active: &BTreeMap<String, SchemaVersion>,
+) -> Option<&'static str> {
+    // Older brokers report no routers at all.
+    let knows_router =
+        || active.values().any(|it| !it.router.is_empty() && are_siblings(&it.queue, queue));
+    match (lock.routers.contains_key(queue), !active.get(queue)?.router.is_empty()) {
+        (true, false) if knows_router() => Some("the broker's router lacks this job type"),
+        (false, true) => Some("the broker has it as a job type of a router"),
+        _ => None,
+    }
 }
 
 /// Returns the fields that the outputs read from a queue, or `None` if one of them reads all.

@@ -22,8 +22,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 #[derive(Debug, PartialEq, Eq)]
 struct Seen {
     files: FileStamps,
-    /// Queue, version, and whether the broker could be asked.
-    contracts: Result<Vec<(String, u32)>, String>,
+    /// Queue, version, router, and whether the broker could be asked.
+    contracts: Result<Vec<(String, u32, String)>, String>,
 }
 
 /// The modification time and length of each of a project's input files.
@@ -86,7 +86,10 @@ async fn look(args: &RunArgs, client: &mut Option<Client>) -> Seen {
 }
 
 /// The broker's active contracts; a connection that fails is made anew at the next look.
-async fn ask(args: &RunArgs, client: &mut Option<Client>) -> Result<Vec<(String, u32)>, String> {
+async fn ask(
+    args: &RunArgs,
+    client: &mut Option<Client>,
+) -> Result<Vec<(String, u32, String)>, String> {
     let connected = match client.take() {
         Some(connected) => connected,
         None => args.broker.connect().await.map_err(|failure| failure.report())?,
@@ -94,7 +97,7 @@ async fn ask(args: &RunArgs, client: &mut Option<Client>) -> Result<Vec<(String,
     let listed =
         connected.list_schemas().await.map_err(|error| broker::failure(error, None).report())?;
     *client = Some(connected);
-    Ok(listed.into_iter().map(|version| (version.queue, version.version)).collect())
+    Ok(listed.into_iter().map(|version| (version.queue, version.version, version.router)).collect())
 }
 
 fn stamp(path: &Path) -> Option<(SystemTime, u64)> {

@@ -15,6 +15,7 @@ mod load;
 mod pause;
 mod purge;
 mod refusals;
+mod router_info;
 mod update;
 mod view;
 
@@ -57,7 +58,7 @@ enum QueueCommand {
     #[command(after_help = "Examples:\n  qwer-q queue update jobs --max-deliveries 10\n  \
         qwer-q queue update jobs --visibility-timeout 2m --on-failure drop")]
     Update(update::UpdateArgs),
-    /// Show a queue's options, backlog and consumer groups
+    /// Show a queue's options, backlog and consumer groups, or the counts of a job router
     #[command(
         after_help = "Examples:\n  qwer-q queue info orders\n  qwer-q queue info orders --json | \
             jq .in_flight"
@@ -75,7 +76,8 @@ enum QueueCommand {
     /// Pause delivery to all groups. Publishing continues, and consumers keep their in-flight
     /// messages
     #[command(
-        after_help = "Examples:\n  qwer-q queue pause orders\n  qwer-q queue pause orders --for 1h"
+        after_help = "Examples:\n  qwer-q queue pause orders\n  qwer-q queue pause orders --for \
+            1h\n  qwer-q queue pause photos     # all job types of a router"
     )]
     Pause(pause::PauseArgs),
     /// Resume delivery for a queue. Groups and lanes that were paused separately stay paused

@@ -12,14 +12,23 @@ const GROUPS: &str = "/sys/fs/cgroup";
 /// Returns the default memory budget for requests and responses: an eighth of available memory,
 /// within bounds.
 pub(super) fn budget() -> u64 {
+    available().map_or(*BUDGET_BYTES.start(), |bytes| {
+        (bytes / 8).clamp(*BUDGET_BYTES.start(), *BUDGET_BYTES.end())
+    })
+}
+
+/// Returns the memory for idempotency keys: a quarter of available memory, or 256 MiB if that is
+/// unknown.
+pub(super) fn for_keys() -> u64 {
+    available().map_or(256 << 20, |bytes| bytes / 4)
+}
+
+fn available() -> Option<u64> {
     let limit = limit_of_groups(
         &fs::read_to_string("/proc/self/cgroup").unwrap_or_default(),
         Path::new(GROUPS),
     );
-    let memory = limit.into_iter().chain(memory_of_machine()).min();
-    memory.map_or(*BUDGET_BYTES.start(), |bytes| {
-        (bytes / 8).clamp(*BUDGET_BYTES.start(), *BUDGET_BYTES.end())
-    })
+    limit.into_iter().chain(memory_of_machine()).min()
 }
 
 /// Has the allocator give large buffers back to the system as soon as they are free. It would keep

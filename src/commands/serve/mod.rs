@@ -22,7 +22,7 @@ use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
 use qwerq_broker::config::Commits;
 use qwerq_broker::front_end::FrontEnd;
-use qwerq_broker::{ClusterConfig, Config, Durability, Setup, TlsConfig};
+use qwerq_broker::{ClusterConfig, Config, Durability, ServeOptions, Setup, TlsConfig};
 use qwerq_core::QueueOptions;
 use qwerq_core::options::SchemaMode;
 use qwerq_proto::queue_option::ValueKind;
@@ -119,6 +119,7 @@ fn start(settings: Settings, log: &Log) -> Result<(), Failure> {
     memory::keep_no_large_buffers();
     qwerq_broker::raise_file_limit();
     let file = settings.apply.as_deref().map(StartFile::read).transpose()?;
+    let node_name = settings.cluster_node_id.as_ref().and_then(|id| id.name()).map(str::to_owned);
     let config = config(settings, log.dropped())?;
     let interruption = interruption();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
@@ -131,7 +132,9 @@ fn start(settings: Settings, log: &Log) -> Result<(), Failure> {
     };
     let mut applied = Ok(());
     let outcome = &mut applied;
-    let setup = file.map(|file| -> Setup<'_> {
+    let mut options = ServeOptions::default();
+    options.node_name = node_name;
+    options.setup = file.map(|file| -> Setup<'_> {
         Box::new(move |broker| {
             Box::pin(async move {
                 *outcome = file.apply(broker).await;
@@ -140,7 +143,7 @@ fn start(settings: Settings, log: &Log) -> Result<(), Failure> {
         })
     });
     let served =
-        runtime.block_on(qwerq_broker::serve_after(setup, config, front_ends, announce, stop));
+        runtime.block_on(qwerq_broker::serve_with(options, config, front_ends, announce, stop));
     // A connection may still wait for a slow peer; nothing of it matters once the broker is
     // drained.
     runtime.shutdown_background();
@@ -254,6 +257,7 @@ fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Confi
         metrics_per_queue: settings.metrics_per_queue,
         http_connections: settings.http_connections,
         memory_budget: settings.memory_budget.unwrap_or_else(memory::budget),
+        key_memory: memory::for_keys(),
         log_lines_dropped,
         otlp_endpoint: settings.otlp_endpoint,
         queue_defaults: defaults.map_err(|error| Failure::usage(error.message))?,
@@ -315,7 +319,7 @@ fn tls_of_nodes(settings: &Settings) -> Result<Option<TlsConfig>, Failure> {
 }
 
 fn cluster(settings: &Settings) -> Result<Option<ClusterConfig>, Failure> {
-    let Some(node_id) = settings.cluster_node_id else {
+    let Some(node_id) = &settings.cluster_node_id else {
         let given = [
             ("--cluster-bind", settings.cluster_bind != Settings::default().cluster_bind),
             ("--cluster-advertise", settings.cluster_advertise.is_some()),
@@ -348,7 +352,7 @@ fn cluster(settings: &Settings) -> Result<Option<ClusterConfig>, Failure> {
         return Err(Failure::usage(text).next_step("on one machine: --cluster-bind 127.0.0.1:9878"));
     }
     Ok(Some(ClusterConfig {
-        node_id,
+        node_id: node_id.number(),
         bind: settings.cluster_bind,
         advertise: settings.cluster_advertise.clone(),
         peers: settings.cluster_peers.clone(),

@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use qwerq_broker::NodeName;
 use qwerq_broker::token::Declared;
 use qwerq_broker::traces::Endpoint;
 use qwerq_proto::queue_option::QueueOption;
@@ -17,7 +18,7 @@ use qwerq_proto::{duration, size};
 use super::admin_token;
 use crate::broker::address::without_secret;
 use crate::input::queue_option;
-use crate::input::setting::{Setting, count, one_of};
+use crate::input::setting::{Setting, one_of};
 
 /// Whether queues without a rule of their own need contracts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,7 +94,7 @@ pub(crate) struct Settings {
     /// The OTLP collector; `None` disables tracing.
     pub(crate) otlp_endpoint: Option<Endpoint>,
     /// Makes the broker a node of a cluster.
-    pub(crate) cluster_node_id: Option<u64>,
+    pub(crate) cluster_node_id: Option<NodeName>,
     /// Address for other nodes to connect to.
     pub(crate) cluster_bind: SocketAddr,
     /// Address advertised to other nodes, as `host` or `host:port`.
@@ -411,10 +412,11 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
     BrokerSetting {
         flag: "cluster-node-id",
         short: None,
-        placeholder: "NUMBER",
+        placeholder: "ID",
         default: "",
-        doc: "Run as a cluster node with this unique numeric ID. See docs/clustering.md.",
-        set: |s, text| store(&mut s.cluster_node_id, count(text).map(Some)),
+        doc: "Run as a cluster node with this unique ID: a number, or a name such as node-1. \
+            See docs/clustering.md.",
+        set: |s, text| store(&mut s.cluster_node_id, text.parse().map(Some)),
     },
     BrokerSetting {
         flag: "cluster-bind",
@@ -545,7 +547,7 @@ fn peers(text: &str) -> Result<Vec<(u64, String)>, String> {
             let (id, address) = part.split_once('=').ok_or_else(|| wrong(&part))?;
             let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
             port.ok_or_else(|| wrong(&part))?;
-            Ok((count(id).map_err(|_| wrong(&part))?, address.to_owned()))
+            Ok((id.parse::<NodeName>().map_err(|_| wrong(&part))?.number(), address.to_owned()))
         })
         .collect()
 }
@@ -697,7 +699,7 @@ mod tests {
             ("tls", "off"),
             ("otlp-endpoint", "https://collector.example"),
             ("cluster-node-id", "0"),
-            ("cluster-node-id", "one"),
+            ("cluster-node-id", "node one"),
             ("cluster-bind", "9878"),
             ("cluster-advertise", "http://broker-1:9878"),
             ("cluster-peers", "broker-2:9878"),

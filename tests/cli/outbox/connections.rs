@@ -63,6 +63,17 @@ fn each_sslmode_checks_what_it_promises() {
         &["/nowhere/ca.pem"],
     );
 
+    let home = tempfile::tempdir().expect("a temporary directory");
+    fs::create_dir(home.path().join(".postgresql")).expect("a folder");
+    for (file, exit) in [(&ca, 0), (&other_ca, 1)] {
+        fs::copy(file, home.path().join(".postgresql/root.crt")).expect("a file");
+        for mode in ["prefer", "require", "verify-ca", "verify-full"] {
+            let mut command = outbox_command(&format!("{url}?sslmode={mode}"), &["status"]);
+            let output = command.env("HOME", home.path()).finish();
+            assert_eq!(output.status.code(), Some(exit), "{mode}: {output:?}");
+        }
+    }
+
     // The certificate does not name this address.
     let (port, listen) = (scene.postgres.port(), "listen_addresses=127.0.0.1,127.0.0.2");
     scene.postgres.restart(&[
@@ -196,6 +207,7 @@ fn a_token_needs_only_the_right_to_publish_and_a_wrong_one_ends_the_start() {
     assert!(broker.run(&["queue", "create", "a"]).status.success());
     broker.limit(&["--publish", "a"]);
     postgres.sql(&(insert_numbers("a", 2) + &insert_numbers("b", 1)));
+    postgres.sql("insert into qwerq_outbox (queue, body) values ('a', '3')");
     let relay = Relay::start_by(&mut command());
     relay.until_says("forbidden");
     relay.until("only the other queue's row waits", || {

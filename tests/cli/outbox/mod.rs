@@ -1,16 +1,26 @@
 //! `qwer-q outbox` with a real PostgreSQL. Rows are inserted by SQL here; the generated outboxes
 //! are tested in `tests/clients/outbox`.
 
+// An outbox stays with its broker.
+mod binding;
 // `sql`, `status` and `retry`, and what is said about a database that cannot be used.
 mod commands;
 // TLS, PgBouncer, failovers, silent sockets, and a cluster.
 mod connections;
+// libpq's files, variables and parameters.
+mod libpq;
 // Many writers with kills, large backlogs, and the benchmark.
 mod load;
+// The relay's metrics in outages.
+mod metrics;
 // Each committed row arrives once and in order: late commits, crashes, several relays.
 mod once;
 // What a row can say, and which rows are refused or wait.
 mod rows;
+// Old, migrated, published and misshapen tables.
+mod tables;
+// Rows during contract changes.
+mod versions;
 
 use std::process::Output;
 
@@ -173,7 +183,7 @@ fn insert(queue: &str, payloads: &[&str]) -> String {
 /// The statement that inserts the numbers from 1 to `count`.
 fn insert_numbers(queue: &str, count: u64) -> String {
     format!(
-        "insert into qwerq_outbox (queue, body) select '{queue}', to_json(n) from \
+        "insert into qwerq_outbox (queue, payload) select '{queue}', n::text::bytea from \
          generate_series(1, {count}) n;"
     )
 }

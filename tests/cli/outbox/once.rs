@@ -28,6 +28,7 @@ fn a_lower_id_that_commits_late_arrives_and_an_open_transaction_delays_nothing()
 #[test]
 fn writers_that_lock_the_business_row_first_keep_their_order_whoever_began_first() {
     let Some(scene) = Scene::new() else { return };
+    scene.tell("queue create a");
     scene.postgres.sql("create table account (version int); insert into account values (0)");
     let (first, second) = (scene.session(), scene.session());
     let publish =

@@ -9,11 +9,12 @@ use crate::support::cli::{contains_all, done, stdout};
 
 impl Scene {
     /// Gives a queue a contract with these fields, and returns its fingerprint in hexadecimal.
-    fn register(&self, queue: &str, fields: &str) -> String {
+    pub(super) fn register(&self, queue: &str, fields: &str) -> String {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let file = folder.path().join("order.proto");
-        std::fs::write(&file, format!("syntax = \"proto3\"; message Order {{ {fields} }}"))
-            .expect("a file");
+        let header = r#"syntax = "proto3";
+            import "google/protobuf/duration.proto"; import "google/protobuf/timestamp.proto";"#;
+        std::fs::write(&file, format!("{header} message Order {{ {fields} }}")).expect("a file");
         done(
             &self.broker,
             &["contract", "register", queue, "-p", file.to_str().expect("UTF-8"), "-m", "Order"],
@@ -24,7 +25,7 @@ impl Scene {
     }
 
     /// The error codes of the refused rows.
-    fn refused(&self) -> String {
+    pub(super) fn refused(&self) -> String {
         self.postgres
             .sql("select string_agg(error_code, ' ' order by id) from qwerq_outbox_refused")
     }
@@ -78,6 +79,7 @@ fn a_row_has_the_options_of_a_publish() {
 #[test]
 fn a_trigger_publishes_json_by_the_contract_that_is_active_then() {
     let Some(scene) = Scene::new() else { return };
+    scene.tell("queue create orders");
     let relay = scene.relay();
     scene.postgres.sql(
         "create table orders (id text, cents int);
@@ -169,6 +171,7 @@ fn a_row_that_somebody_has_locked_stops_no_other_queue() {
     let relay = scene.relay();
     scene.until_left(&relay, 2);
     assert_numbers(&scene.texts("b"), 1);
+    relay.until_says("another transaction has locked a row");
     locker.run("commit");
     scene.until_left(&relay, 0);
     assert_numbers(&scene.texts("a"), 2);
@@ -225,4 +228,90 @@ fn a_queue_that_takes_no_messages_holds_up_only_its_own_rows_and_none_overtakes(
     assert_numbers(&scene.texts("lane"), 1_200);
     assert_eq!(scene.refused(), "");
     relay.until("no queue is held", || relay.metric("held_queues") == 0.0);
+}
+
+#[test]
+fn a_lock_that_blocks_only_the_delete_causes_no_duplicate() {
+    let Some(scene) = Scene::new() else { return };
+    scene.tell("queue create a --on-invalid dlq");
+    scene.register("a", "string id = 1;");
+    // The broker does not deduplicate a dead letter.
+    scene.insert("a", &[r"\x0801"]);
+    let locker = scene.session();
+    locker.run("begin; select from qwerq_outbox for key share");
+    let relay = scene.relay();
+    relay.until_says("another transaction has locked a row");
+    locker.run("commit");
+    scene.until_left(&relay, 0);
+    assert_eq!(scene.texts("a.dlq").len(), 1);
+}
+
+#[test]
+fn an_option_that_a_stream_rejects_refuses_only_its_row() {
+    let Some(scene) = Scene::new() else { return };
+    scene.tell("queue create a --mode stream");
+    scene.postgres.sql(
+        r#"insert into qwerq_outbox (queue, payload, options) values
+        ('a', 'x', '{"priority": 5}'), ('a', '1', null),
+        ('a', 'x', '{"lane": 5}'), ('a', '2', null)"#,
+    );
+    scene.until_left(&scene.relay(), 0);
+    assert_eq!(scene.refused(), "wrong-mode wrong-mode");
+    assert_numbers(&scene.texts("a"), 2);
+}
+
+#[test]
+fn sql_values_in_options_are_converted() {
+    let Some(scene) = Scene::new() else { return };
+    scene.postgres.sql(
+        "insert into qwerq_outbox (queue, payload, options) select 'a', '', unnest(array[
+            json_build_object('ordering_key', 123456789012345678901234567890, 'priority', 5.0,
+                'headers', json_build_object('a', null, 'b', 1.50, 'c', true), 'delay_ms', -0.5),
+            json_build_object('delay_ms', 3600000.25),
+            json_build_object('delay_ms', interval '1 day 2 hours'),
+            json_build_object('deliver_at', now() at time zone 'UTC' + '30 hours')])",
+    );
+    scene.until_left(&scene.relay(), 0);
+    assert_eq!(scene.refused(), "");
+    let first = &scene.messages("a")[0];
+    assert_eq!(first.ordering_key.as_deref(), Some("123456789012345678901234567890"));
+    assert_eq!(
+        ["a", "b", "c"].map(|name| first.headers.get(name)),
+        [None, Some("1.50"), Some("true")]
+    );
+    assert_eq!(first.priority, 5);
+
+    let delayed =
+        async { Client::connect(scene.broker.broker()).await?.peek_delayed("a", None, 10).await };
+    let delayed = scene.runtime.block_on(delayed).expect("the queue exists").messages;
+    let hours = delayed.iter().filter_map(|stored| {
+        let delay = stored.due_at?.duration_since(stored.message.published_at).ok()?;
+        Some((delay.as_secs() + 1_800) / 3_600)
+    });
+    assert_eq!(hours.collect::<Vec<_>>(), [1, 26, 30]);
+}
+
+#[test]
+fn sql_values_in_a_body_are_converted_by_field_type() {
+    let Some(scene) = Scene::new() else { return };
+    scene.register(
+        "a",
+        "string id = 1; repeated bytes files = 2; map<string, Order> more = 3;
+        google.protobuf.Timestamp paid_at = 4; google.protobuf.Duration took = 5;",
+    );
+    scene.postgres.sql(
+        r"insert into qwerq_outbox (queue, body) values
+        ('a', json_build_object('id', 42, 'paid_at', date '2030-01-02', 'took', interval '90.5 s',
+            'files', json_build_array(encode(repeat('x', 90)::bytea, 'base64'), 'xxx'::bytea),
+            'more', json_build_object('k', json_build_object('id', E'a\nb',
+                'paidAt', timestamp '2030-01-02 03:04')))),
+        ('a', json_build_object('id', '42', 'paid_at', '2030-01-02T00:00:00Z', 'took', '90.5s',
+            'files', json_build_array(repeat('eHh4', 30), 'eHh4'),
+            'more', json_build_object('k', json_build_object('id', E'a\nb',
+                'paidAt', '2030-01-02T03:04:00Z'))))",
+    );
+    scene.until_left(&scene.relay(), 0);
+    assert_eq!(scene.postgres.sql("select error from qwerq_outbox_refused"), "");
+    let messages = scene.messages("a");
+    assert_eq!(messages[0].payload, messages[1].payload);
 }

@@ -24,7 +24,7 @@ use crate::support::go;
 use crate::support::patience::until;
 use crate::support::postgres::Postgres;
 use crate::support::project::Project;
-use crate::support::relay::Relay;
+use crate::support::relay::{Relay, outbox_command};
 use crate::support::report::{in_target, installed};
 use queues::shop::v1::Order;
 
@@ -36,22 +36,28 @@ const BATCH: &str = r#"{"delay_ms": 3600000, "delay_key": "d", "max_delay_ms": 7
 {"unique_key": "u", "idempotency_key": "once#1"}
 {"deliver_at_ms": 1000, "idempotency_key": "once#2"}"#;
 
+/// A schema that is not on the search path, and whose name needs quotes.
+const OWN_SCHEMA: &str = "My queues";
+
 const DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/outbox");
 
 /// A database, a broker that has the contracts, and a copy of the programs.
 struct Shop {
     postgres: Postgres,
+    schema: &'static str,
     broker: Broker,
     project: Project,
 }
 
 impl Shop {
-    fn open() -> Option<Shop> {
+    fn open(schema: &'static str) -> Option<Shop> {
         let shop = Shop {
-            postgres: Postgres::start()?,
+            postgres: Postgres::empty()?,
+            schema,
             broker: Broker::start(&[]),
             project: Project::new(""),
         };
+        shop.postgres.sql(&stdout(&outbox_command("", &["sql", "--schema", schema]).finish()));
         copy_sources(Path::new(DATA), shop.project.folder.path());
         shop.project.ends(0, &shop.broker.broker(), &["push", "--config", "proto/qwerq.toml"]);
         Some(shop)
@@ -67,6 +73,7 @@ impl Shop {
         let ended = command
             .current_dir(self.project.path(folder))
             .env("DATABASE_URL", self.postgres.url())
+            .env("QWERQ_DATABASE_SCHEMA", self.schema)
             .finish();
         assert!(ended.status.success(), "{}{}", stdout(&ended), stderr(&ended));
         stdout(&ended)
@@ -75,6 +82,7 @@ impl Shop {
     /// Starts the relay. The broker must get the order of each of so many drivers, and no other
     /// one.
     async fn expect(&self, printed: &str, drivers: usize) {
+        self.postgres.sql(&format!("alter database shop set search_path = \"{}\"", self.schema));
         let committed =
             printed.lines().filter_map(|line| line.strip_prefix("committed ")?.split_once(' '));
         let committed: BTreeMap<String, String> =
@@ -118,41 +126,41 @@ impl Shop {
 }
 
 #[tokio::test]
-async fn typescript_with_pg_postgres_js_and_drizzle() {
+async fn typescript_with_drivers_and_orms() {
     let Some(modules) = installed(Path::new(DATA).join("typescript/node_modules")) else { return };
-    let Some(shop) = Shop::open() else { return };
+    let Some(shop) = Shop::open(OWN_SCHEMA) else { return };
     std::os::unix::fs::symlink(&modules, shop.project.path("typescript/node_modules"))
         .expect("a link");
     shop.generate("typescript", "typescript/src/queues");
     shop.run("typescript", Command::new("node").arg(modules.join("typescript/bin/tsc")));
-    shop.expect(&shop.run("typescript", Command::new("node").arg("build/drivers.js")), 5).await;
+    shop.expect(&shop.run("typescript", Command::new("node").arg("build/drivers.js")), 9).await;
 }
 
 #[tokio::test]
 async fn python_with_psycopg_asyncpg_sqlalchemy_and_django() {
     let Some(python) = installed(in_target("python-drivers/bin/python")) else { return };
-    let Some(shop) = Shop::open() else { return };
+    let Some(shop) = Shop::open(OWN_SCHEMA) else { return };
     shop.generate("python", "python/queues");
-    shop.expect(&shop.run("python", Command::new(python).arg("drivers.py")), 10).await;
+    shop.expect(&shop.run("python", Command::new(python).arg("drivers.py")), 13).await;
 }
 
 #[tokio::test]
-async fn go_with_database_sql_and_pgx() {
+async fn go_with_database_sql_pgx_sqlx_and_gorm() {
     if go::is_missing() {
         return;
     }
-    let Some(shop) = Shop::open() else { return };
+    let Some(shop) = Shop::open(OWN_SCHEMA) else { return };
     shop.generate("go", "go/queues");
     assert_eq!(shop.run("go", Command::new("gofmt").args(["-l", "queues/queues.go"])), "");
     shop.expect(
         &shop.run("go", Command::new("go").args(["test", "-v", "-vet=off", "-count=1", "."])),
-        2,
+        5,
     )
     .await;
 }
 
 #[tokio::test]
 async fn rust_with_tokio_postgres() {
-    let Some(shop) = Shop::open() else { return };
+    let Some(shop) = Shop::open("public") else { return };
     shop.expect(&rust::publish(&shop.postgres.url(), &shop.broker.broker()).await, 1).await;
 }

@@ -4,7 +4,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use qwerq::{BrokenRule, Error, OutboxInsert, PublishOptions, ValueRules};
-use tokio_postgres::{NoTls, Transaction};
+use tokio_postgres::{GenericClient, NoTls, Transaction};
 
 use super::NOTE;
 use super::queues::shop::v1::{Order, Outbox};
@@ -32,6 +32,15 @@ async fn execute(transaction: &Transaction<'_>, row: &OutboxInsert) {
     transaction.execute(row.statement(), &[&row.parameter()]).await.expect("the table is there");
 }
 
+async fn execute_checked(client: &impl GenericClient, row: &OutboxInsert) -> Result<(), Error> {
+    let mut insert = row.checked();
+    while let Some(sql) = insert.pending() {
+        insert
+            .record(client.execute(sql, &[&row.parameter()]).await.expect("the table is there"))?;
+    }
+    Ok(())
+}
+
 /// Does what the other programs do, and gives what they print.
 pub(super) async fn publish(url: &str, broker: &str) -> String {
     let (mut database, connection) =
@@ -49,7 +58,7 @@ pub(super) async fn publish(url: &str, broker: &str) -> String {
         .ttl(hour);
     let row =
         outbox().orders().row_with(&order("tokio-postgres", 1), options).expect("it is valid");
-    execute(&transaction, &row).await;
+    execute_checked(&transaction, &row).await.expect("a transaction is open");
     let empty = Outbox::default();
     let batch = [
         (&empty, PublishOptions::new().delay_key("d").delay(hour).max_delay(2 * hour)),
@@ -70,6 +79,9 @@ pub(super) async fn publish(url: &str, broker: &str) -> String {
     execute(&transaction, &outbox().orders().row(&order("rolled back", 1)).expect("it is valid"))
         .await;
     transaction.rollback().await.expect("it rolls back");
+
+    let refused = execute_checked(&database, &row).await.expect_err("no transaction is open");
+    assert!(refused.to_string().contains("would commit the message by itself"), "{refused}");
 
     // The queue only warns of broken rules, so these refusals are the client's.
     let (orders, wrong) =

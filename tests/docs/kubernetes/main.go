@@ -58,6 +58,7 @@ func decode(data []byte) (any, error) {
 	object, known := map[string]any{
 		"v1 Service":                    &core.Service{},
 		"v1 PersistentVolumeClaim":      &core.PersistentVolumeClaim{},
+		"apps/v1 Deployment":            &apps.Deployment{},
 		"apps/v1 StatefulSet":           &apps.StatefulSet{},
 		"batch/v1 CronJob":              &batch.CronJob{},
 		"batch/v1 Job":                  &batch.Job{},

@@ -23,6 +23,8 @@ mod random;
 mod records;
 // Generating and verifying code for the contracts of other repositories.
 mod repositories;
+// Job routers: overrides, removed rpcs, export, other repositories and the command line.
+mod routers;
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -103,9 +105,9 @@ fn setup(broker: &Broker) -> BTreeMap<String, String> {
         let client = Client::connect(broker.broker()).await.expect("the broker is there");
         let mut all = BTreeMap::new();
         for (queue, controls) in client.list_queues_with_controls().await.expect("a list") {
-            let contract = queue
-                .contract
-                .map(|version| (version.message_type, version.reply_type, version.fingerprint));
+            let contract = queue.contract.map(|version| {
+                (version.message_type, version.reply_type, version.fingerprint, version.router)
+            });
             all.insert(
                 format!("queue {}", queue.name),
                 format!("{:?} {contract:?}", queue.options),

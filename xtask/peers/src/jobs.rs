@@ -26,10 +26,12 @@ pub struct Language {
     library: &'static str,
     interpreter: PathBuf,
     program: PathBuf,
+    /// Arguments that follow the common ones.
+    flags: &'static [&'static str],
 }
 
 /// Installs the pinned libraries, and compiles the TypeScript.
-pub async fn install(home: &Path) -> Result<[Language; 2]> {
+pub async fn install(home: &Path) -> Result<[Language; 3]> {
     let (folder, python) = (root().join("xtask/peers/jobs"), home.join("python/bin/python"));
     for package in [&root().join("sdk-templates/typescript/runtime"), &folder] {
         output(
@@ -60,13 +62,22 @@ pub async fn install(home: &Path) -> Result<[Language; 2]> {
             name: "TypeScript",
             library: "BullMQ",
             interpreter: "node".into(),
+            program: script.clone(),
+            flags: &[],
+        },
+        Language {
+            name: "TypeScript, typed 1 KiB",
+            library: "BullMQ",
+            interpreter: "node".into(),
             program: script,
+            flags: &["--typed"],
         },
         Language {
             name: "Python",
             library: "Dramatiq",
             interpreter: python,
             program: folder.join("jobs.py"),
+            flags: &[],
         },
     ])
 }
@@ -80,7 +91,8 @@ pub async fn compare(
     rounds: usize,
 ) -> Result<String> {
     let mut table = "| jobs a second, 100 at a time | QWER-Q | on Redis, synced | on Redis, \
-        `everysec` |\n|---|--:|--:|--:|\n".to_owned();
+        `everysec` |\n|---|--:|--:|--:|\n"
+        .to_owned();
     for language in languages {
         let mut rates: [Vec<[f64; 2]>; 3] = Default::default();
         for round in 0..rounds {
@@ -128,6 +140,7 @@ impl Language {
             &duration.as_secs_f64().to_string(),
         ]);
         command
+            .args(self.flags)
             .env("PYTHONPATH", root().join("sdk-templates/python/runtime"))
             .env_remove("QWERQ_AUTH_TOKEN")
             .env_remove("FORCE_COLOR");

@@ -1,6 +1,7 @@
 //! The loads. They are the same for every broker, and each ends with a check of the broker's own
 //! count.
 
+use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -33,6 +34,8 @@ pub struct Load {
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
     Publish,
+    /// Each message has a random idempotency key.
+    Deduplicated,
     /// Another connection consumes and acknowledges meanwhile.
     RoundTrip,
     /// Publishes so many messages a second, and measures the time to their acknowledgement.
@@ -45,7 +48,7 @@ impl Kind {
     fn rate(self) -> Option<u32> {
         match self {
             Kind::Latency(rate) | Kind::Delivery(rate) => Some(rate),
-            Kind::Publish | Kind::RoundTrip => None,
+            Kind::Publish | Kind::Deduplicated | Kind::RoundTrip => None,
         }
     }
 
@@ -54,7 +57,7 @@ impl Kind {
     }
 }
 
-pub const LOADS: [Load; 7] = [
+pub const LOADS: [Load; 8] = [
     Load { name: "publish, 1 in flight", kind: Kind::Publish, window: 1, payload_bytes: 256 },
     Load { name: "publish, 256 in flight", kind: Kind::Publish, window: 256, payload_bytes: 256 },
     Load {
@@ -70,6 +73,12 @@ pub const LOADS: [Load; 7] = [
         payload_bytes: 256,
     },
     Load { name: "publish of 4 KiB", kind: Kind::Publish, window: 1_024, payload_bytes: 4_096 },
+    Load {
+        name: "publish, deduplicated",
+        kind: Kind::Deduplicated,
+        window: 1_024,
+        payload_bytes: 256,
+    },
     Load {
         name: "p50 / p99 at 20,000 a second",
         kind: Kind::Latency(20_000),
@@ -93,6 +102,8 @@ pub enum Figure {
         p50: f64,
         p99: f64,
     },
+    /// The load is not implemented for this broker.
+    NotMeasured,
 }
 
 /// The payload. Its contract is in `brokers/qwer_q.rs`.
@@ -156,13 +167,14 @@ impl Load {
         let candidates: &[u32] = match self.kind {
             _ if self.window == 1 => return Ok(1),
             Kind::Latency(_) | Kind::Delivery(_) => &[1, 2, 8, 64],
-            Kind::Publish | Kind::RoundTrip => &[1, 2, 4, 8],
+            Kind::Publish | Kind::Deduplicated | Kind::RoundTrip => &[1, 2, 4, 8],
         };
         let mut best = (1, f64::INFINITY);
         for &batches in candidates {
             let cost = match self.run_in_time::<B>(port, batches, TRIAL).await?.0 {
                 Figure::PerSecond(rate) => 1.0 / rate,
                 Figure::Latency { p50, .. } => p50,
+                Figure::NotMeasured => break,
             };
             if cost < best.1 {
                 best = (batches, cost);
@@ -177,6 +189,10 @@ impl Load {
         batches: u32,
         duration: Duration,
     ) -> Result<(Figure, f64)> {
+        if self.kind == Kind::Deduplicated && !B::DEDUPLICATES {
+            return Ok((Figure::NotMeasured, 0.0));
+        }
+
         // What an earlier load has written must not slow this one.
         rustix::fs::sync();
         tokio::time::timeout(duration + TIMEOUT, self.run::<B>(port, batches, duration))
@@ -203,6 +219,9 @@ impl Load {
         let busy = (processor_seconds() - worked) / seconds;
         consumer.close().await?;
         expect_backlog(&publisher, if self.kind.has_consumer() { 0 } else { messages }).await?;
+        if self.kind == Kind::Deduplicated {
+            self.expect_deduplication(&publisher, messages).await?;
+        }
         publisher.delete_queue().await?;
         publisher.close().await?;
         Ok((
@@ -211,6 +230,15 @@ impl Load {
             }),
             busy,
         ))
+    }
+
+    /// Checks that a repeated key adds only one message to the backlog.
+    async fn expect_deduplication(&self, broker: &impl Broker, backlog: usize) -> Result<()> {
+        let key = random_keys(1);
+        for _ in 0..2 {
+            broker.publish_keyed(&self.payload(), key.clone()).await?.await?;
+        }
+        expect_backlog(broker, backlog + 1).await
     }
 
     /// Sends for `duration` with at most `batches` in flight, and waits until all is acknowledged.
@@ -236,7 +264,11 @@ impl Load {
             };
             let count = wanted.min(self.window).min(B::BATCH_MAX);
             let room = window.clone().acquire_many_owned(count).await?;
-            let receipt = broker.publish(&payload, count).await?;
+            let receipt = if self.kind == Kind::Deduplicated {
+                broker.publish_keyed(&payload, random_keys(count)).await?
+            } else {
+                broker.publish(&payload, count).await?
+            };
             receipts.spawn(async move {
                 receipt.await?;
                 drop((place, room));
@@ -300,6 +332,13 @@ impl Load {
         assert_eq!(order.encoded_len(), self.payload_bytes);
         order.encode_to_vec().into()
     }
+}
+
+/// Returns keys of 32 hexadecimal digits, like random UUIDs.
+fn random_keys(count: u32) -> Vec<String> {
+    let (high, low) = (RandomState::new(), RandomState::new());
+    let key = |index| format!("{:016x}{:016x}", high.hash_one(index), low.hash_one(index));
+    (0..count).map(key).collect()
 }
 
 fn count(batches: &[Acknowledged]) -> usize {

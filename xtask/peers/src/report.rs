@@ -30,6 +30,7 @@ impl Column {
         match self.rounds[0][load] {
             Figure::PerSecond(_) => Figure::PerSecond(first),
             Figure::Latency { .. } => Figure::Latency { p50: first, p99: last },
+            Figure::NotMeasured => Figure::NotMeasured,
         }
     }
 }
@@ -45,6 +46,7 @@ impl Figure {
         match self {
             Figure::PerSecond(rate) => [rate, rate],
             Figure::Latency { p50, p99 } => [p50, p99],
+            Figure::NotMeasured => [0.0, 0.0],
         }
     }
 }
@@ -55,6 +57,7 @@ impl fmt::Display for Figure {
             Figure::PerSecond(rate) => rounded(*rate),
             Figure::Latency { p99, .. } if p99.is_infinite() => "falls behind".to_owned(),
             Figure::Latency { p50, p99 } => format!("{p50:.1} / {p99:.1} ms"),
+            Figure::NotMeasured => "not measured".to_owned(),
         })
     }
 }

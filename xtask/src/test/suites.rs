@@ -45,6 +45,8 @@ pub(super) enum Slow {
     Load,
     /// It takes a cluster through many failures in a row.
     Failures,
+    /// It waits until a fixed time limit of the broker has passed.
+    Waits,
     /// It runs cargo.
     Cargo,
     /// It packs a client and installs the package.
@@ -98,7 +100,7 @@ const SLOW: &[(Slow, &[&str])] = &[
         ],
     ),
     (Slow::LastRelease, &["cluster::upgrade::", "durability::stored::an_older_version_opens"]),
-    (Slow::Failures, &["cluster::together::"]),
+    (Slow::Failures, &["cluster::slow_disks::", "cluster::together::"]),
     (
         Slow::Packages,
         &[
@@ -107,6 +109,7 @@ const SLOW: &[(Slow, &[&str])] = &[
             "clients::typescript::the_packed_runtime_",
         ],
     ),
+    (Slow::Waits, &["http::routers::a_stopped_worker"]),
     (Slow::WebServer, &["clients::python_web::"]),
     (Slow::Database, &["cli::outbox::", "clients::outbox::", "docs::shop::"]),
     (Slow::Sdk, &["sqs::sdks::"]),

@@ -1,7 +1,7 @@
 //! Describes which clients a change breaks. For example: breaks `billing` 1.4 (reads `total_cents`,
 //! last seen 2 h ago); `search` does not read it.
 
-use qwerq_proto::wire;
+use qwerq_proto::{ONEOF_MEMBER_RULE, wire};
 
 /// Describes the clients of a finding. `None`: it has no known client.
 pub(super) fn describe(finding: &wire::SchemaFinding) -> Option<String> {
@@ -19,8 +19,12 @@ pub(super) fn describe(finding: &wire::SchemaFinding) -> Option<String> {
         };
         hit.sort_by_key(|client| (who(client), !client.connected, client.unseen_ms));
         hit.dedup_by_key(|client| who(client));
-        let hit: Vec<String> = hit.into_iter().map(broken).collect();
-        parts.push(format!("breaks {}{further}", hit.join(", ")));
+        let is_new_member = finding.rule == ONEOF_MEMBER_RULE;
+        let hit: Vec<String> = hit.into_iter().map(|it| broken(it, !is_new_member)).collect();
+        parts.push(match is_new_member {
+            true => format!("{}{further} cannot read it", hit.join(", ")),
+            false => format!("breaks {}{further}", hit.join(", ")),
+        });
     }
     if !others.is_empty() {
         let mut names: Vec<String> =
@@ -32,7 +36,7 @@ pub(super) fn describe(finding: &wire::SchemaFinding) -> Option<String> {
     (!parts.is_empty()).then(|| parts.join("; "))
 }
 
-fn broken(client: &wire::FindingClient) -> String {
+fn broken(client: &wire::FindingClient, with_reads: bool) -> String {
     let version = if client.client_version.is_empty() {
         String::new()
     } else {
@@ -48,7 +52,8 @@ fn broken(client: &wire::FindingClient) -> String {
     } else {
         format!("last seen {} ago", ago(client.unseen_ms))
     };
-    format!("`{}`{version} ({reads}, {seen})", client.client)
+    let details = if with_reads { format!("{reads}, {seen}") } else { seen };
+    format!("`{}`{version} ({details})", client.client)
 }
 
 /// `a`, `a and b`, `a, b and c`.

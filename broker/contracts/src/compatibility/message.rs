@@ -79,7 +79,7 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: u32, new: u32) {
     }
 }
 
-fn by_number(message: &Message) -> BTreeMap<u32, &Field> {
+pub(super) fn by_number(message: &Message) -> BTreeMap<u32, &Field> {
     message.all_fields().map(|field| (field.number, field)).collect()
 }
 

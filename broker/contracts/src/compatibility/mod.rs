@@ -14,6 +14,7 @@ mod declaration;
 mod enumeration;
 mod field;
 mod message;
+mod new_members;
 mod oneof;
 mod reads;
 mod reserved;
@@ -106,7 +107,7 @@ impl Version {
 /// # Errors
 /// [`SchemaError::TooMuch`], when their types refer to each other in too many ways.
 pub fn compare(old: &Version, new: &Version) -> Result<Vec<Change>, SchemaError> {
-    walk::walk(old, new)
+    walk::walk(old, new).map(|(changes, _)| changes)
 }
 
 impl Change {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use super::change::{Breaks, Layer};
 use super::declaration;
 use super::field;
+use super::new_members;
 use super::rule::Rule;
 use super::walk::{ChangeText, SchemaWalk, Symbols};
 use crate::descriptors::schema::{Field, Label, Message};
@@ -28,6 +29,7 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {
     if old.oneofs.iter().chain(&new.oneofs).all(|oneof| oneof.synthetic) {
         return;
     }
+    new_members::find(walk, old, new);
     let after: HashMap<u32, &Field> = new.all_fields().map(|field| (field.number, field)).collect();
     let mut shared: Vec<Shared<'_>> = old
         .all_fields()

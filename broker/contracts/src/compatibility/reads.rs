@@ -156,6 +156,11 @@ impl Read {
         *self.declared.entry(name).or_default() |= whole;
     }
 
+    /// Whether the client reads any of the fields with these paths.
+    pub(super) fn includes_any(&self, paths: &[String]) -> bool {
+        paths.iter().any(|path| self.declared.contains_key(path))
+    }
+
     /// Whether the client reads what has changed.
     pub(super) fn notices(&self, change: &Change) -> bool {
         let symbol = change.old_symbol.as_str();

@@ -5,13 +5,14 @@
 //! queries it for the current versions.
 
 use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use qwerq_core::options::{Compatibility, Direction, Level};
 use qwerq_proto::{printable, wire};
 
 use super::reads::{Read, Reader};
-use super::{Change, Rule, SourceLocation, Version, clients, compare, field};
+use super::{Change, Rule, SourceLocation, Version, clients, field, walk};
 use crate::{Answer, Contract, SchemaError};
 
 /// A version as it is stored: raw files and the names of its types.
@@ -67,6 +68,8 @@ pub struct Verdict {
     noticed: BTreeMap<Reader, Vec<usize>>,
     /// The paths of the candidate's fields that the first base lacks. Empty with a single base.
     added_fields: HashSet<String>,
+    /// For each reader, the warnings about each oneof that it reads and that has new members.
+    new_members: BTreeMap<Reader, Vec<Arc<[wire::SchemaFinding]>>>,
 }
 
 impl Verdict {
@@ -74,7 +77,7 @@ impl Verdict {
     /// other versions are skipped.
     ///
     /// # Errors
-    /// When one of them does not link, or as [`compare`].
+    /// When one of them does not link, or as [`compare`](super::compare).
     pub fn check(
         candidate: &Candidate,
         bases: &[Candidate],
@@ -84,12 +87,19 @@ impl Verdict {
         let mut new_places = None;
         let (mut compared, mut noticed) = (Vec::with_capacity(bases.len()), BTreeMap::new());
         let mut added_fields = HashSet::new();
+        let mut new_members = BTreeMap::new();
         for base in bases {
             let old = base.link()?;
             if compared.is_empty() && bases.len() > 1 {
                 added_fields = &field_paths(&new) - &field_paths(&old);
             }
-            let changes = compare(&old, &new)?;
+            let (changes, oneofs) = walk::walk(&old, &new)?;
+            let warnings: Vec<Arc<[_]>> = oneofs
+                .iter()
+                .map(|it| {
+                    it.warnings(base.version, new_places.get_or_insert_with(|| new.places())).into()
+                })
+                .collect();
             let mut findings = Vec::with_capacity(changes.len());
             if !changes.is_empty() {
                 let old_places = old.places();
@@ -104,10 +114,13 @@ impl Verdict {
                 let read = Read::new(&old, reader);
                 let places = (0..findings.len()).filter(|at| read.notices(&findings[*at].change));
                 noticed.insert(reader.clone(), places.collect());
+                let unknown =
+                    oneofs.iter().zip(&warnings).filter(|(it, _)| read.includes_any(&it.known));
+                new_members.insert(reader.clone(), unknown.map(|(_, it)| Arc::clone(it)).collect());
             }
             compared.push((base.version, findings));
         }
-        Ok(Verdict { compared, noticed, added_fields })
+        Ok(Verdict { compared, noticed, added_fields, new_members })
     }
 
     /// Whether it was compared with all of these versions, and for all of these readers.
@@ -139,6 +152,12 @@ impl Verdict {
                     && rule.direction != Direction::Backward)
         });
         breaks.map(|finding| finding.told(rule, reader.version)).collect()
+    }
+
+    /// Returns a warning for each new member of a oneof that the reader reads.
+    #[must_use]
+    pub fn unknown_members(&self, reader: &Reader) -> Vec<wire::SchemaFinding> {
+        self.new_members.get(reader).map(|oneofs| oneofs.concat()).unwrap_or_default()
     }
 
     /// Returns the breaks of new fields that reuse a number of the rolled back `versions`, and so

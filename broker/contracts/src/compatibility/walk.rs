@@ -7,6 +7,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::change::{Breaks, Change, Layer};
+use super::new_members::NewMembers;
 use super::rule::Rule;
 use super::{Version, enumeration, message};
 use crate::SchemaError;
@@ -56,6 +57,7 @@ pub(super) struct SchemaWalk<'a> {
     pub(super) new: &'a LinkedFiles,
     /// `None`: the new version does not import protovalidate.
     pub(super) rules: Option<RuleComparison<'a>>,
+    pub(super) new_members: Vec<NewMembers>,
     pairs: Vec<Pair>,
     numbers: HashMap<Pair, usize>,
     nodes: Vec<Node>,
@@ -67,12 +69,16 @@ pub(super) struct SchemaWalk<'a> {
 /// its memory. Two cycles of types can produce as many pairs as the product of their lengths.
 const COMPARED_MAX: usize = 5_000_000;
 
-pub(super) fn walk(old: &Version, new: &Version) -> Result<Vec<Change>, SchemaError> {
+pub(super) fn walk(
+    old: &Version,
+    new: &Version,
+) -> Result<(Vec<Change>, Vec<NewMembers>), SchemaError> {
     let rules = field_rules(&new.schema).map(|_| RuleComparison::new(old.rules(), new.rules()));
     let mut walk = SchemaWalk {
         old: &old.schema,
         new: &new.schema,
         rules,
+        new_members: Vec::new(),
         pairs: Vec::new(),
         numbers: HashMap::new(),
         nodes: vec![Node::default()],
@@ -120,7 +126,8 @@ pub(super) fn walk(old: &Version, new: &Version) -> Result<Vec<Change>, SchemaEr
             Pair::Enums(old, new) => enumeration::compare(&mut walk, old, new),
         }
     }
-    Ok(walk.finish())
+    let new_members = std::mem::take(&mut walk.new_members);
+    Ok((walk.finish(), new_members))
 }
 
 impl<'a> SchemaWalk<'a> {

@@ -1,4 +1,4 @@
-//! Converts JSON directly to wire bytes, ordering fields by number and map entries by key.
+//! Converts a JSON tree to wire bytes, ordering fields by number and map entries by key.
 //!
 //! `null` stands for a field that is not there, except where it is a value of its own.
 
@@ -14,10 +14,10 @@ use super::scalar::{self, expected, text};
 use super::time::Time;
 use super::tree::Json;
 use super::well_known::WellKnown;
-use super::wire::{Fields, put_bytes, put_double, put_group, put_varint};
+use super::wire::{Fields, put_bytes, put_double, put_group, put_time, put_varint};
 
 /// The maximum nesting depth of messages, including the root.
-const DEPTH_MAX: usize = 100;
+pub(super) const DEPTH_MAX: usize = 100;
 
 /// Most field names that an unknown-field error lists.
 const NAMED_MAX: usize = 12;
@@ -120,9 +120,7 @@ fn unknown(descriptor: &MessageDescriptor) -> JsonError {
 
 /// Encodes a field with its tags. `None`: the field is absent.
 fn encoded(field: &Field, json: &Json, depth: usize) -> Result<Option<Vec<u8>>, JsonError> {
-    let null_is_a_value = field.shape == Shape::Single
-        && (WellKnown::takes_null(&field.kind) || scalar::is_null_value(&field.kind));
-    if *json == Json::Null && !null_is_a_value {
+    if *json == Json::Null && !field.takes_null() {
         return Ok(None);
     }
     match field.shape {
@@ -232,11 +230,7 @@ fn map_entry(
 
 fn time(time: Time) -> Result<Vec<u8>, JsonError> {
     let mut out = Vec::new();
-    for (number, value) in [(1, time.seconds), (2, i64::from(time.nanos))] {
-        if value != 0 {
-            put_varint(number, value.cast_unsigned(), &mut out);
-        }
-    }
+    put_time(time, &mut out);
     Ok(out)
 }
 

@@ -53,7 +53,7 @@ fn message(message: &DynamicMessage, depth: usize) -> Result<Json, JsonError> {
 /// The fields that are there, by their JSON names.
 fn entries(message: &DynamicMessage, depth: usize) -> Result<Vec<(String, Json)>, JsonError> {
     let descriptor = message.descriptor();
-    let mut by_number: BTreeMap<u32, (String, Json)> = BTreeMap::new();
+    let mut numbered = Vec::new();
     let fields = message.fields().map(|(field, value)| (Field::of(&field), value));
     let extensions =
         message.extensions().map(|(extension, value)| (Field::of_extension(&extension), value));
@@ -61,7 +61,7 @@ fn entries(message: &DynamicMessage, depth: usize) -> Result<Vec<(String, Json)>
         let json =
             field_json(&field, value, depth).map_err(|error| error.under(&field.json_name))?;
         if let Some(json) = json {
-            by_number.insert(field.number, (field.json_name, json));
+            numbered.push((field.number, (field.json_name, json)));
         }
     }
     // `prost-reflect` treats -0.0 as zero, and therefore as unset.
@@ -74,10 +74,11 @@ fn entries(message: &DynamicMessage, depth: usize) -> Result<Vec<(String, Json)>
             _ => false,
         };
         if minus_zero && let Some(json) = Json::finite(-0.0) {
-            by_number.insert(field.number(), (field.json_name().to_owned(), json));
+            numbered.push((field.number(), (field.json_name().to_owned(), json)));
         }
     }
-    Ok(by_number.into_values().collect())
+    numbered.sort_unstable_by_key(|(number, _)| *number);
+    Ok(numbered.into_iter().map(|(_, entry)| entry).collect())
 }
 
 /// `None`: the field has no known value, for example a number that a closed enum does not define.

@@ -2,6 +2,9 @@
 
 use prost_reflect::{ExtensionDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 
+use super::scalar;
+use super::well_known::WellKnown;
+
 /// The properties of a field that the JSON mapping needs.
 #[derive(Debug)]
 pub(super) struct Field {
@@ -57,6 +60,12 @@ impl Field {
             group: extension.is_group(),
             oneof: None,
         }
+    }
+
+    /// Whether `null` is a value of the field. Otherwise it leaves the field unset.
+    pub(super) fn takes_null(&self) -> bool {
+        self.shape == Shape::Single
+            && (WellKnown::takes_null(&self.kind) || scalar::is_null_value(&self.kind))
     }
 }
 

@@ -4,6 +4,7 @@
 //! It does not validate payloads (`registry` does), so the output of `decode` may lack a required
 //! field. `tests/json` compares it with Python's implementation; docs/json.md says where the two
 //! differ and why. Start at `decode` (JSON to payload) and `encode` (payload to JSON).
+//! `transcode` is the fast equivalent of `decode`, for callers that convert many messages.
 
 mod decode;
 mod encode;
@@ -13,6 +14,7 @@ mod field_mask;
 mod scalar;
 pub mod schema;
 pub(crate) mod time;
+mod transcode;
 mod tree;
 mod well_known;
 mod wire;
@@ -20,7 +22,7 @@ mod wire;
 use bytes::Bytes;
 use prost_reflect::MessageDescriptor;
 
-pub use self::{error::JsonError, tree::Json};
+pub use self::{error::JsonError, transcode::Transcoder, tree::Json};
 
 /// The payload that this JSON text describes.
 ///

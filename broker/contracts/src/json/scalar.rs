@@ -68,7 +68,8 @@ pub(super) fn put(kind: &Kind, json: &Json, out: &mut Vec<u8>) -> Result<bool, J
     }
 }
 
-fn put_content(content: &[u8], out: &mut Vec<u8>) {
+/// Writes a string or bytes with its length, but without its tag.
+pub(super) fn put_content(content: &[u8], out: &mut Vec<u8>) {
     encode_varint(content.len() as u64, out);
     out.extend_from_slice(content);
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use prost::encoding::{WireType, encode_key, encode_varint};
 
+use super::time::Time;
+
 /// The fields of one message, encoded.
 #[derive(Debug, Default)]
 pub(super) struct Fields {
@@ -44,4 +46,13 @@ pub(super) fn put_group(number: u32, content: &[u8], out: &mut Vec<u8>) {
     encode_key(number, WireType::StartGroup, out);
     out.extend_from_slice(content);
     encode_key(number, WireType::EndGroup, out);
+}
+
+/// Writes the fields of a `Timestamp` or a `Duration`.
+pub(super) fn put_time(time: Time, out: &mut Vec<u8>) {
+    for (number, value) in [(1, time.seconds), (2, i64::from(time.nanos))] {
+        if value != 0 {
+            put_varint(number, value.cast_unsigned(), out);
+        }
+    }
 }

@@ -1,6 +1,9 @@
 //! The JSON mapping: error messages, limits and editions. `oracles/json` compares it with Python's
 //! protobuf.
 
+mod random_text;
+mod transcoder;
+
 use std::path::Path;
 
 use qwerq_contracts::Contract;

@@ -2,6 +2,7 @@
 //! the journal. A rejected request has no effect.
 
 mod delay_keys;
+mod key_memory;
 mod parts;
 mod set_retries;
 mod ties;
@@ -10,6 +11,7 @@ use std::collections::VecDeque;
 
 use rustc_hash::FxHashMap;
 
+use crate::dedup::KeyHash;
 use crate::delayed::DelayedMessage;
 use crate::dispatch::UniqueKey;
 use crate::ids::{MessageId, Millis, QueueId, Seq};
@@ -21,6 +23,7 @@ use crate::rejection::{Obstacle, Rejection};
 use crate::retries::{ClientId, Numbers, RetryKey};
 use crate::stored::key_hash;
 
+pub use key_memory::KeyMemory;
 pub use parts::{KnownPart, PartVerdict};
 pub use set_retries::SetRetries;
 pub use ties::Holder;
@@ -64,6 +67,8 @@ pub struct Pending {
     under_way: VecDeque<PendingQueues>,
     /// Messages of all queues in the batch that is being collected.
     pub messages: u64,
+    /// The memory left for idempotency keys. The caller updates it before each publish.
+    pub key_memory: KeyMemory,
 }
 
 type PendingQueues = FxHashMap<QueueId, PendingQueue>;
@@ -75,19 +80,34 @@ struct PendingQueue {
     /// Only under `lane_max_messages`.
     lanes: LaneCounts,
     /// The idempotency keys of users.
-    keys: FxHashMap<String, MessageId>,
+    keys: FxHashMap<KeyHash, MessageId>,
     /// The keys that clients make by themselves.
     retries: FxHashMap<ClientId, Numbers<MessageId>>,
     delay_keys: delay_keys::PendingDelayKeys,
     unique_keys: FxHashMap<UniqueKey, (MessageId, Properties)>,
 }
 
+/// An idempotency key in the form in which it is looked up.
+enum LookupKey {
+    /// A user has chosen it.
+    Own(KeyHash),
+    /// A client has generated it.
+    Retry(RetryKey),
+}
+
+impl LookupKey {
+    fn new(queue: &Queue, text: &str) -> LookupKey {
+        RetryKey::parse(text)
+            .map_or_else(|| LookupKey::Own(queue.dedup.hash(text)), LookupKey::Retry)
+    }
+}
+
 impl PendingQueue {
-    /// The message with this idempotency key. `retry_key` is the same key, if a client has made it.
-    fn id_of(&self, key: &str, retry_key: Option<RetryKey>) -> Option<&MessageId> {
-        match retry_key {
-            Some(key) => self.retries.get(&key.client)?.get(key.number),
-            None => self.keys.get(key),
+    /// The message with this idempotency key.
+    fn id_of(&self, key: &LookupKey) -> Option<&MessageId> {
+        match key {
+            LookupKey::Retry(key) => self.retries.get(&key.client)?.get(key.number),
+            LookupKey::Own(hash) => self.keys.get(hash),
         }
     }
 }
@@ -163,9 +183,11 @@ impl Pending {
         pending.bytes += message.size;
         self.messages += 1;
         if !message.idempotency_key.is_empty() {
-            match RetryKey::parse(message.idempotency_key) {
-                Some(key) => pending.retries.entry(key.client).or_default().insert(key.number, id),
-                None => drop(pending.keys.insert(message.idempotency_key.to_owned(), id)),
+            match LookupKey::new(queue, message.idempotency_key) {
+                LookupKey::Retry(key) => {
+                    pending.retries.entry(key.client).or_default().insert(key.number, id)
+                }
+                LookupKey::Own(hash) => drop(pending.keys.insert(hash, id)),
             }
         }
     }
@@ -208,29 +230,21 @@ impl Queue {
             });
         }
         if !message.idempotency_key.is_empty() {
-            let retry_key = RetryKey::parse(message.idempotency_key);
-            let known = match &retry_key {
-                Some(key) => self.retries.get(key, now),
-                None => self
-                    .dedup
-                    .get(message.idempotency_key, now)
-                    .map(|remembered| (remembered.id, remembered.seq)),
+            let key = LookupKey::new(self, message.idempotency_key);
+            let known = match &key {
+                LookupKey::Retry(key) => self.retries.get(key, now),
+                LookupKey::Own(hash) => {
+                    self.dedup.get(*hash, now).map(|first| (first.id, first.seq))
+                }
             };
             if let Some((id, seq)) = known {
                 return Ok(Admission::Duplicate { id, seq });
             }
-            if let Some(id) = pending
-                .of(self.id)
-                .find_map(|pending| pending.id_of(message.idempotency_key, retry_key))
-            {
+            if let Some(id) = pending.of(self.id).find_map(|pending| pending.id_of(&key)) {
                 return Ok(Admission::DuplicateOfPending { id: *id });
             }
-            let more = || pending.of(self.id).map(|pending| pending.keys.len() as u64).sum::<u64>();
-            if retry_key.is_none() && self.dedup.is_full(now, more(), options.dedup_max_keys) {
-                return Err(Rejection::DedupFull {
-                    queue: self.name.to_string(),
-                    max: options.dedup_max_keys,
-                });
+            if matches!(key, LookupKey::Own(_)) {
+                self.check_key_limit(pending, now)?;
             }
         }
         if options.lane_max_messages != 0 {

@@ -4,17 +4,24 @@
 //! A message takes only the bytes of the properties that it has (`delayed/packed.rs`). The rules of
 //! delay keys are in `state/delays.rs`.
 
+mod arrivals;
 pub(crate) mod packed;
+pub(crate) mod rows;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::extension;
 use crate::find::{self, FindHashes};
 use crate::ids::Millis;
+use crate::messages::CHUNK;
+use crate::presence::Presence;
 use crate::properties::{Priority, Properties};
 
+use arrivals::Arrivals;
 use packed::Packed;
+use rows::Unsaved;
 
 /// The sort key of a delayed message: its due time, then the order of acceptance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -62,6 +69,27 @@ impl DelayedMessage {
         out.extend_from_slice(delay_key.as_bytes());
     }
 
+    /// Appends its form in the store.
+    fn encode(self, delay_key: &str, out: &mut Vec<u8>) {
+        let DelayedMessage { size, properties } = self;
+        let Properties { key, expires_at, lane, priority, find } = properties;
+        let has_extensions = find.are_some();
+        put_varint(out, u64::from(size));
+        out.extend_from_slice(&key.to_le_bytes());
+        put_varint(out, expires_at);
+        if properties.has_lane_or_priority() || !delay_key.is_empty() || has_extensions {
+            out.extend_from_slice(&lane.to_le_bytes());
+            out.push(priority.number());
+        }
+        if !delay_key.is_empty() || has_extensions {
+            put_bytes(out, delay_key.as_bytes());
+        }
+        if has_extensions {
+            find.put_extension(out);
+            out.push(extension::MARK);
+        }
+    }
+
     /// The message and its delay key.
     fn unpack(bytes: &[u8]) -> (DelayedMessage, &str) {
         const PACKED: &str = "`pack` has written it";
@@ -84,6 +112,9 @@ impl DelayedMessage {
 #[derive(Debug, Clone, Default)]
 pub struct Delayed {
     messages: Packed,
+    arrivals: Arrivals,
+    /// `None` unless the store has packed rows.
+    unsaved: Option<Unsaved>,
     /// The last message that got each delay key, while it is here. It holds the key only until it
     /// is due.
     delay_keys: BTreeMap<Box<str>, DelayedKey>,
@@ -159,17 +190,45 @@ impl Delayed {
         self.delay_keys.get(delay_key).copied().filter(|key| key.due > now)
     }
 
-    /// Adds a message. An empty `delay_key` is none.
+    /// Returns the key of the message with this number.
+    #[must_use]
+    pub fn key_of(&self, number: u64) -> Option<DelayedKey> {
+        self.arrivals.get(number)
+    }
+
+    /// Returns the newest block of 1,024 numbers that has messages and overlaps `numbers`.
+    pub(crate) fn newest_block(&self, numbers: &Range<u64>) -> Option<u64> {
+        let block = self.arrivals.block_before(numbers.end)?;
+        (!numbers.is_empty() && block >= numbers.start / CHUNK).then_some(block)
+    }
+
+    /// Returns the slots of such a block that have a message.
+    pub(crate) fn live_slots(&self, block: u64) -> Presence {
+        self.arrivals.live(block)
+    }
+
+    /// Adds a newly published message. An empty `delay_key` is none.
+    pub(crate) fn push(&mut self, key: DelayedKey, message: DelayedMessage, delay_key: &str) {
+        self.insert(key, message, delay_key);
+        self.arrivals.push(key);
+        if let Some(unsaved) = &mut self.unsaved {
+            unsaved.add(key, message, delay_key);
+        }
+    }
+
+    /// Adds a message while loading, in any order. [`Delayed::loaded`] must follow.
     pub(crate) fn insert(&mut self, key: DelayedKey, message: DelayedMessage, delay_key: &str) {
         self.bytes += u64::from(message.size);
         self.count += 1;
         self.scratch.clear();
         message.pack(delay_key, &mut self.scratch);
         self.messages.insert(key, &self.scratch);
-        // Another message with this delay key is due already. So its row loads first, and this
-        // message gets the key then too.
+        // Older messages with the same delay key are due already, and may load in any order.
         if !delay_key.is_empty() {
-            self.delay_keys.insert(delay_key.into(), key);
+            let holder = self.delay_keys.entry(delay_key.into()).or_insert(key);
+            if holder.number < key.number {
+                *holder = key;
+            }
         }
     }
 
@@ -192,6 +251,9 @@ impl Delayed {
             });
             self.messages.insert(*key, &self.scratch);
         }
+        if !changed.is_empty() {
+            self.discard_packed_rows();
+        }
         changed
     }
 
@@ -205,33 +267,21 @@ impl Delayed {
         })?;
         self.count -= 1;
         self.bytes -= u64::from(message.size);
+
+        let empties_block = self.arrivals.remove(key.number);
+        if let Some(unsaved) = &mut self.unsaved {
+            unsaved.remove(key.number, empties_block);
+        }
         Some(message)
     }
 
     /// Appends the value of a message's row, and returns whether the message is there. Lane,
     /// priority and delay key need format 4.
     pub(crate) fn encode(&self, key: DelayedKey, out: &mut Vec<u8>) -> bool {
-        let Some((DelayedMessage { size, properties }, delay_key)) =
-            self.messages.get(key).map(DelayedMessage::unpack)
-        else {
+        let Some((message, delay_key)) = self.messages.get(key).map(DelayedMessage::unpack) else {
             return false;
         };
-        let Properties { key, expires_at, lane, priority, find } = properties;
-        let has_extensions = find.are_some();
-        put_varint(out, u64::from(size));
-        out.extend_from_slice(&key.to_le_bytes());
-        put_varint(out, expires_at);
-        if properties.has_lane_or_priority() || !delay_key.is_empty() || has_extensions {
-            out.extend_from_slice(&lane.to_le_bytes());
-            out.push(priority.number());
-        }
-        if !delay_key.is_empty() || has_extensions {
-            put_bytes(out, delay_key.as_bytes());
-        }
-        if has_extensions {
-            find.put_extension(out);
-            out.push(extension::MARK);
-        }
+        message.encode(delay_key, out);
         true
     }
 

@@ -40,6 +40,9 @@ impl Dispatch {
                 self.end_handover(state, from.queue);
             }
             Applied::AttemptEnded(attempt) => self.attempt_ended(state, now, attempt),
+            Applied::Released(queue, group, seqs) => {
+                self.released(GroupKey { queue: *queue, group: *group }, seqs)
+            }
             Applied::Moved { origin, to, expiry, .. } => {
                 self.left(state, origin);
                 self.arrived(state, *to, *expiry);
@@ -61,7 +64,7 @@ impl Dispatch {
             Applied::FilterSet(queue, group) => {
                 let key = GroupKey { queue: *queue, group: *group };
                 self.filter_replaced(state, now, key);
-                self.recall_for_filter(key);
+                self.recall_prefetched(key);
             }
             // A filter may mean something else under another version.
             Applied::Schema(queue) => self

@@ -61,6 +61,8 @@ pub(crate) struct GroupDispatch {
     pub(crate) isolation: Option<Isolation>,
     /// Leased messages and their lease's counter.
     pub(crate) leased: SeqMap<u64>,
+    /// Messages whose claimable leases were restored. The cursor skips them even after a release.
+    pub(crate) restored: BTreeSet<Seq>,
     /// Messages that wait for their retry, and until when.
     pub(crate) backing_off: FxHashMap<Seq, Millis>,
     /// The named lanes of the messages whose delivery has ended. Such a lane remembers its turn.
@@ -188,6 +190,9 @@ impl GroupDispatch {
         if !self.bounces.is_empty() {
             self.bounces.remove(&seq);
         }
+        if !self.restored.is_empty() {
+            self.restored.remove(&seq);
+        }
         if !self.excused.is_empty() {
             self.excused.remove(&seq);
         }
@@ -255,6 +260,7 @@ impl GroupDispatch {
         self.forget_copies_below(to);
         self.avoided = self.avoided.split_off(&to);
         self.bounces = self.bounces.split_off(&to);
+        self.restored = self.restored.split_off(&to);
         self.excused = self.excused.split_off(&to);
         self.cursor = self.cursor.max(to);
         self.lanes.may_hold_settled = true;

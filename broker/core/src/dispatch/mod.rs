@@ -52,7 +52,7 @@ pub use lease::failure::{DeadLetter, Reason};
 pub use lease::intervention::{Inapplicable, Intervention};
 pub use lease::receipts::{Receipt, Redeemed, Redemption, Standing};
 pub use lease::record::LeaseId;
-use lease::record::{Lease, LeaseIds};
+use lease::record::{Holder, Lease, LeaseIds};
 use lease::table::Leases;
 pub use retention::Held;
 use retention::Retention;
@@ -228,6 +228,8 @@ pub struct Dispatch {
     sweeps: Sweeps,
     retention: Retention,
     readers: Readers,
+    /// Whether deliveries have stopped for a shutdown or a leadership transfer.
+    is_draining: bool,
 }
 
 impl Dispatch {
@@ -263,6 +265,7 @@ impl Dispatch {
             sweeps: Sweeps::default(),
             retention: Retention::default(),
             readers: Readers::default(),
+            is_draining: false,
         };
         for queue in state.queues_and_records() {
             dispatch.retention.grew(queue);
@@ -314,6 +317,9 @@ impl Dispatch {
         is_ready: IsReady<'_>,
     ) -> Option<Delivery> {
         self.end_waits_for_limits(now);
+        if self.is_draining {
+            return None;
+        }
         if let Some(delivery) = self.deliver_in_turn(state, now, is_ready) {
             return Some(delivery);
         }
@@ -436,8 +442,12 @@ impl Dispatch {
             if self.keeps_batch_order(state, now, counter) {
                 continue;
             }
-            let Lease { subscription: key, serial, visibility_timeout_ms, .. } =
+            let Lease { subscription: key, serial, visibility_timeout_ms, holder, .. } =
                 *self.leases.get(counter).expect("it has just run out");
+            if holder == Holder::Unclaimed {
+                self.give_back(counter);
+                continue;
+            }
             // A lease of 0 ms counts as a nack, not as a timeout.
             let cause = if visibility_timeout_ms == 0 { Cause::Nack } else { Cause::Expired };
             let failure = Failure { cause, now, not_before: now, error: "" };

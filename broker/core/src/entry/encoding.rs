@@ -3,12 +3,12 @@
 use super::item::items;
 use super::moved::{optional_group, put_optional_group};
 use super::{
-    AttemptEnded, Body, Cancelled, Cause, Ended, Entry, EntryKind, Finished, Leased, Moved,
-    Publish, Rerouted, Settle,
+    AttemptEnded, Body, Cancelled, Cause, Claimable, Ended, Entry, EntryKind, Finished, Leased,
+    Moved, Publish, Rerouted, Settle,
 };
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::controls::Control;
-use crate::format::OPTIONAL_ENTRIES;
+use crate::format::{Format, OPTIONAL_ENTRIES};
 use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::options::QueueOptions;
 use crate::schema::SchemaRecord;
@@ -93,13 +93,21 @@ impl Entry {
             Body::Leased(Leased { queue, group, leases }) => {
                 put_varint(out, u64::from(queue.0));
                 put_varint(out, u64::from(group.0));
-                StoredLease::encode_all(leases.iter().copied(), out);
+                StoredLease::encode_all(leases.iter().copied(), Format::V0_1_1, out);
+            }
+            Body::Claimable(Claimable { queue, group, stored, released }) => {
+                put_varint(out, u64::from(queue.0));
+                put_varint(out, u64::from(group.0));
+                StoredLease::encode_all(stored.iter().copied(), Format::V0_1_2, out);
+                put_varint(out, released.len() as u64);
+                released.iter().for_each(|seq| put_varint(out, *seq));
             }
             Body::DelayedKeysForgotten { queue, ids } => {
                 put_varint(out, u64::from(queue.0));
                 put_varint(out, ids.len() as u64);
                 ids.iter().for_each(|id| out.extend_from_slice(&id.0));
             }
+            Body::RowsPacked => {}
             Body::ExpiryPostponed { queue, seq, expires_at } => {
                 put_varint(out, u64::from(queue.0));
                 put_varint(out, *seq);
@@ -235,7 +243,15 @@ impl Body {
             EntryKind::Leased => Body::Leased(Leased {
                 queue: queue(from)?,
                 group: group(from)?,
-                leases: StoredLease::decode_all(from)?,
+                leases: StoredLease::decode_all(Format::V0_1_1, from)?,
+            }),
+            EntryKind::Claimable => Body::Claimable(Claimable {
+                queue: queue(from)?,
+                group: group(from)?,
+                stored: StoredLease::decode_all(Format::V0_1_2, from)?,
+                released: (0..from.count("released leases")?)
+                    .map(|_| from.varint())
+                    .collect::<Result<_, _>>()?,
             }),
             EntryKind::DelayedKeysForgotten => Body::DelayedKeysForgotten {
                 queue: queue(from)?,
@@ -243,6 +259,7 @@ impl Body {
                     .map(|_| from.array().map(crate::MessageId))
                     .collect::<Result<_, _>>()?,
             },
+            EntryKind::RowsPacked => Body::RowsPacked,
             EntryKind::ExpiryPostponed => Body::ExpiryPostponed {
                 queue: queue(from)?,
                 seq: from.varint()?,
@@ -414,11 +431,33 @@ mod tests {
                 group: GroupId(2),
                 leases: vec![(
                     9,
-                    StoredLease { id: (3, 4), attempt: 2, granted_at: 50, deadline: 77 },
+                    StoredLease {
+                        id: (3, 4),
+                        attempt: 2,
+                        granted_at: 50,
+                        deadline: 77,
+                        claim: None,
+                    },
                 )],
+            }),
+            Body::Claimable(Claimable {
+                queue: QueueId(1),
+                group: GroupId(2),
+                stored: vec![(
+                    9,
+                    StoredLease {
+                        id: (3, 4),
+                        attempt: 2,
+                        granted_at: 50,
+                        deadline: 77,
+                        claim: Some(crate::Claim { secret: u64::MAX, length_ms: 27 }),
+                    },
+                )],
+                released: vec![8, 3],
             }),
             Body::DelayedKeysForgotten { queue: QueueId(1), ids: vec![crate::MessageId([7; 16])] },
             Body::TtlExtended { queue: QueueId(1), ttl_ms: 60_000 },
+            Body::RowsPacked,
             Body::ExpiryPostponed { queue: QueueId(1), seq: 7, expires_at: 60_000 },
             Body::Settle(Settle {
                 queue: QueueId(1),

@@ -25,7 +25,9 @@ stored_kinds! {
         Purged = 16, since FIRST;
         Sought = 17, since FIRST;
         SettledThrough = 18, since FIRST;
+        Claimable = 26, since V0_1_2;
         DelayedKeysForgotten = 27, since V0_1_1;
+        RowsPacked = 28, since V0_1_2;
         ExpiryPostponed = 29, since V0_1_2;
         SchemaRetired = 30, since FIRST;
         SchemaDeleted = 31, since FIRST;
@@ -55,6 +57,7 @@ impl Body {
     pub fn kind(&self) -> u8 {
         let kind = match self {
             Body::Epoch { .. } => EntryKind::Epoch,
+            Body::RowsPacked => EntryKind::RowsPacked,
             Body::Publish(_) => EntryKind::Publish,
             Body::Settle(_) | Body::KeysForgotten { .. } | Body::WallClock { .. } => {
                 EntryKind::Settle
@@ -89,6 +92,7 @@ impl Body {
             Body::FilteredOut(_) => EntryKind::FilteredOut,
             Body::Rerouted(_) => EntryKind::Rerouted,
             Body::Leased(_) => EntryKind::Leased,
+            Body::Claimable(_) => EntryKind::Claimable,
             Body::DelayedKeysForgotten { .. } => EntryKind::DelayedKeysForgotten,
             Body::TtlExtended { .. } => EntryKind::TtlExtended,
             Body::ExpiryPostponed { .. } => EntryKind::ExpiryPostponed,

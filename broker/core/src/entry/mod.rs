@@ -60,6 +60,8 @@ pub enum Body {
     AttemptEnded(AttemptEnded),
     /// Deliveries with receipts begin, or get other deadlines.
     Leased(Leased),
+    /// Leases become claimable, or stop being so.
+    Claimable(Claimable),
     /// Each stored message that expires does so no sooner than this long after it fell due.
     TtlExtended {
         /// Which queue.
@@ -67,6 +69,8 @@ pub enum Body {
         /// How long.
         ttl_ms: u64,
     },
+    /// Raises the format to 10, so that checkpoints store many keys or delays in one row.
+    RowsPacked,
     /// One stored message expires no sooner than this.
     ExpiryPostponed {
         /// Which queue.
@@ -325,6 +329,19 @@ pub struct Leased {
     pub leases: Vec<(Seq, StoredLease)>,
 }
 
+/// Changes the leases of a group that clients can claim from the next leader.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Claimable {
+    /// Which queue.
+    pub queue: QueueId,
+    /// Which group.
+    pub group: GroupId,
+    /// The leases to store, with the positions of their messages.
+    pub stored: Vec<(Seq, StoredLease)>,
+    /// The messages whose stored leases end without counting an attempt.
+    pub released: Vec<Seq>,
+}
+
 /// Why a delivery ended unsettled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cause {
@@ -366,6 +383,8 @@ pub struct Ended {
 /// durable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Applied {
+    /// The stored leases of these messages have ended without counting an attempt.
+    Released(QueueId, GroupId, Vec<Seq>),
     /// Messages have their positions.
     Published {
         /// Which queue.

@@ -11,6 +11,7 @@ use std::ops::Range;
 use crate::codec::{DecodeError, Decoder};
 use crate::find::{Candidates, Probe};
 use crate::ids::{Millis, Seq};
+use crate::presence::Presence;
 use crate::properties::Properties;
 
 use chunk::Chunk;
@@ -167,15 +168,23 @@ impl Messages {
     /// were admitted before `since`.
     #[must_use]
     pub fn candidates(&self, seqs: Range<Seq>, since: Millis, probe: &Probe) -> Option<Candidates> {
-        let below = self.chunks.partition_point(|chunk| chunk.number * CHUNK < seqs.end);
-        let chunk = self.chunks.get(below.checked_sub(1)?)?;
-        let from = chunk.number * CHUNK;
-        if seqs.is_empty() || from + CHUNK <= seqs.start || chunk.last_time() < since {
-            return None;
-        }
-        let mut found = chunk.candidates(probe);
+        let number = self.newest_chunk(&seqs, since)?;
+        let mut found = self.chunk(number)?.candidates(probe);
         found.retain(|seq| seqs.contains(seq));
-        Some(Candidates { from, seqs: found })
+        Some(Candidates { from: number * CHUNK, seqs: found })
+    }
+
+    /// Returns the number of the chunk that [`Messages::candidates`] scans.
+    pub(crate) fn newest_chunk(&self, seqs: &Range<Seq>, since: Millis) -> Option<u64> {
+        let last = seqs.clone().next_back()?;
+        let index = self.index(last / CHUNK).map_or_else(|next| next.checked_sub(1), Some)?;
+        let chunk = &self.chunks[index];
+        (chunk.number >= seqs.start / CHUNK && chunk.last_time() >= since).then_some(chunk.number)
+    }
+
+    /// Returns the positions in a chunk that have a message.
+    pub(crate) fn live_slots(&self, chunk: u64) -> Presence {
+        self.chunk(chunk).map(|chunk| chunk.present).unwrap_or_default()
     }
 
     /// Whether a stored message has hashes for `find`. It looks at all chunks.

@@ -248,6 +248,7 @@ impl Agenda {
             | Applied::Rerouted(_)
             | Applied::Schema(_)
             | Applied::Cancelled { .. }
+            | Applied::Released(..)
             | Applied::Token
             | Applied::Nothing => {}
         }

@@ -3,8 +3,6 @@
 //! An entry names a delay key and not its message, because that message may be in a batch that is
 //! not applied yet. `admit/delay_keys.rs` predicts the result, so that the shard can answer.
 
-use std::collections::BTreeSet;
-
 use super::{Dirty, Space, State};
 use crate::delayed::{DelayedKey, DelayedMessage};
 use crate::entry::{Applied, Cancelled, Item};
@@ -24,11 +22,8 @@ impl State {
     pub(super) fn delayed_keys_forgotten(&mut self, id: QueueId, ids: Vec<MessageId>) -> Applied {
         self.uses(Format::V0_1_1);
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
-        let ids: BTreeSet<_> = ids.into_iter().collect();
-        let forgotten = queue
-            .dedup
-            .forget_of(|remembered| remembered.seq.is_none() && ids.contains(&remembered.id));
-        self.dirty.dedup.extend(forgotten.into_iter().map(|key| (id, key)));
+        ids.into_iter().for_each(|id| queue.dedup.forget_delayed(Some(id)));
+        self.keys_changed(id);
         Applied::Nothing
     }
 
@@ -37,6 +32,7 @@ impl State {
     pub(super) fn drop_all_delayed(&mut self, id: QueueId) -> u64 {
         let queue = self.queues.get_mut(&id).expect("the caller has found it");
         let (Some(first), count) = (queue.delayed.first(), queue.delayed.count()) else { return 0 };
+        self.dirty.delayed_queues.insert(id);
         self.dirty.delayed_through.insert(id, DelayedKey { due: Millis::MAX, number: u64::MAX });
         let mut numbers: Vec<_> = queue.delayed.iter().map(|(key, _)| key.number).collect();
         numbers.sort_unstable();
@@ -73,13 +69,17 @@ impl State {
 
 impl Queue {
     /// Stores a message until it falls due.
-    pub(super) fn delay(&mut self, item: &Item) -> DelayedKey {
+    pub(super) fn delay(&mut self, item: &Item, dirty: &mut Dirty) {
         let key = DelayedKey { due: item.due, number: self.next_delayed };
         let message = DelayedMessage { size: item.size, properties: item.properties };
-        self.delayed.insert(key, message, item.delay_key.as_deref().unwrap_or_default());
+        self.delayed.push(key, message, item.delay_key.as_deref().unwrap_or_default());
         self.stored_lanes.add(item.properties.lane);
         self.next_delayed += 1;
-        key
+
+        dirty.delayed_queues.insert(self.id);
+        if !self.delayed.has_packed_rows() {
+            dirty.delayed.insert((self.id, key));
+        }
     }
 
     /// Removes the message that holds a delay key, and returns its number.
@@ -103,12 +103,13 @@ impl Queue {
         dirty
             .removed_rosters
             .extend(self.rosters.remove(key.number).then_some((self.id, key.number)));
+        dirty.delayed_queues.insert(self.id);
         if is_first {
             // However many messages fall due, one range deletes their rows.
             let through = dirty.delayed_through.entry(self.id).or_insert(key);
             *through = key.max(*through);
             dirty.delayed.remove(&(self.id, key));
-        } else {
+        } else if !self.delayed.has_packed_rows() {
             dirty.delayed.insert((self.id, key));
         }
         dirty

@@ -1,10 +1,10 @@
-//! Stores the leases that have receipts, and notes where a message goes when its last such lease
-//! ends.
+//! Stores the leases that have receipts or can be claimed, and notes where a message goes when its
+//! last lease with a receipt ends.
 //!
 //! A settlement or an ended attempt removes a lease. `stored_leases.rs` has the data.
 
 use super::State;
-use crate::entry::{Applied, Leased, Origin};
+use crate::entry::{Applied, Claimable, Leased, Origin};
 use crate::format::Format;
 use crate::ids::{Millis, QueueId, Seq};
 use crate::stored_leases::{DeadLettered, StoredLease};
@@ -38,6 +38,17 @@ impl State {
         Applied::Nothing
     }
 
+    pub(super) fn claimable(&mut self, now: Millis, claimable: Claimable) -> Applied {
+        let Claimable { queue, group: id, stored, released } = claimable;
+        self.uses(Format::V0_1_2);
+        if let Some(group) = self.queues.get_mut(&queue).and_then(|queue| queue.groups.get_mut(&id))
+        {
+            released.iter().for_each(|seq| group.leases.end(*seq));
+        }
+        self.leased(now, Leased { queue, group: id, leases: stored });
+        Applied::Released(queue, id, released)
+    }
+
     /// The stored leases of those messages of an entry that have used up their deliveries.
     pub(super) fn last_leases(&self, origin: &Origin) -> Vec<LastLease> {
         let Origin::Failed { queue, group: Some(group), seqs } = origin else { return Vec::new() };
@@ -51,6 +62,7 @@ impl State {
                 .leases
                 .running
                 .get(seq)
+                .filter(|lease| lease.claim.is_none())
                 .filter(|lease| lease.attempt >= queue.rules(group).max_deliveries())?;
             Some(LastLease { index, lease, arrived_at: queue.messages.get(*seq)?.at })
         };

@@ -10,6 +10,8 @@ mod delays;
 mod endings;
 mod filters;
 mod handled;
+mod keys;
+mod layout;
 mod leases;
 mod moves;
 mod parts;
@@ -17,6 +19,7 @@ mod records;
 mod repair;
 pub(crate) mod rosters;
 mod schedules;
+mod staging;
 mod ttl;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +30,7 @@ use rustc_hash::FxHashMap;
 
 use crate::audit::{Audit, Audited};
 use crate::controls::Controls;
+use crate::dedup::{Remembered, Usage};
 use crate::delayed::DelayedKey;
 use crate::entry::{Applied, AttemptEnded, Body, Cause, Entry, Item, ItemKey, Publish, Settle};
 use crate::format::Format;
@@ -36,7 +40,8 @@ use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::interval::IntervalSet;
 use crate::messages::{CHUNK, Facts};
 use crate::options::{Mode, QueueOptions};
-use crate::queue::{Queue, Remembered};
+use crate::packed_rows::PackedReader;
+use crate::queue::Queue;
 use crate::removed_seqs::RemovedSeqs;
 use crate::retries::ClientId;
 use crate::roster::Slot;
@@ -73,6 +78,11 @@ pub struct State {
     /// The name of each named dead letter queue with that of a queue that names it; follows from
     /// the queues.
     dead_letter_sources: BTreeSet<(Arc<str>, Arc<str>)>,
+    /// See [`State::with_secret`].
+    secret: [u8; 16],
+    key_totals: keys::KeyTotals,
+    /// Used only while loading.
+    pub(crate) packed_reader: PackedReader,
     dirty: Dirty,
     /// Queues that were deleted, until somebody takes them.
     deleted_queues: Vec<Queue>,
@@ -81,17 +91,24 @@ pub struct State {
 /// What the next checkpoint must write.
 #[derive(Debug, Clone, Default)]
 struct Dirty {
+    /// See [`State::stage_rows`].
+    staged: Vec<RowChange>,
+    /// The removed messages whose rows are staged.
+    staged_gone: Vec<(QueueId, Range<Seq>)>,
     queues: BTreeSet<QueueId>,
     groups: BTreeSet<(QueueId, GroupId)>,
     controls: BTreeSet<(QueueId, Option<GroupId>)>,
     chunks: BTreeSet<(QueueId, u64)>,
-    dedup: Vec<(QueueId, Arc<str>)>,
+    dedup: BTreeSet<QueueId>,
     retries: BTreeSet<(QueueId, ClientId)>,
     schemas: BTreeSet<(QueueId, u32)>,
     schema_marks: BTreeSet<QueueId>,
     schedules: BTreeSet<schedule::Key>,
     schedule_progress: BTreeSet<schedule::Key>,
     files: BTreeSet<[u8; 32]>,
+    /// The queues whose delayed messages have changed.
+    delayed_queues: BTreeSet<QueueId>,
+    /// The changed messages of those among them that have no packed rows.
     delayed: BTreeSet<(QueueId, DelayedKey)>,
     /// A queue's rows of delayed messages up to this one are gone. Messages that came since then
     /// are in `delayed`.
@@ -103,7 +120,7 @@ struct Dirty {
     /// Removed messages that had a sequence. Their chunks have changed, too.
     gone: RemovedSeqs,
     dropped: Vec<QueueId>,
-    /// Queues whose row of handled messages was out of date when it was loaded.
+    /// Queues whose row of handled messages is out of date although no group is dirty.
     stale_handled: Vec<QueueId>,
     tokens: BTreeSet<Arc<str>>,
     wall: bool,
@@ -294,6 +311,7 @@ impl State {
             Body::Finished(finished) => self.finished(now, *finished),
             Body::AttemptEnded(attempt) => self.attempt_ended(now, attempt),
             Body::Leased(leased) => self.leased(now, leased),
+            Body::Claimable(claimable) => self.claimable(now, claimable),
             Body::TtlExtended { queue, ttl_ms } => self.ttl_extended(now, queue, ttl_ms),
             Body::ExpiryPostponed { queue, seq, expires_at } => {
                 self.expiry_postponed(queue, seq, expires_at)
@@ -337,6 +355,10 @@ impl State {
             }
             Body::DelayedKeysForgotten { queue, ids } => self.delayed_keys_forgotten(queue, ids),
             Body::KeysForgotten { queue, seqs } => self.keys_forgotten(queue, seqs),
+            Body::RowsPacked => {
+                self.uses(Format::V0_1_2);
+                Applied::Nothing
+            }
             Body::WallClock { ahead_ms } => {
                 self.wall.stepped(now, ahead_ms);
                 self.dirty.wall = true;
@@ -385,7 +407,7 @@ impl State {
                 expiry = earlier(expiry, item.properties.expires_at);
                 Some(queue.push(now, item))
             } else {
-                self.dirty.delayed.insert((id, queue.delay(item)));
+                queue.delay(item, &mut self.dirty);
                 None
             };
             if let Some(tie) = &item.tie {
@@ -403,12 +425,8 @@ impl State {
                 }
             } else if let Some(ItemKey::Own(dedup)) = &item.dedup {
                 let until = now.saturating_add(queue.options.dedup_window_ms);
-                queue.dedup.record(&dedup.0, Remembered { id: dedup.1, seq, until });
-                self.dirty.dedup.push((id, dedup.0.as_str().into()));
+                queue.dedup.record(&dedup.0, Remembered { id: dedup.1, seq, until }, first);
             }
-        }
-        if !queue.dedup.is_empty() {
-            self.dirty.dedup.extend(queue.dedup.forget(now).into_iter().map(|key| (id, key)));
         }
         self.dirty.retries.extend(queue.retries.forget(now).into_iter().map(|client| (id, client)));
         self.dirty.added(id, first..queue.next_seq);
@@ -416,6 +434,8 @@ impl State {
         if queue.next_delayed > first_delayed || !replaced.is_empty() {
             self.reschedule_due(id, due_before);
         }
+        self.keys_changed(id);
+        self.evict_keys(now);
         Applied::Published { queue: id, first, count, first_delayed, expiry, replaced }
     }
 
@@ -554,11 +574,16 @@ impl State {
         self.next_queue = id.0 + 1;
         let name: Arc<str> = name.into();
         self.names.insert(Arc::clone(&name), id);
-        self.queues.insert(id, Queue::new(id, name, options, now));
+        self.insert_queue(Queue::new(id, name, options, now));
         self.list_dead_letter_source(id);
         self.follow_record_options(now, id);
         self.dirty.queues.insert(id);
         Applied::Queue(id)
+    }
+
+    pub(crate) fn insert_queue(&mut self, mut queue: Queue) {
+        queue.dedup.secret = self.secret;
+        self.queues.insert(queue.id, queue);
     }
 
     fn queue_updated(&mut self, now: Millis, id: QueueId, options: QueueOptions) -> Applied {
@@ -576,6 +601,7 @@ impl State {
         self.unlist_dead_letter_source(id);
         let Some(queue) = self.queues.remove(&id) else { return Applied::Nothing };
         self.names.remove(&queue.name);
+        self.key_totals.update(id, queue.dedup.counted, Usage::default());
         self.schedules.remove_queue(id);
         self.delete_records(id);
         // `take_changes` skips its other dirty rows.
@@ -714,7 +740,8 @@ impl State {
     pub fn take_changes(&mut self) -> Changes {
         let mut dirty = std::mem::take(&mut self.dirty);
         dirty.chunks.extend(dirty.gone.chunks());
-        let mut rows = vec![row::shard(self)];
+        let mut rows = std::mem::take(&mut dirty.staged);
+        rows.push(row::shard(self));
         rows.extend(dirty.format.then(|| row::format(self.format)));
         rows.extend(dirty.wall.then(|| row::wall_clock(&self.wall)));
         rows.extend(
@@ -729,6 +756,8 @@ impl State {
         let gone = dirty.gone.ranges();
         self.untie_removed(&gone, &mut rows);
         rows.extend(dirty.tokens.iter().map(|name| row::token(name, self.tokens.get(name))));
+        self.take_key_rows(&dirty, &mut rows);
+        self.take_delayed_rows(&dirty, &mut rows);
         let queue = |id| self.queues.get(&id);
         rows.extend(dirty.queues.into_iter().filter_map(queue).map(row::queue));
         rows.extend(
@@ -742,9 +771,6 @@ impl State {
         );
         rows.extend(
             dirty.chunks.into_iter().filter_map(|(id, chunk)| Some(row::chunk(queue(id)?, chunk))),
-        );
-        rows.extend(
-            dirty.dedup.into_iter().filter_map(|(id, key)| Some(row::dedup(queue(id)?, &key))),
         );
         rows.extend(
             dirty
@@ -777,15 +803,6 @@ impl State {
             rows.push(row::file(hash, self.files.get(&hash)));
         }
         rows.extend(
-            dirty
-                .delayed_through
-                .into_iter()
-                .filter_map(|(id, key)| Some(row::delayed_through(queue(id)?, key))),
-        );
-        rows.extend(
-            dirty.delayed.into_iter().filter_map(|(id, key)| Some(row::delayed(queue(id)?, key))),
-        );
-        rows.extend(
             dirty.ties.into_iter().filter_map(|(id, place)| Some(row::tie(queue(id)?, place))),
         );
         rows.extend(
@@ -797,10 +814,12 @@ impl State {
         let ranges = |((id, space), set): ((QueueId, Space), IntervalSet)| {
             set.iter().map(|range| (id, space, range)).collect::<Vec<_>>()
         };
-        let live = gone.into_iter().map(|(id, seqs)| (id, Space::Live, seqs));
+        let dropped: BTreeSet<_> = dirty.dropped.iter().collect();
+        let gone = dirty.staged_gone.into_iter().chain(gone);
+        let live = gone.map(|(id, seqs)| (id, Space::Live, seqs));
         let removed = live
             .chain(dirty.removed.into_iter().flat_map(ranges))
-            .filter(|(id, ..)| queue(*id).is_some())
+            .filter(|(id, ..)| !dropped.contains(id))
             .collect();
         Changes { rows, removed, dropped: dirty.dropped }
     }

@@ -13,7 +13,7 @@ use crate::entry::{Applied, ItemKey, Moved, Origin};
 use crate::group::Group;
 use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::options::{Mode, QueueOptions};
-use crate::queue::{Queue, Remembered};
+use crate::queue::Queue;
 
 impl State {
     pub(super) fn moved(&mut self, now: Millis, moved: Moved) -> Applied {
@@ -35,10 +35,8 @@ impl State {
         for at in &taken {
             let seq = queue.push(now, &items[*at]);
             expiry = earlier(expiry, items[*at].properties.expires_at);
-            if let Some((key, id)) = items[*at].dedup.as_ref().and_then(ItemKey::own)
-                && queue.dedup.fell_due(key, *id, seq)
-            {
-                self.dirty.dedup.push((to, key.as_str().into()));
+            if let Some((key, id)) = items[*at].dedup.as_ref().and_then(ItemKey::own) {
+                queue.dedup.fell_due(key, *id, seq);
             }
         }
         let seqs = first..queue.next_seq;
@@ -59,6 +57,7 @@ impl State {
             self.note_handled(*queue, seqs);
         }
         self.dirty.added(to, seqs);
+        self.keys_changed(to);
         self.move_parts(&origin, &parts, &taken, to, first);
         self.note_dead_lettered(now, &origin, last_leases, &taken, to, first);
         Applied::Moved { origin, to, first, moved: taken, expiry }
@@ -225,21 +224,20 @@ impl State {
     /// can be published again; `delayed`: also those of delayed messages, which are gone.
     fn forget_keys(&mut self, id: QueueId, to: Seq, delayed: bool) {
         let queue = self.queues.get_mut(&id).expect("the caller has just used it");
-        let messages = &queue.messages;
-        let is_gone = |remembered: &Remembered| {
-            remembered.seq.map_or(delayed, |seq| seq < to && messages.get(seq).is_some())
-        };
-        let forgotten = queue.dedup.forget_of(is_gone);
-        self.dirty.dedup.extend(forgotten.into_iter().map(|key| (id, key)));
+        queue.dedup.forget_positions(queue.first_seq()..to, |seq| queue.messages.has(seq));
+        if delayed {
+            queue.dedup.forget_delayed(None);
+        }
+        self.keys_changed(id);
     }
 
     pub(super) fn keys_forgotten(&mut self, id: QueueId, seqs: Vec<Seq>) -> Applied {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let seqs: BTreeSet<_> = seqs.into_iter().collect();
-        let forgotten = queue
-            .dedup
-            .forget_of(|remembered| remembered.seq.is_some_and(|seq| seqs.contains(&seq)));
-        self.dirty.dedup.extend(forgotten.into_iter().map(|key| (id, key)));
+        if let Some((first, last)) = seqs.first().zip(seqs.last()) {
+            queue.dedup.forget_positions(*first..last.saturating_add(1), |seq| seqs.contains(&seq));
+        }
+        self.keys_changed(id);
         Applied::Nothing
     }
 

@@ -37,7 +37,7 @@ impl State {
             (options.keep_finished_ms, options.keep_finished_bytes) =
                 (stream.options.max_age_ms, stream.options.max_bytes);
         }
-        self.queues.insert(id, Queue::new(id, name, options, now));
+        self.insert_queue(Queue::new(id, name, options, now));
         self.next_queue = self.next_queue.max(id.0.saturating_add(1));
         self.dirty.queues.insert(id);
     }
@@ -129,6 +129,9 @@ impl State {
             }
             let queue = self.queues.get_mut(&id).expect("it was just listed");
             queue.mend();
+            // Surviving tombstones must not hide a message that is adopted or published later.
+            queue.delayed.discard_packed_rows();
+            self.dirty.delayed_queues.insert(id);
             self.next_queue = self.next_queue.max(id.0.saturating_add(1));
             self.next_group = queue
                 .groups

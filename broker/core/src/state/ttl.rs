@@ -17,6 +17,7 @@ impl State {
         self.dirty
             .chunks
             .extend(queue.messages.change_expiries(extended).into_iter().map(|chunk| (id, chunk)));
+        self.dirty.delayed_queues.insert(id);
         self.dirty
             .delayed
             .extend(queue.delayed.change_expiries(extended).into_iter().map(|key| (id, key)));

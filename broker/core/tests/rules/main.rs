@@ -28,10 +28,12 @@
 //! | `crash` | all connections are gone, and the state is rebuilt from a checkpoint halfway and the entries behind it |
 //! | `depth`, `depth r`, `letters`, `groups` | shows how many messages are stored, the dead letters, the groups |
 
+mod claims;
 mod filters;
 mod fleet;
 mod flow;
 mod interventions;
+mod packed_rows;
 #[path = "../support/random.rs"]
 mod random;
 mod receipts;

@@ -1,10 +1,11 @@
 //! /api/v1/find: finds messages by id or value across all queues and states. Also reports the
 //! status of a single message.
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 use qwerq_json::{Findings, MessageStatus, TrackedMessage, non_empty};
 use qwerq_proto::{ErrorCode, FIND_VALUE_BYTES_MAX, op, wire};
+use qwerq_web::server::Peer;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -66,6 +67,7 @@ pub(crate) struct FoundMessages {
 pub(crate) async fn find_messages(
     State(state): State<HttpState>,
     Session(mut session): Session,
+    peer: Option<Extension<Peer>>,
     Query(query): Query<FindQuery>,
 ) -> Result<Json<FoundMessages>, Problem> {
     let max = u32::try_from(limit(query.limit, 100, 1_000)?).expect("1,000 at most");
@@ -98,13 +100,8 @@ pub(crate) async fn find_messages(
             next = Some(queues[at - 1].name.clone());
             break;
         }
-        match session
-            .ask(
-                op::Find,
-                &wire::Find { queue: queue.name.clone(), value: query.value.clone(), max },
-            )
-            .await
-        {
+        let find = wire::Find { queue: queue.name.clone(), value: query.value.clone(), max };
+        match Peer::while_there(peer.as_deref(), session.ask(op::Find, &find)).await? {
             Ok(found) => {
                 bytes += found.messages.iter().map(size).sum::<usize>();
                 findings.add(queue, found);
@@ -152,6 +149,7 @@ pub(crate) struct MessageStatusQuery {
 pub(crate) async fn message_status(
     State(state): State<HttpState>,
     Session(mut session): Session,
+    peer: Option<Extension<Peer>>,
     Path((queue, id)): Path<(String, String)>,
     Query(query): Query<MessageStatusQuery>,
 ) -> Result<Json<MessageStatus>, Problem> {
@@ -161,7 +159,8 @@ pub(crate) async fn message_status(
         group: query.group.unwrap_or_default(),
         waits: false,
     };
-    let status = session.ask(op::MessageStatus, &request).await?;
+    let status =
+        Peer::while_there(peer.as_deref(), session.ask(op::MessageStatus, &request)).await??;
     let typed = state.contracts.version(&mut session, &request.queue, status.result_version).await;
     Ok(Json(MessageStatus::new(
         status,

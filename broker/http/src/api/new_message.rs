@@ -203,7 +203,7 @@ impl NewMessage {
             lane: self.lane.unwrap_or_default(),
             priority: self.priority,
             delay_key: self.delay_key.unwrap_or_default(),
-            attachment: bytes::Bytes::new(),
+            attachment: Bytes::new(),
             max_delay_ms: self.max_delay_ms,
             unique_key: self.unique_key.unwrap_or_default(),
             parts: self.parts.map(|NewParts { count, group, require_success }| {
@@ -215,6 +215,7 @@ impl NewMessage {
                 })
             }),
             part: self.part.map(NewPart::into_wire).transpose()?,
+            contract: Bytes::new(),
         })
     }
 }

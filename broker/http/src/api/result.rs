@@ -42,10 +42,8 @@ impl NewResult {
             )
         };
         let bytes = bytes.ok_or_else(empty)?;
-        match typed.and_then(|typed| Some((typed, typed.types.result.as_ref()?))) {
-            Some((typed, result_type)) if self.body.is_some() => {
-                Ok(typed.decode_as(result_type, &bytes)?)
-            }
+        match typed {
+            Some(typed) if self.body.is_some() => Ok(typed.decode_result(&bytes)?.unwrap_or(bytes)),
             _ => Ok(bytes),
         }
     }

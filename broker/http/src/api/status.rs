@@ -25,7 +25,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct StatusQuery {
-    /// Only those of this queue.
+    /// Only those of this queue or router.
     queue: Option<String>,
     /// How many of the worst ones: 20 by default, and at most 1,000.
     limit: Option<u32>,
@@ -41,8 +41,11 @@ pub(crate) async fn list_troubles(
     Extension(caller): Extension<Arc<Caller>>,
     Query(query): Query<StatusQuery>,
 ) -> Result<Json<Status>, Problem> {
-    let request =
-        wire::Status { queue: query.queue.unwrap_or_default(), limit: query.limit.unwrap_or(0) };
+    let request = wire::Status {
+        queue: query.queue.unwrap_or_default(),
+        limit: query.limit.unwrap_or(0),
+        merge: false,
+    };
     let status = state.broker.status(&caller, &request).await?;
     Ok(Json(status.into()))
 }

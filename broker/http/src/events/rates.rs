@@ -19,6 +19,15 @@ pub(super) struct QueueRates {
     pub(super) dead_lettered: f64,
 }
 
+impl QueueRates {
+    pub(super) fn add(&mut self, other: &QueueRates) {
+        self.published += other.published;
+        self.delivered += other.delivered;
+        self.acked += other.acked;
+        self.dead_lettered += other.dead_lettered;
+    }
+}
+
 /// The last counts of every queue.
 #[derive(Default)]
 pub(super) struct Rates {

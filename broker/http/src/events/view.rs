@@ -7,6 +7,7 @@ use qwerq_broker::metrics::{Activity, QueueStats};
 use qwerq_proto::wire;
 use serde::{Deserialize, Serialize};
 
+use crate::router_totals::RouterTotals;
 use crate::trouble::TroubleView;
 
 use super::feed::Sample;
@@ -34,6 +35,8 @@ pub(super) struct Watch {
     queues: BTreeSet<String>,
     /// The groups of these queues too. They need not be named in `queues` as well.
     groups: BTreeSet<String>,
+    /// The totals of these routers.
+    routers: BTreeSet<String>,
     #[serde(skip)]
     with_groups: Vec<String>,
 }
@@ -44,6 +47,7 @@ impl Default for Watch {
             top: TOP_DEFAULT,
             queues: BTreeSet::new(),
             groups: BTreeSet::new(),
+            routers: BTreeSet::new(),
             with_groups: Vec::new(),
         }
     }
@@ -70,6 +74,7 @@ impl Watch {
             ("top", watch.top, TOP_MAX),
             ("queues", watch.queues.len(), NAMED_MAX),
             ("groups", watch.groups.len(), WITH_GROUPS_MAX),
+            ("routers", watch.routers.len(), NAMED_MAX),
         ] {
             if value > max {
                 return Err(format!("`{what}` requests {value}, but at most {max} are allowed"));
@@ -110,6 +115,16 @@ pub(super) struct State<'a> {
     totals: Totals,
     /// Those that were named first, then the busiest.
     queues: Vec<QueueView<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    routers: Vec<RouterView<'a>>,
+}
+
+#[derive(Serialize)]
+struct RouterView<'a> {
+    name: &'a str,
+    #[serde(flatten)]
+    totals: RouterTotals,
+    rates: QueueRates,
 }
 
 /// Sums over all queues.
@@ -252,8 +267,27 @@ impl<'a> State<'a> {
             at_ms: sample.at_ms,
             totals: Totals::of(sample),
             queues: named.into_iter().map(view).collect(),
+            routers: watched_routers(sample, watch),
         }
     }
+}
+
+fn watched_routers<'a>(sample: &'a Sample, watch: &Watch) -> Vec<RouterView<'a>> {
+    let queues = &sample.stats.queues;
+    let mut jobs: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+    for (at, queue) in queues.iter().enumerate() {
+        if let Some(router) = queue.router().filter(|router| watch.routers.contains(*router)) {
+            jobs.entry(router).or_default().push(at);
+        }
+    }
+
+    let view = |(name, jobs): (&'a str, Vec<usize>)| {
+        let totals = RouterTotals::of(jobs.iter().map(|at| (&queues[*at], &sample.checked[*at])));
+        let mut rates = QueueRates::default();
+        jobs.iter().for_each(|at| rates.add(&sample.rates[*at]));
+        RouterView { name, totals, rates }
+    };
+    jobs.into_iter().map(view).collect()
 }
 
 /// The busier one first, then the one with more messages, then by name.
@@ -290,10 +324,7 @@ impl Totals {
             totals.backing_off += queue.backing_off;
             totals.blocked_keys += queue.blocked_keys;
             totals.dead_letters += if queue.holds_dead_letters() { queue.depth } else { 0 };
-            totals.rates.published += rates.published;
-            totals.rates.delivered += rates.delivered;
-            totals.rates.acked += rates.acked;
-            totals.rates.dead_lettered += rates.dead_lettered;
+            totals.rates.add(rates);
         }
         totals
     }

@@ -13,16 +13,17 @@ use tokio::sync::{mpsc, oneshot};
 use super::known_members::KnownMembers;
 use super::voters;
 use crate::cluster::link::NodeFlags;
-use crate::cluster::network::{Delegation, Identity, delegate, probe, tell_to_elect};
+use crate::cluster::network::{Delegation, Identity, Members, delegate, probe};
 use crate::cluster::node::INVITED_POLL_INTERVAL;
 use crate::cluster::raft::apply_queue::ApplyQueue;
 use crate::cluster::raft::lease::Lease;
 use crate::cluster::raft::log::{Log, chain};
 use crate::cluster::raft::moment::Moment;
+use crate::cluster::raft::transfer::Transfer;
 use crate::cluster::raft::types::{Address, Raft};
 use crate::cluster::status::{Change, ClusterError, ClusterStatus};
 use crate::files::DiskFiles;
-use crate::limits::{ELECTION_MAX, LEADER_HEARTBEAT};
+use crate::limits::LEADER_HEARTBEAT;
 
 /// How long a new node may take to catch up.
 const CATCH_UP: Duration = Duration::from_secs(30 * 60);
@@ -30,11 +31,8 @@ const CATCH_UP: Duration = Duration::from_secs(30 * 60);
 /// How many entries a node may be behind and still count as caught up.
 const LAG_MAX: u64 = 64;
 
-/// How long the other steps may take.
-const STEP_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// How long the leader's disk may be low before it transfers the leadership.
-const LOW_DISK_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the leader's disk may be low or unhealthy before it transfers the leadership.
+const BAD_DISK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The pause after a transfer that failed.
 const TRANSFER_RETRY: Duration = Duration::from_secs(30);
@@ -59,7 +57,7 @@ type Requests = mpsc::UnboundedReceiver<(Change, oneshot::Sender<Result<(), Clus
 /// Runs the changes that operators request, and adds the nodes that the bootstrap has named.
 pub(crate) async fn change_members(manager: &MembershipManager, requests: &mut Requests) {
     let mut said = BTreeSet::new();
-    let mut low_since = None;
+    let mut bad_since = None;
     loop {
         tokio::select! {
             request = requests.recv() => {
@@ -71,7 +69,7 @@ pub(crate) async fn change_members(manager: &MembershipManager, requests: &mut R
             () = tokio::time::sleep(INVITED_POLL_INTERVAL) => {
                 manager.note_members().await;
                 manager.add_invited(&mut said).await;
-                manager.transfer_if_disk_is_low(&mut low_since).await;
+                manager.transfer_if_disk_is_bad(&mut bad_since).await;
             }
         }
     }
@@ -222,7 +220,7 @@ impl MembershipManager {
         status
     }
 
-    /// Stops serving, lets the lease expire, and tells the other node to start an election.
+    /// Checks that a node can lead, and transfers the leadership to it.
     async fn transfer(&self, status: &ClusterStatus, id: u64) -> Result<(), ClusterError> {
         if id == status.node_id {
             return Ok(());
@@ -249,6 +247,9 @@ impl MembershipManager {
                  it led; free some space there first"
             )));
         }
+        if let Some(file) = status.details.disks.get(&id).and_then(|disk| disk.lost_file.as_ref()) {
+            return Err(refused(format!("node {id} has lost its file {file}; restart it first")));
+        }
         // It may have died a moment ago. Clients must not wait for a node that cannot take over.
         let cluster = Some(status.cluster_id.clone());
         probe(&self.identity, cluster, id, &member.raft_address).await.map_err(|error| {
@@ -258,73 +259,52 @@ impl MembershipManager {
             ))
         })?;
         tracing::info!(node = id, "this node is transferring leadership");
-        self.flags.yielding.store(true, Ordering::Release);
-        self.queue.nudge();
-        let outcome = self.hand_over(id, &member.raft_address).await;
-        self.flags.yielding.store(false, Ordering::Release);
-        self.flags.pause_heartbeats(&self.raft, false);
-        self.queue.nudge();
-        outcome
+        let transfer = Transfer {
+            raft: &self.raft,
+            log: &self.log,
+            lease: &self.lease,
+            flags: &self.flags,
+            queue: &self.queue,
+            transport: Members {
+                identity: Arc::clone(&self.identity),
+                cluster: status.cluster_id.clone(),
+                addresses: self.lease.members(),
+            },
+            term: status.term,
+            successor: id,
+        };
+        transfer.run().await
     }
 
-    /// Transfers the leadership if this node's disk has been low since `since`, and another node
-    /// has space.
-    async fn transfer_if_disk_is_low(&self, since: &mut Option<Instant>) {
-        let Some(status) = self.leading().ok().filter(|_| self.flags.low.load(Ordering::Acquire))
-        else {
+    /// Transfers the leadership if this node's disk has been low or unhealthy since `since`, and
+    /// another node's disk is better.
+    async fn transfer_if_disk_is_bad(&self, since: &mut Option<Instant>) {
+        let is_low = self.flags.low.load(Ordering::Acquire);
+        let disk = self.identity.metrics.disk.report();
+        let Some(status) = self.leading().ok().filter(|_| is_low || !disk.is_healthy()) else {
             *since = None;
             return;
         };
-        if since.get_or_insert_with(Instant::now).elapsed() < LOW_DISK_TIMEOUT {
+        if since.get_or_insert_with(Instant::now).elapsed() < BAD_DISK_TIMEOUT {
             return;
         }
-        let Some(id) = status
-            .successors()
-            .into_iter()
-            .find(|id| self.lease.has_ample_room(*id, Moment::now()))
-        else {
-            return;
+
+        let (problem, mut candidates) = match is_low {
+            true => ("almost full", status.successors()),
+            false => ("unhealthy", status.successors_better_than(&disk)),
         };
+        candidates.retain(|id| self.lease.has_ample_room(*id, Moment::now()));
+        let Some(&id) = candidates.first() else { return };
         tracing::warn!(
             node = id,
-            "the disk of this node is almost full, so it refuses publishes; transferring \
-             leadership to a node with more space"
+            "the disk of this node is {problem}; transferring leadership to a node with a better \
+             disk"
         );
         if let Err(error) = self.transfer(&status, id).await {
             tracing::warn!(node = id, %error, "could not transfer leadership, although this \
-                node's disk is almost full");
+                node's disk is {problem}");
             *since = Some(Instant::now() + TRANSFER_RETRY);
         }
-    }
-
-    async fn hand_over(&self, id: u64, address: &str) -> Result<(), ClusterError> {
-        let still =
-            || "the leadership transfer failed and the leader is unchanged; try again".to_owned();
-        self.until(STEP_TIMEOUT, still(), |_| self.flags.serving.load(Ordering::Acquire) == 0)
-            .await?;
-        // The new leader must have the whole log.
-        self.until(STEP_TIMEOUT, still(), |_| {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow();
-            let matched =
-                metrics.replication.as_ref().and_then(|nodes| nodes.get(&id)).copied().flatten();
-            matched.map(|matched| matched.index) >= metrics.last_log_index
-        })
-        .await?;
-        self.flags.pause_heartbeats(&self.raft, true);
-        tokio::time::sleep(ELECTION_MAX + LEADER_HEARTBEAT).await;
-        let cluster = self.log.hard_state().cluster_id;
-        tell_to_elect(&self.identity, cluster, id, address).await.map_err(|error| {
-            ClusterError::Unfinished(format!(
-                "node {id} does not answer at {address}: {error}; this node still leads"
-            ))
-        })?;
-        self.until(
-            STEP_TIMEOUT,
-            format!("node {id} was not elected; see `qwer-q cluster status`"),
-            |status| status.leader == Some(id),
-        )
-        .await
     }
 
     /// Polls the status until `reached` is true.
@@ -339,10 +319,7 @@ impl MembershipManager {
             if reached(&(self.status)()) {
                 return Ok(());
             }
-            if Instant::now() >= until
-                || self.flags.led.load(Ordering::Acquire) == 0
-                    && !self.flags.yielding.load(Ordering::Acquire)
-            {
+            if Instant::now() >= until || self.flags.led.load(Ordering::Acquire) == 0 {
                 return Err(ClusterError::Unfinished(otherwise));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -356,7 +333,7 @@ impl MembershipManager {
         }
     }
 
-    /// Saves the voters to `members.json`, once their entry is synced.
+    /// Saves the voters and formats to `members.json`, once their entry is synced.
     async fn note_members(&self) {
         let membership = Arc::clone(&self.raft.metrics().borrow().membership_config);
         if self.log.at_most_synced(*membership.log_id()) != *membership.log_id() {
@@ -370,7 +347,9 @@ impl MembershipManager {
     async fn save_voters(&self, voters: BTreeSet<u64>) -> io::Result<()> {
         let hard_state = self.log.hard_state();
         let Some(cluster_id) = hard_state.cluster_id else { return Ok(()) };
-        let now = KnownMembers { node_id: hard_state.node_id, cluster_id, voters };
+        let others = self.lease.members().into_keys().filter(|id| *id != hard_state.node_id);
+        let formats = self.identity.formats.among(others);
+        let now = KnownMembers { node_id: hard_state.node_id, cluster_id, voters, formats };
         let mut known = self.known.lock().await;
         if known.as_ref() != Some(&now) {
             let (data_dir, saved) = (self.data_dir.clone(), now.clone());
@@ -481,6 +460,7 @@ impl MembershipManager {
         if member.client_address == own.client
             && member.http_address == own.http
             && member.raft_address == *raft
+            && status.name_of(member.id) == own.name.as_deref()
         {
             return;
         }

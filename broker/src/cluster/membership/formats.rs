@@ -1,5 +1,8 @@
 //! The newest data format that each node reads, from its last handshake. The leader proposes
 //! nothing that a node cannot read.
+//!
+//! The leader passes the formats on to its followers, and every node saves them in `members.json`.
+//! So any majority knows the format of a member that is down.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -21,7 +24,20 @@ impl Formats {
         self.known.lock().unwrap_or_else(PoisonError::into_inner).insert(node, format);
     }
 
-    /// `None`: there was no handshake with it since this node started.
+    /// Adds saved formats for the nodes that have not reported one since startup.
+    pub(crate) fn restore(&self, saved: &BTreeMap<u64, u8>) {
+        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        for (node, format) in saved {
+            known.entry(*node).or_insert(*format);
+        }
+    }
+
+    /// The known formats of these nodes.
+    pub(crate) fn among(&self, nodes: impl Iterator<Item = u64>) -> BTreeMap<u64, u8> {
+        nodes.filter_map(|node| Some((node, self.of(node)?))).collect()
+    }
+
+    /// `None`: neither this node nor one of its leaders has had a handshake with it.
     pub(crate) fn of(&self, node: u64) -> Option<u8> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
     }

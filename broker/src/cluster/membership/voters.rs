@@ -38,6 +38,12 @@ pub(crate) fn shown(membership: &Membership) -> BTreeSet<u64> {
     membership.get_joint_config().first().cloned().unwrap_or_default()
 }
 
+/// Whether `nodes` include a majority of the voters, of both configurations during a change.
+pub(crate) fn is_quorum(membership: &Membership, nodes: &BTreeSet<u64>) -> bool {
+    let mut configurations = membership.get_joint_config().iter();
+    configurations.all(|voters| voters.intersection(nodes).count() > voters.len() / 2)
+}
+
 /// Settles an interrupted change, if there is one. A node that loses its vote stays a member until
 /// its removal is repeated.
 pub(crate) async fn settle(raft: &openraft::Raft<Raft>) -> Result<(), Error> {

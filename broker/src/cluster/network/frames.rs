@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use super::handshake::Refused;
 use super::transport::Stream;
 use crate::cluster::raft::types::{Address, Vote};
+use crate::disk_health::DiskReport;
 use crate::limits::NODE_FRAME_BYTES_MAX;
 use crate::store::Shortage;
 
@@ -48,6 +49,8 @@ pub(super) mod kind {
     pub(crate) const SNAPSHOT_TAKEN: u8 = 24;
     pub(crate) const REFUSALS: u8 = 30;
     pub(crate) const REFUSALS_TAKEN: u8 = 31;
+    pub(crate) const TRANSFER: u8 = 32;
+    pub(crate) const TRANSFER_NOTED: u8 = 33;
 }
 
 /// Work that a follower passes to the leader.
@@ -71,6 +74,9 @@ pub(super) struct Appended {
     /// The bytes that it needs for the leader's entries or snapshot.
     #[serde(default)]
     pub(super) missing_bytes: u64,
+    /// The health of its disk, in the answer to a heartbeat.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) disk: Option<DiskReport>,
 }
 
 impl Appended {
@@ -81,6 +87,7 @@ impl Appended {
                 is_low: false,
                 shortage: Shortage::default(),
                 missing_bytes: 0,
+                disk: None,
             })
         })
     }
@@ -116,6 +123,8 @@ pub(crate) struct Wire {
     pub(super) stream: Stream,
     pub(super) received: BytesMut,
     pub(super) frame_bytes_max: u32,
+    /// The next frame answers a request for which nobody waits any more.
+    pub(super) has_stale_answer: bool,
 }
 
 pub(super) fn broken(what: impl Into<String>) -> io::Error {
@@ -124,7 +133,12 @@ pub(super) fn broken(what: impl Into<String>) -> io::Error {
 
 impl Wire {
     pub(super) fn new(stream: Stream) -> Wire {
-        Wire { stream, received: BytesMut::new(), frame_bytes_max: HELLO_BYTES_MAX }
+        Wire {
+            stream,
+            received: BytesMut::new(),
+            frame_bytes_max: HELLO_BYTES_MAX,
+            has_stale_answer: false,
+        }
     }
 
     pub(super) async fn send(&mut self, kind: u8, body: &[u8]) -> io::Result<()> {
@@ -289,6 +303,7 @@ mod tests {
             is_low: true,
             shortage: Shortage(1),
             missing_bytes: 0,
+            disk: None,
         };
         assert_eq!(
             read(&serde_json::to_vec(&appended.response).unwrap()),

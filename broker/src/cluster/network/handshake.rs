@@ -136,6 +136,9 @@ impl Identity {
         begins: bool,
         wire: &mut Wire,
     ) -> io::Result<()> {
+        for (node, format) in hello.leads.iter().flat_map(|leader| &leader.formats) {
+            self.formats.note(*node, *format);
+        }
         self.formats.note(hello.from, hello.format);
         let (address, front_ends) = (self.address.clone(), self.front_ends.offer());
         let welcome = Welcome {
@@ -192,6 +195,7 @@ mod tests {
             members: BTreeMap::from([(1, "a:1".to_owned()), (3, "b:1".to_owned())]),
             has_majority: true,
             for_ms: 7,
+            formats: BTreeMap::from([(3, 9)]),
         };
         assert_eq!(json::<LeaderInfo>(&serde_json::to_vec(&led).unwrap()).unwrap(), led);
     }

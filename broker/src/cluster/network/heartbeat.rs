@@ -8,10 +8,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use openraft::raft::AppendEntriesRequest;
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
@@ -69,16 +67,8 @@ impl<F: Files> Heartbeats<F> {
         }
     }
 
-    /// This node's committed vote as a leader. `None`: it does not lead, or has paused its
-    /// heartbeats.
     fn vote(&self) -> Option<Vote> {
-        let own = Some(self.identity.node_id);
-        let vote = self
-            .log
-            .hard_state()
-            .vote
-            .filter(|vote| vote.committed && vote.leader_id.voted_for == own);
-        vote.filter(|_| !self.flags.silent.load(Ordering::Acquire))
+        rpc::heartbeat_vote(&self.log, &self.flags, &self.lease)
     }
 
     async fn beat_for(self: Arc<Heartbeats<F>>, node: u64, address: String) {
@@ -91,21 +81,35 @@ impl<F: Files> Heartbeats<F> {
     }
 
     /// Sends pipelined heartbeats on one connection, until that breaks or this node stops leading.
+    /// It also ends when a member's format changes, so that the next handshake passes that on.
     async fn converse(&self, node: u64, address: &str) -> io::Result<()> {
+        let known_formats = || self.identity.formats.among(self.lease.members().into_keys());
+        let mut formats = known_formats();
         let mut wire =
             replication_wire(&self.identity, &self.log, &self.lease, node, address).await?;
+        // This handshake may have changed the entry for `node`, which that node does not need.
+        formats.extend(self.identity.formats.of(node).map(|format| (node, format)));
         let mut unanswered: VecDeque<(Vote, Moment)> = VecDeque::new();
         let mut due = interval(LEADER_HEARTBEAT);
         due.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 answer = wire.expect(kind::APPENDED) => {
-                    let Appended { response, shortage, missing_bytes, .. } = Appended::read(&answer?)?;
+                    let Appended { response, shortage, missing_bytes, disk, .. } =
+                        Appended::read(&answer?)?;
+                    let is_stalled = disk.as_ref().is_some_and(|disk| disk.is_stalled);
+                    if let Some(disk) = disk {
+                        self.lease.note_health(node, disk, Moment::now());
+                    }
                     self.lease.note_shortage(node, shortage, missing_bytes);
                     let Some((vote, sent)) = unanswered.pop_front() else { return Err(io::ErrorKind::InvalidData.into()) };
-                    // This node may have voted for another one since.
-                    if self.vote() == Some(vote) {
+                    // This node may have voted for another one since. A follower that cannot
+                    // write does not count toward the quorum.
+                    if self.vote() == Some(vote) && !is_stalled {
                         rpc::appended(&self.lease, vote.leader_id.term, node, sent, &response);
+                    }
+                    if formats != known_formats() {
+                        return Ok(());
                     }
                 }
                 _ = due.tick() => {
@@ -113,7 +117,7 @@ impl<F: Files> Heartbeats<F> {
                     if unanswered.front().is_some_and(|(_, sent)| Moment::now().since(*sent) > HEARTBEAT_ANSWER_TIMEOUT) {
                         return Err(io::ErrorKind::TimedOut.into());
                     }
-                    let request = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+                    let request = rpc::heartbeat(vote);
                     unanswered.push_back((vote, Moment::now()));
                     wire.send(kind::APPEND, &append::encode(&request).concat()).await?;
                 }

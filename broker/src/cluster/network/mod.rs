@@ -24,6 +24,6 @@ pub(crate) use front_ends::{FrontEnds, Hops};
 pub(crate) use handshake::Welcome;
 pub(crate) use heartbeat::Heartbeats;
 pub(crate) use identity::Identity;
-pub(crate) use peer::{Dialler, delegate, pre_vote, probe, tell_to_elect};
+pub(crate) use peer::{Dialler, Members, delegate, pre_vote, probe};
 pub(crate) use refusals::pass_on_refusals;
 pub(crate) use server::{Server, serve};

@@ -1,6 +1,7 @@
 //! The client side of the protocol between nodes: openraft's RPCs, probes, pre-votes and leadership
 //! transfer.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
@@ -34,6 +35,7 @@ use crate::cluster::raft::log::{Log, next};
 use crate::cluster::raft::moment::Moment;
 use crate::cluster::raft::rpc;
 use crate::cluster::raft::snapshot;
+use crate::cluster::raft::transfer::{Notice, Transport};
 use crate::cluster::raft::types::{Address, LogId, Raft, Vote};
 use crate::files::Files;
 use crate::limits::{NODE_FRAME_BYTES_MAX, SNAPSHOT_CHUNK_TIMEOUT};
@@ -76,6 +78,7 @@ impl<F: Files> RaftNetworkFactory<Raft> for Dialler<F> {
             address: node.raft.clone(),
             wire: None,
             in_flight: None,
+            matched: None,
         }
     }
 }
@@ -91,6 +94,8 @@ pub(crate) struct Peer<F: Files> {
     wire: Option<Wire>,
     /// Entries that are being sent.
     in_flight: Option<InFlight>,
+    /// The leader's vote and the node's last entry, if its last answer was a success.
+    matched: Option<(Vote, Option<LogId>)>,
 }
 
 /// An APPEND in flight. openraft times out after one heartbeat interval and repeats the request,
@@ -99,7 +104,7 @@ pub(crate) struct Peer<F: Files> {
 struct InFlight {
     request: RequestKey,
     sent: Moment,
-    task: JoinHandle<(Option<Wire>, io::Result<Bytes>)>,
+    task: JoinHandle<io::Result<(Wire, Option<Bytes>)>>,
 }
 
 /// Identifies a request: the vote, `prev_log_id`, and the id of the last entry.
@@ -198,6 +203,7 @@ pub(super) async fn replication_wire<F: Files>(
     address: &str,
 ) -> io::Result<Wire> {
     let mut led = lease.led(Moment::now());
+    led.formats = identity.formats.among(led.members.keys().copied());
     for (id, address) in &mut led.members {
         *address = identity.addresses.of(*id, address);
     }
@@ -216,17 +222,35 @@ pub(crate) async fn probe(
     dial(identity, cluster, to, address, Purpose::Probe).await.map(|(_, welcome)| welcome)
 }
 
-/// Tells a node to start an election now.
-pub(crate) async fn tell_to_elect(
-    identity: &Identity,
-    cluster: Option<String>,
-    to: u64,
-    address: &str,
-) -> io::Result<()> {
-    let (mut wire, _) = dial(identity, cluster, to, address, Purpose::Request).await?;
-    wire.send(kind::ELECT, &[]).await?;
-    let answer = timeout(CONNECT, wire.expect(kind::ELECTING)).await;
-    answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map(drop)
+/// The other members, as the recipients of a leadership transfer's requests.
+#[derive(Clone)]
+pub(crate) struct Members {
+    pub(crate) identity: Arc<Identity>,
+    pub(crate) cluster: String,
+    pub(crate) addresses: BTreeMap<u64, String>,
+}
+
+impl Members {
+    async fn dial(self, to: u64) -> io::Result<Wire> {
+        let address = self.addresses.get(&to).ok_or(io::ErrorKind::NotFound)?;
+        let dialled = dial(&self.identity, Some(self.cluster), to, address, Purpose::Request).await;
+        dialled.map(|(wire, _)| wire)
+    }
+}
+
+impl Transport for Members {
+    async fn notify(self, to: u64, notice: Notice) -> Option<bool> {
+        let mut wire = self.dial(to).await.ok()?;
+        wire.send_json(kind::TRANSFER, &notice).await.ok()?;
+        // An older node closes the connection.
+        json(&wire.expect(kind::TRANSFER_NOTED).await.ok()?).ok()
+    }
+
+    async fn tell_to_elect(self, to: u64) -> io::Result<()> {
+        let mut wire = self.dial(to).await?;
+        wire.send(kind::ELECT, &[]).await?;
+        timeout(CONNECT, wire.expect(kind::ELECTING)).await?.map(drop)
+    }
 }
 
 /// Passes work to the leader.
@@ -269,12 +293,14 @@ pub(crate) async fn ask_vote(
 
 impl<F: Files> Peer<F> {
     /// Takes the replication connection. The caller puts it back after a complete answer.
-    async fn replication_wire(&mut self) -> io::Result<Wire> {
-        match self.wire.take() {
-            Some(wire) => Ok(wire),
-            None => {
-                replication_wire(&self.identity, &self.log, &self.lease, self.target, &self.address)
-                    .await
+    fn replication_wire(&mut self) -> impl Future<Output = io::Result<Wire>> + use<F> {
+        let (identity, lease) = (Arc::clone(&self.identity), Arc::clone(&self.lease));
+        let (target, address) = (self.target, self.address.clone());
+        let (open, log) = (self.wire.take(), self.log.clone());
+        async move {
+            match open {
+                Some(wire) => Ok(wire),
+                None => Box::pin(replication_wire(&identity, &log, &lease, target, &address)).await,
             }
         }
     }
@@ -314,37 +340,54 @@ impl<F: Files> Peer<F> {
 
     /// Sends entries, or waits for the same request in flight. Returns when it was sent, and the
     /// answer.
+    ///
+    /// After each commit openraft sends the commit index alone, and holds the next entry until that
+    /// is answered, which would cost a second round trip. So such a request returns `None` as soon
+    /// as there are new entries. They carry the commit index too.
     async fn append(
         &mut self,
         request: RequestKey,
         parts: Vec<Bytes>,
-    ) -> io::Result<(Moment, Bytes)> {
+    ) -> io::Result<Option<(Moment, Bytes)>> {
+        let (vote, prev, last) = request;
+        let is_optional = last.is_none() && self.matched == Some((vote, prev));
+        if is_optional && self.log.last() > prev {
+            return Ok(None);
+        }
+
         let mut again = self.wire.is_some() || self.in_flight.is_some();
         loop {
             if let Some(in_flight) = &mut self.in_flight {
                 let ended = (&mut in_flight.task).await;
-                let known = (in_flight.request, in_flight.sent);
+                let (is_same, sent) = (in_flight.request == request, in_flight.sent);
                 self.in_flight = None;
-                let (wire, answer) = ended.map_err(io::Error::other)?;
-                self.wire = wire;
-                match answer {
-                    Ok(body) if known.0 == request => return Ok((known.1, body)),
+                match ended.map_err(io::Error::other)? {
+                    Ok((wire, answer)) => {
+                        self.wire = Some(wire);
+                        if is_same {
+                            return Ok(answer.map(|body| (sent, body)));
+                        }
+                    }
                     // The other side may have been restarted since.
-                    Err(error) if !again => return Err(error),
-                    Err(_) => again = false,
-                    Ok(_) => {}
+                    Err(_) if again => again = false,
+                    Err(error) => return Err(error),
                 }
             }
-            let mut wire = self.replication_wire().await?;
-            let parts = parts.clone();
+
+            let (wire, log, parts) = (self.replication_wire(), self.log.clone(), parts.clone());
             let sent = Moment::now();
             let task = tokio::spawn(async move {
-                let answer = async {
-                    wire.send_parts(kind::APPEND, &parts, APPEND).await?;
-                    timeout(APPEND, wire.expect(kind::APPENDED)).await?
+                let mut wire = wire.await?;
+                wire.send_parts(kind::APPEND, &parts, APPEND).await?;
+                if wire.has_stale_answer {
+                    timeout(APPEND, wire.expect(kind::APPENDED)).await??;
+                }
+                let answer = tokio::select! {
+                    answer = timeout(APPEND, wire.expect(kind::APPENDED)) => Some(answer??),
+                    () = log.grows_beyond(prev), if is_optional => None,
                 };
-                let answer = answer.await;
-                (answer.is_ok().then_some(wire), answer)
+                wire.has_stale_answer = answer.is_none();
+                Ok((wire, answer))
             });
             self.in_flight = Some(InFlight { request, sent, task });
         }
@@ -372,14 +415,20 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
             ));
         }
         request.leader_commit = rpc::committed(&self.log, request.leader_commit);
-        let range =
-            (request.vote, request.prev_log_id, request.entries.last().map(|entry| entry.log_id));
-        let answered = self
-            .append(range, append::encode(&request))
-            .await
-            .and_then(|(sent, body)| Ok((sent, Appended::read(&body)?)));
-        let (sent, Appended { response, is_low, shortage, missing_bytes }) =
-            answered.map_err(|error| failure(self.target, &error))?;
+        let last = request.entries.last().map(|entry| entry.log_id);
+        let key = (request.vote, request.prev_log_id, last);
+        let Some(answered) = self.append(key, append::encode(&request)).await.transpose() else {
+            // This repeats the node's last answer, so it must not extend the lease.
+            return Ok(AppendEntriesResponse::Success);
+        };
+
+        self.matched = None;
+        let (sent, Appended { response, is_low, shortage, missing_bytes, .. }) = answered
+            .and_then(|(sent, body)| Ok((sent, Appended::read(&body)?)))
+            .map_err(|error| failure(self.target, &error))?;
+        if response == AppendEntriesResponse::Success {
+            self.matched = Some((request.vote, last.or(request.prev_log_id)));
+        }
         self.lease.note_shortage(self.target, shortage, missing_bytes);
         if self.lease.notes_disk(self.target, is_low, sent) {
             tracing::warn!(
@@ -486,5 +535,68 @@ impl<F: Files> Peer<F> {
             .await
             .map_err(|_| slow())??;
         Ok(answer.vote)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::EntryPayload;
+    use openraft::storage::RaftLogStorageExt;
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::cluster::network::transport::Stream;
+    use crate::cluster::network::{FrontEnds, NodeAddresses};
+    use crate::cluster::raft::record::log_id;
+    use crate::cluster::raft::types::Entry;
+    use crate::cluster::tests::{home, open_log};
+    use crate::metrics::Metrics;
+
+    #[tokio::test]
+    async fn an_entry_does_not_wait_for_the_answer_to_a_commit_index() {
+        let home = home();
+        let mut log = open_log(home.path());
+        let identity = Arc::new(Identity {
+            node_id: 1,
+            address: Address::default(),
+            front_ends: FrontEnds::new(BTreeMap::new(), None),
+            token: None,
+            tls: None,
+            addresses: NodeAddresses::new(Default::default()),
+            formats: Default::default(),
+            log_throttle: Default::default(),
+            recovered_as: Default::default(),
+            metrics: Arc::new(Metrics::new()),
+        });
+        let mut dialler = Dialler { identity, log: log.clone(), lease: Arc::new(Lease::new(1)) };
+        let mut peer = dialler.new_client(2, &Address::default()).await;
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let mut follower = Wire::new(Stream::Left(listener.accept().await.unwrap().0));
+        let vote = Vote::new_committed(1, 1);
+        peer.wire = Some(Wire::new(Stream::Left(socket)));
+        peer.matched = Some((vote, None));
+        let entry = Entry { log_id: log_id(1, 1), payload: EntryPayload::Blank };
+
+        let lead = async {
+            let empty = peer.append_entries(rpc::heartbeat(vote), RPCOption::new(APPEND)).await;
+            assert_eq!(empty.unwrap(), AppendEntriesResponse::Success);
+            assert_eq!(dialler.lease.last_contact(2), None, "the follower has not answered");
+
+            let request =
+                AppendEntriesRequest { entries: vec![entry.clone()], ..rpc::heartbeat(vote) };
+            let answer = peer.append_entries(request, RPCOption::new(APPEND)).await;
+            assert_eq!(answer.unwrap(), AppendEntriesResponse::Conflict, "it gets its own answer");
+        };
+        let follow = async {
+            follower.expect(kind::APPEND).await.unwrap();
+            log.blocking_append([entry.clone()]).await.unwrap();
+            follower.expect(kind::APPEND).await.unwrap();
+            for answer in [AppendEntriesResponse::<u64>::Success, AppendEntriesResponse::Conflict] {
+                follower.send_json(kind::APPENDED, &answer).await.unwrap();
+            }
+        };
+        tokio::join!(lead, follow);
+        log.stop();
     }
 }

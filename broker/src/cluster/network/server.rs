@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use openraft::raft::AppendEntriesResponse;
+use qwerq_core::Format;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -32,6 +33,7 @@ use crate::cluster::raft::record;
 use crate::cluster::raft::rpc;
 use crate::cluster::raft::snapshot::{Incoming, IncomingError};
 use crate::cluster::raft::snapshot_space::{Fit, SnapshotSpace};
+use crate::cluster::raft::transfer;
 use crate::cluster::raft::types::{LogId, Raft, Vote};
 use crate::cluster::state::State;
 use crate::files::{Files, Reserve};
@@ -212,6 +214,9 @@ impl<F: Files> Server<F> {
                 {
                     return Err(io::Error::other(self.lacks(SEGMENT_BYTES.into())));
                 }
+                let disk = rpc::is_heartbeat(&request).then(|| self.identity.metrics.disk.report());
+                let is_older = hello.format < Format::V0_1_2.0;
+                self.flags.rivals.has_older_leader.store(is_older, Ordering::Release);
                 let response = rpc::append(&self.raft, &self.log, &self.flags, request)
                     .await
                     .map_err(io::Error::other)?;
@@ -224,7 +229,7 @@ impl<F: Files> Server<F> {
                         let missing_bytes = self.flags.missing_bytes.load(Ordering::Acquire);
                         wire.send_json(
                             kind::APPENDED,
-                            &Appended { response, is_low, shortage, missing_bytes },
+                            &Appended { response, is_low, shortage, missing_bytes, disk },
                         )
                         .await
                     }
@@ -254,6 +259,10 @@ impl<F: Files> Server<F> {
                 rpc::elect(&self.raft, &self.flags).await.map_err(io::Error::other)?;
                 wire.send(kind::ELECTING, &[]).await
             }
+            kind::TRANSFER => {
+                let can_vote = transfer::receive(&self.log, &self.flags, json(&body)?);
+                wire.send_json(kind::TRANSFER_NOTED, &can_vote).await
+            }
             kind::LEAVE | kind::REFUSALS if self.flags.leads().is_none() => {
                 Err(broken("this node is not the leader"))
             }
@@ -275,7 +284,8 @@ impl<F: Files> Server<F> {
                 wire.send(kind::REFUSALS_TAKEN, &[]).await
             }
             kind::PRE_VOTE => {
-                let would_vote = rpc::pre_vote(&self.log, &self.flags, &self.lease, json(&body)?);
+                let would_vote =
+                    rpc::pre_vote(&self.log, &self.flags, &self.lease, hello.from, json(&body)?);
                 wire.send_json(kind::PRE_VOTED, &would_vote).await
             }
             other => Err(broken(format!("a frame of kind {other} is not a request"))),

@@ -7,39 +7,49 @@
 //! adopting its term, so the two could repeat this for ever. Pre-vote does not affect safety, and
 //! does not delay an election.
 //!
-//! A candidate that loses backs off for a random time that grows. openraft 0.9 draws a node's
-//! election timeout only once, so two nodes with the same timeout would split every vote. It also
-//! waits two more seconds after it has seen a longer log, so the backoff must grow beyond that.
+//! A node campaigns as soon as it wins the pre-vote. All followers lose their leader at the same
+//! moment, so they start in the order of their ids to avoid a split vote. A candidate that loses
+//! backs off for a random time that grows.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use openraft::{AsyncRuntime, ServerState};
+use openraft::AsyncRuntime;
 
 use super::fan_out::until_enough;
 use super::lease::Lease;
 use super::log::{Log, chain};
+use super::rpc;
 use super::types::Runtime;
 use super::types::{Address, LogId, Raft};
 use crate::cluster::link::NodeFlags;
 use crate::cluster::membership::healing;
+use crate::cluster::membership::voters::is_quorum;
 use crate::cluster::state::State;
 use crate::files::Files;
-use crate::limits::{ELECTION_MAX, LEADER_HEARTBEAT};
-use crate::runtime::{now, part_of};
+use crate::limits::{ELECTION_MAX, ELECTION_MIN, LEADER_HEARTBEAT};
+use crate::runtime::{now, part_of, since};
 
 /// How long others may take to say whether they would vote for this node.
 const PRE_VOTE_TIMEOUT: Duration = ELECTION_MAX;
 
-/// The longest backoff for each lost campaign. It must exceed an election timeout to separate two
-/// candidates.
-const BACKOFF_MAX: Duration = ELECTION_MAX.saturating_mul(2);
+/// For this long after losing its leader, a node repeats its pre-vote quickly, because the other
+/// voters' promises are about to expire too.
+const EAGER_PHASE: Duration = ELECTION_MAX;
 
-/// Lost campaigns that lengthen the backoff. Then it can exceed openraft's longest wait, which is
-/// three times [`ELECTION_MAX`].
-const LOST_MAX: u32 = 3;
+/// The timeout of a pre-vote in that phase, in which the old leader may never answer.
+const EAGER_PRE_VOTE_TIMEOUT: Duration = LEADER_HEARTBEAT.saturating_mul(2);
+
+/// The pause between pre-votes in that phase, and between the starts of consecutive voters.
+const STAGGER: Duration = Duration::from_millis(25);
+
+/// The longest backoff for each lost campaign.
+const BACKOFF_MAX: Duration = ELECTION_MAX;
+
+/// The number of lost campaigns after which the backoff stops growing.
+const LOST_MAX: u32 = 5;
 
 /// How long a node whose disk is low lets others ask for votes before it does.
 const LOW_WAITS: Duration = ELECTION_MAX.saturating_mul(2);
@@ -47,13 +57,31 @@ const LOW_WAITS: Duration = ELECTION_MAX.saturating_mul(2);
 /// How long a leader's disk may hang before it lets others lead.
 const DISK_HANG_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Whether a leader has contacted this node within an election timeout.
-pub(crate) fn has_recent_leader(flags: &NodeFlags) -> bool {
-    flags.heard().is_some_and(|heard| now().saturating_duration_since(heard) < ELECTION_MAX)
+/// Signs that another node is about to campaign.
+#[derive(Debug, Default)]
+pub(crate) struct Rivals {
+    /// When this node last granted a pre-vote to a node with a lower id.
+    preferred: Mutex<Option<Instant>>,
+    /// The last leader is older than 0.1.2. It transfers its leadership by falling silent, so its
+    /// silence may mean that it has chosen a successor.
+    pub(crate) has_older_leader: AtomicBool,
 }
 
-/// Enables and disables elections for as long as it is polled. `asked` sends a pre-vote with this
-/// node's last log id. `None`: no answer.
+impl Rivals {
+    pub(super) fn note_preferred(&self) {
+        *self.preferred.lock().unwrap_or_else(PoisonError::into_inner) = Some(now());
+    }
+
+    /// Whether a node that has had no leader for `waited` should let another one go first.
+    fn go_first(&self, waited: Duration) -> bool {
+        let preferred = *self.preferred.lock().unwrap_or_else(PoisonError::into_inner);
+        waited < EAGER_PHASE && preferred.is_some_and(|at| since(at) < ELECTION_MIN)
+            || waited < ELECTION_MIN && self.has_older_leader.load(Ordering::Acquire)
+    }
+}
+
+/// Starts elections when they are needed, for as long as it is polled. `asked` sends a pre-vote
+/// with this node's last log id. `None`: no answer.
 pub(crate) async fn watch<F: Files, A>(
     raft: &openraft::Raft<Raft>,
     log: &Log<F>,
@@ -82,7 +110,6 @@ pub(crate) async fn watch<F: Files, A>(
             } else {
                 tracing::info!("this node's disk works again");
             }
-            // Only on a change, because a leadership transfer uses the same switch.
             flags.pause_heartbeats(raft, hangs);
             hung = hangs;
         }
@@ -91,21 +118,59 @@ pub(crate) async fn watch<F: Files, A>(
             leaderless_since = None;
             backoff = Backoff::default();
         }
-        let allowed = !hangs && state.rights().campaigns && {
-            if leaderless_since.is_none() && raft.metrics().borrow().state == ServerState::Follower
-            {
-                leaderless_since = Some(now());
-                tracing::info!("no contact with a leader; starting a pre-vote");
-            }
-            // Nothing can be published while a node with a low disk leads.
-            let goes_last = flags.low.load(Ordering::Acquire)
-                && leaderless_since
-                    .is_some_and(|since| now().saturating_duration_since(since) < LOW_WAITS);
-            !goes_last && backoff.is_over(raft) && wins_pre_vote(raft, log, &asked).await
+        let Some(rank) = rank(raft).filter(|_| !hangs && state.rights().campaigns) else {
+            let until_expiry = flags.promise.silence().and_then(|it| ELECTION_MAX.checked_sub(it));
+            let pause = until_expiry.unwrap_or(LEADER_HEARTBEAT);
+            Runtime::sleep(pause.clamp(Duration::from_millis(1), LEADER_HEARTBEAT)).await;
+            continue;
         };
-        raft.runtime_config().elect(allowed);
-        Runtime::sleep(LEADER_HEARTBEAT).await;
+
+        let waited = since(*leaderless_since.get_or_insert_with(|| {
+            tracing::info!("no contact with a leader; starting a pre-vote");
+            now()
+        }));
+        let (timeout, pause) = match waited < EAGER_PHASE {
+            true => (EAGER_PRE_VOTE_TIMEOUT, STAGGER),
+            false => (PRE_VOTE_TIMEOUT, LEADER_HEARTBEAT / 2 + part_of(LEADER_HEARTBEAT)),
+        };
+        let is_due = waited >= STAGGER * rank && backoff.is_over();
+        let is_free = || may_campaign(log, flags, lease, waited);
+        // A leader or a rival may appear during the pre-vote, so the check is repeated.
+        if is_due && is_free() && wins_pre_vote(raft, log, timeout, &asked).await && is_free() {
+            backoff.extend();
+            // A Raft that has stopped reports that in its metrics.
+            let _ = rpc::campaign(raft, flags).await;
+        }
+        Runtime::sleep(pause).await;
     }
+}
+
+/// This node's position among the voters other than its last leader. `None`: it does not vote.
+fn rank(raft: &openraft::Raft<Raft>) -> Option<u32> {
+    let metrics = raft.metrics();
+    let metrics = metrics.borrow();
+    let candidates = metrics
+        .membership_config
+        .voter_ids()
+        .filter(|id| *id == metrics.id || Some(*id) != metrics.current_leader);
+    candidates.zip(0..).find_map(|(id, rank)| (id == metrics.id).then_some(rank))
+}
+
+/// Whether a node that has had no leader for `waited` may start an election at this moment.
+fn may_campaign<F: Files>(
+    log: &Log<F>,
+    flags: &NodeFlags,
+    lease: &Lease,
+    waited: Duration,
+) -> bool {
+    // Nothing can be published while a node with a low disk leads.
+    let goes_last = flags.low.load(Ordering::Acquire) && waited < LOW_WAITS;
+    let awaits_successor = flags.transfer.recent().is_some_and(|notice| notice.has_resigned);
+    State::of(log, flags, lease).rights().campaigns
+        && !flags.promise.is_busy()
+        && !flags.rivals.go_first(waited)
+        && !goes_last
+        && !awaits_successor
 }
 
 /// Detects a disk that hangs.
@@ -132,28 +197,18 @@ impl DiskWatchdog {
 /// The time between two campaigns.
 #[derive(Default)]
 struct Backoff {
-    /// The term of the last campaign that was seen.
-    term: u64,
     /// Campaigns since a leader was heard.
     campaigns: u32,
     until: Option<Instant>,
 }
 
 impl Backoff {
-    fn is_over(&mut self, raft: &openraft::Raft<Raft>) -> bool {
-        let (state, term) = {
-            let metrics = raft.metrics();
-            let metrics = metrics.borrow();
-            (metrics.state, metrics.current_term)
-        };
-        if state == ServerState::Candidate && term > self.term {
-            let campaigns = self.campaigns.saturating_add(1);
-            *self = Backoff {
-                term,
-                campaigns,
-                until: Some(now() + part_of(BACKOFF_MAX * campaigns.min(LOST_MAX))),
-            };
-        }
+    fn extend(&mut self) {
+        self.campaigns = LOST_MAX.min(self.campaigns + 1);
+        self.until = Some(now() + ELECTION_MIN + part_of(BACKOFF_MAX * self.campaigns));
+    }
+
+    fn is_over(&self) -> bool {
         self.until.is_none_or(|until| now() >= until)
     }
 }
@@ -162,6 +217,7 @@ impl Backoff {
 async fn wins_pre_vote<F: Files, A>(
     raft: &openraft::Raft<Raft>,
     log: &Log<F>,
+    timeout: Duration,
     asked: &impl Fn(u64, Address, Option<LogId>) -> A,
 ) -> bool
 where
@@ -174,23 +230,19 @@ where
         **id != own && membership.get_joint_config().iter().any(|voters| voters.contains(id))
     });
     let mut willing = BTreeSet::from([own]);
-    let is_quorum = |willing: &BTreeSet<u64>| {
-        let mut configurations = membership.get_joint_config().iter();
-        configurations.all(|voters| voters.intersection(willing).count() > voters.len() / 2)
-    };
     // A lone voter has nobody to ask.
-    if is_quorum(&willing) {
+    if is_quorum(membership, &willing) {
         return true;
     }
     // It does not wait for the remaining voters once it has a majority.
     until_enough(
         others.map(|(id, address)| (*id, asked(*id, address.clone(), last))),
-        PRE_VOTE_TIMEOUT,
+        timeout,
         |id, would_vote| {
             if would_vote {
                 willing.insert(id);
             }
-            is_quorum(&willing)
+            is_quorum(membership, &willing)
         },
     )
     .await

@@ -131,6 +131,16 @@ impl HardState {
         }
     }
 
+    /// Records that the saved vote has made a leader, if that is all that `vote` changes. Returns
+    /// whether it is. That needs no sync, because a restart forgets it anyway.
+    pub(crate) fn confirm_leader(&mut self, vote: Vote) -> bool {
+        let is_saved = vote.committed && self.vote == Some(Vote { committed: false, ..vote });
+        if is_saved {
+            self.vote = Some(vote);
+        }
+        is_saved
+    }
+
     /// The journal's index of the oldest entry that is kept.
     pub(crate) fn kept_from(&self) -> Option<u64> {
         self.purged.map(|purged| journal_index(purged.index) + 1)

@@ -3,7 +3,8 @@
 //! A follower refuses its vote for [`ELECTION_MAX`](crate::limits::ELECTION_MAX) after each request
 //! of its leader, and after startup. So the lease runs from the moment at which the leader sent a
 //! request that a quorum has answered. The leader always counts toward that quorum. Its clock
-//! includes the time in which its machine was suspended (`moment.rs`).
+//! includes the time in which its machine was suspended (`moment.rs`). `promise.rs` is the
+//! follower's side.
 //!
 //! The answers also carry the state of each disk, because a quorum must have space for a publish.
 
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::moment::Moment;
 use super::types::Membership;
+use crate::disk_health::DiskReport;
 use crate::limits::{LEADER_LEASE, NODE_ALIVE};
 use crate::store::{Shortage, Write};
 
@@ -33,6 +35,8 @@ pub(crate) struct Lease {
 struct Inner {
     /// The term of the answers.
     term: u64,
+    /// This node never serves again in this or an earlier term.
+    ended_through: u64,
     /// When the first request of the term was sent that was answered.
     since: Option<Moment>,
     /// When the last request was sent that the member has answered.
@@ -55,6 +59,8 @@ struct Disk {
     missing_bytes: u64,
     /// When it was last low.
     was_low: Option<Moment>,
+    /// Its last health report, and when that arrived. Older nodes send none.
+    health: Option<(DiskReport, Moment)>,
 }
 
 /// A leader's view of its cluster. It is part of the handshake, so the names of the fields must not
@@ -70,6 +76,9 @@ pub(crate) struct LeaderInfo {
     /// How long ago it was elected, in milliseconds.
     #[serde(default)]
     pub(crate) for_ms: u64,
+    /// The newest data format that each member reads. Older versions do not send it.
+    #[serde(default)]
+    pub(crate) formats: BTreeMap<u64, u8>,
 }
 
 impl Lease {
@@ -113,6 +122,7 @@ impl Lease {
             members: inner.members.clone(),
             has_majority,
             for_ms,
+            formats: BTreeMap::new(),
         }
     }
 
@@ -129,6 +139,31 @@ impl Lease {
         }
         let last = inner.answered.entry(node).or_insert(sent);
         *last = sent.max(*last);
+    }
+
+    /// Ends the lease of `term` and of all earlier terms. No answer can renew it.
+    pub(crate) fn end_through(&self, term: u64) {
+        let mut inner = self.lock();
+        inner.ended_through = inner.ended_through.max(term);
+    }
+
+    /// Whether the lease of `term` has ended permanently.
+    pub(crate) fn has_ended(&self, term: u64) -> bool {
+        term <= self.lock().ended_through
+    }
+
+    /// Records the health of a member's disk.
+    pub(crate) fn note_health(&self, node: u64, report: DiskReport, now: Moment) {
+        self.lock().disks.entry(node).or_default().health = Some((report, now));
+    }
+
+    /// The disk health of the members that have reported it recently.
+    pub(crate) fn disk_reports(&self, now: Moment) -> BTreeMap<u64, DiskReport> {
+        let recent = |(node, disk): (&u64, &Disk)| {
+            let (report, at) = disk.health.as_ref()?;
+            (now.since(*at) < NODE_ALIVE).then(|| (*node, report.clone()))
+        };
+        self.lock().disks.iter().filter_map(recent).collect()
     }
 
     /// Records whether a member's disk is low, from its answer to a request sent at `sent`. Returns
@@ -207,7 +242,7 @@ impl Inner {
     }
 
     fn holds(&self, own: u64, term: u64, now: Moment) -> bool {
-        if self.voters.is_empty() {
+        if self.voters.is_empty() || term <= self.ended_through {
             return false;
         }
         self.voters.iter().all(|voters| {

@@ -21,7 +21,7 @@ use std::thread::JoinHandle;
 use bytes::Bytes;
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader, StorageIOError};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 
 use super::hard_state::{HardState, HardStateError};
 use super::lagging_nodes::LaggingNodes;
@@ -89,6 +89,8 @@ struct Shared {
     node_id: u64,
     cache: Mutex<Cache>,
     synced: watch::Sender<Synced>,
+    /// Signals that entries were appended, which may not be synced yet.
+    grown: Notify,
     disk_bytes: AtomicU64,
     /// The disk is low, so the journal keeps no spare segments.
     is_low: AtomicBool,
@@ -215,6 +217,7 @@ impl<F: Files> Log<F> {
             node_id,
             cache: Mutex::new(cache),
             synced: watch::Sender::new(Synced::Through(last)),
+            grown: Notify::new(),
             disk_bytes: AtomicU64::new(journal.disk_bytes()),
             is_low: AtomicBool::default(),
             thread: Mutex::default(),
@@ -274,6 +277,17 @@ impl<F: Files> Log<F> {
     /// The last entry.
     pub(crate) fn last(&self) -> Option<LogId> {
         self.shared.cache().last
+    }
+
+    /// Waits until the log has an entry after `log_id`.
+    pub(crate) async fn grows_beyond(&self, log_id: Option<LogId>) {
+        loop {
+            let grown = self.shared.grown.notified();
+            if self.last() > log_id {
+                return;
+            }
+            grown.await;
+        }
     }
 
     /// A checkpoint through the journal's record `index` is durable, and has messages in the
@@ -493,6 +507,9 @@ impl<F: Files> RaftLogStorage<Raft> for Log<F> {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
         let vote = *vote;
+        if self.shared.cache().hard_state.confirm_leader(vote) {
+            return Ok(());
+        }
         let saved = self.change_hard_state(move |hard_state| hard_state.vote = Some(vote)).await;
         saved.map_err(|error| StorageIOError::write_vote(&error).into())
     }
@@ -516,6 +533,7 @@ impl<F: Files> RaftLogStorage<Raft> for Log<F> {
             entries.iter().for_each(|entry| cache.push(entry.clone()));
             self.are_own(&cache, &entries)
         };
+        self.shared.grown.notify_waiters();
         let (done, early) = if own { (None, Some(callback)) } else { (Some(callback), None) };
         self.jobs.send(Job::Append { entries, done }).map_err(|_| on_write(&LogError::Stopped))?;
         if let Some(early) = early {
@@ -786,7 +804,13 @@ impl<F: Files> Writer<F> {
         let mut hard_state = self.shared.cache().hard_state.clone();
         change(&mut hard_state);
         hard_state.save(&self.files)?;
-        self.shared.cache().hard_state = hard_state;
+
+        // `save_vote` may have confirmed the leader during the sync.
+        let mut cache = self.shared.cache();
+        if let Some(vote) = cache.hard_state.vote {
+            hard_state.confirm_leader(vote);
+        }
+        cache.hard_state = hard_state;
         Ok(())
     }
 }

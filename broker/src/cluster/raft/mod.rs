@@ -1,5 +1,5 @@
 //! Raft: the log, state machine and snapshots that openraft needs, and what this broker adds to it:
-//! pre-vote and the leader lease.
+//! pre-vote, the leader lease and leadership transfer.
 //!
 //! It is independent of the transport, which `network/` or the simulation provides. See `types.rs`,
 //! `log.rs` and `rpc.rs`.
@@ -13,11 +13,13 @@ pub(super) mod lagging_nodes;
 pub(super) mod lease;
 pub(super) mod log;
 pub(super) mod moment;
+pub(super) mod promise;
 pub(super) mod record;
 pub(super) mod rpc;
 pub(super) mod segment_reuse;
 pub(super) mod snapshot;
 pub(super) mod snapshot_space;
 pub(super) mod state_machine;
+pub(super) mod transfer;
 pub(super) mod types;
 pub(super) mod watch;

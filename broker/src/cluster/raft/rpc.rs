@@ -1,6 +1,8 @@
 //! Transport-independent additions to Raft's RPCs: a commit index that is limited to what is
 //! synced, the leader lease, and the rule that a node which has lost its log does not vote.
 
+use std::sync::atomic::Ordering;
+
 use openraft::AsyncRuntime;
 use openraft::error::{Fatal, RaftError};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
@@ -8,12 +10,12 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, V
 use super::lease::Lease;
 use super::log::{Log, LogError, next};
 use super::moment::Moment;
+use super::record;
 use super::types::Runtime;
-use super::types::{LogId, Raft};
+use super::types::{LogId, Raft, Vote};
 use crate::cluster::link::NodeFlags;
 use crate::cluster::membership::healing;
 use crate::cluster::membership::rejoin;
-use crate::cluster::raft::election;
 use crate::cluster::state::State;
 use crate::files::Files;
 use crate::limits::{ELECTION_MIN, LEADER_HEARTBEAT};
@@ -32,6 +34,8 @@ pub(crate) enum RpcError {
     Gap,
     #[error("not requesting votes, because this node has an active leader or has just started")]
     Following,
+    #[error("this node began to vote while it handled the request")]
+    Voted,
     /// The node is empty, and too few voters have told it their term.
     #[error(
         "this node has no data and cannot follow a leader until a majority of its peers respond; \
@@ -65,6 +69,30 @@ pub(crate) fn appended(
     }
 }
 
+/// A request that only renews the lease. See `network/heartbeat.rs`.
+pub(crate) fn heartbeat(vote: Vote) -> AppendEntriesRequest<Raft> {
+    AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None }
+}
+
+/// The vote that this node's heartbeats carry. `None`: it does not lead, has resigned, or has
+/// paused its heartbeats.
+pub(crate) fn heartbeat_vote<F: Files>(
+    log: &Log<F>,
+    flags: &NodeFlags,
+    lease: &Lease,
+) -> Option<Vote> {
+    let hard_state = log.hard_state();
+    let vote = hard_state.vote?;
+    let is_elected = vote.committed && vote.leader_id.voted_for == Some(hard_state.node_id);
+    let is_silent = lease.has_ended(vote.leader_id.term) || flags.silent.load(Ordering::Acquire);
+    (is_elected && !is_silent).then_some(vote)
+}
+
+/// Whether a request is a [`heartbeat`].
+pub(crate) fn is_heartbeat(request: &AppendEntriesRequest<Raft>) -> bool {
+    request.entries.is_empty() && request.prev_log_id.is_none() && request.leader_commit.is_none()
+}
+
 /// Handles AppendEntries.
 pub(crate) async fn append<F: Files>(
     raft: &openraft::Raft<Raft>,
@@ -76,18 +104,23 @@ pub(crate) async fn append<F: Files>(
         return Err(RpcError::Gap);
     }
     let (vote, commit) = (request.vote, request.leader_commit);
+    // openraft handles nothing during a sync, so a slow disk would let the lease expire.
+    if is_heartbeat(&request) && flags.promise.renew(vote) {
+        return Ok(AppendEntriesResponse::Success);
+    }
+
+    let append = flags.promise.begin_append();
     let response = raft.append_entries(request).await?;
     if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-        flags.hear();
+        if !append.accept(vote) {
+            return Err(RpcError::Voted);
+        }
         if let Some(commit) = commit {
             flags.announce(commit.index + 1);
             // A new leader knows the whole commit index only after it has committed an entry of its
             // own term.
             if commit.leader_id.term == vote.leader_id.term {
-                flags.readiness.hear(
-                    commit.index + 1,
-                    flags.applied.load(std::sync::atomic::Ordering::Acquire),
-                );
+                flags.readiness.hear(commit.index + 1, flags.applied.load(Ordering::Acquire));
             }
         }
         // A deposed leader does not get here: its commit index may be too low.
@@ -96,14 +129,20 @@ pub(crate) async fn append<F: Files>(
     Ok(response)
 }
 
-/// Whether this node would vote for another one, whose log ends with `last`.
+/// Whether this node would vote for `candidate`, whose log ends with `last`.
 pub(crate) fn pre_vote<F: Files>(
     log: &Log<F>,
     flags: &NodeFlags,
     lease: &Lease,
+    candidate: u64,
     last: Option<LogId>,
 ) -> bool {
-    State::of(log, flags, lease).rights().votes && last >= log.last()
+    let is_free = State::of(log, flags, lease).rights().votes && !flags.promise.is_busy();
+    let would_vote = is_free && last >= log.last();
+    if would_vote && candidate < log.hard_state().node_id {
+        flags.rivals.note_preferred();
+    }
+    would_vote
 }
 
 /// Handles RequestVote.
@@ -123,27 +162,56 @@ pub(crate) async fn vote<F: Files>(
             Ok(not_granted(raft, log))
         };
     }
-    // openraft counts a leader's lease from its election, and would let it vote for another node a
-    // second later.
-    if !State::of(log, flags, lease).rights().votes {
+    let is_current = request.last_log_id >= log.last()
+        && log.hard_state().vote.is_none_or(|own| request.vote >= own);
+    if !is_current || !State::of(log, flags, lease).rights().votes {
         return Ok(not_granted(raft, log));
     }
+
+    // A leader counts itself toward its quorum, so late answers must not revive its lease.
+    lease.end_through(request.vote.leader_id.term - 1);
+    let _ballot = flags.promise.begin_ballot();
+    adopt_vote(raft, request.vote).await?;
     Ok(raft.vote(request).await?)
 }
 
-/// Starts an election for a leadership transfer (TimeoutNow). The request may arrive late, when the
+/// Makes openraft leave its leader and save `vote`, unless it has a higher or conflicting one. This
+/// grants nothing: `Raft::vote` still compares the logs.
+///
+/// `Raft::vote` alone refuses every candidate during openraft's own leader lease, which cannot be
+/// ended early. AppendEntries updates the vote without that check, and changes nothing else if its
+/// previous entry lies beyond the end of the log.
+pub(super) async fn adopt_vote(raft: &openraft::Raft<Raft>, vote: Vote) -> Result<(), RpcError> {
+    let prev_log_id = Some(record::log_id(vote.leader_id.term, u64::MAX));
+    raft.append_entries(AppendEntriesRequest { prev_log_id, ..heartbeat(vote) }).await?;
+    Ok(())
+}
+
+/// Starts an election for a leadership transfer (TimeoutNow). The request may arrive late, when a
 /// leader serves again. A candidate votes for itself, so the node first waits for that leader's
 /// lease to end.
 pub(crate) async fn elect(raft: &openraft::Raft<Raft>, flags: &NodeFlags) -> Result<(), RpcError> {
     // The leader's last heartbeat may have arrived late, too.
     let until = now() + ELECTION_MIN;
-    while election::has_recent_leader(flags) || flags.is_starting() {
+    while flags.promise.has_recent_leader() || flags.promise.is_starting() {
         if now() >= until {
             return Err(RpcError::Following);
         }
         Runtime::sleep(LEADER_HEARTBEAT / 3).await;
     }
-    Ok(raft.trigger().elect().await?)
+    Ok(campaign(raft, flags).await?)
+}
+
+/// Starts an election. The caller has just checked that no promise binds this node.
+pub(super) async fn campaign(
+    raft: &openraft::Raft<Raft>,
+    flags: &NodeFlags,
+) -> Result<(), Fatal<u64>> {
+    let ballot = flags.promise.begin_ballot();
+    raft.trigger().elect().await?;
+    // openraft runs this after it has saved the vote.
+    raft.external_request(move |_| drop(ballot));
+    Ok(())
 }
 
 fn not_granted<F: Files>(raft: &openraft::Raft<Raft>, log: &Log<F>) -> VoteResponse<u64> {

@@ -9,7 +9,7 @@ use openraft::{Config, SnapshotPolicy};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::journal::Position;
-use crate::limits::{ELECTION_MAX, ELECTION_MIN, LEADER_HEARTBEAT};
+use crate::limits::{LEADER_HEARTBEAT, VOTE_TIMEOUT};
 use crate::store::Snapshot;
 
 /// What runs Raft's tasks and timers: tokio, or the simulation in unit tests.
@@ -39,19 +39,20 @@ pub(crate) type Vote = openraft::Vote<u64>;
 
 /// Openraft's settings.
 pub(crate) fn config(cluster: &str) -> Config {
-    let millis =
-        |duration: Duration| u64::try_from(duration.as_millis()).expect("a second or less");
+    let millis = |duration: Duration| u64::try_from(duration.as_millis()).expect("a few seconds");
     let config = Config {
         cluster_name: cluster.to_owned(),
         heartbeat_interval: millis(LEADER_HEARTBEAT),
-        election_timeout_min: millis(ELECTION_MIN),
-        election_timeout_max: millis(ELECTION_MAX),
+        // openraft uses this as the deadline of a vote. Its election timer is off, and
+        // `promise.rs` takes the place of its leader lease.
+        election_timeout_min: millis(VOTE_TIMEOUT),
+        election_timeout_max: millis(VOTE_TIMEOUT) + 1,
         max_payload_entries: 1_024,
         // Checkpoints are the snapshots, and they say what may be purged.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: u64::MAX,
-        // `election.rs` enables elections after a pre-vote.
+        // `election.rs` starts each election, after a pre-vote.
         enable_elect: false,
         ..Config::default()
     };
@@ -67,6 +68,9 @@ pub(crate) struct Address {
     pub(crate) client: String,
     /// Over HTTP.
     pub(crate) http: String,
+    /// The node's name, if it has one. Older versions ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
 }
 
 impl fmt::Display for Address {

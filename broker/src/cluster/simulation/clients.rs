@@ -39,7 +39,7 @@ impl Clients {
     }
 
     /// A connection to some node.
-    async fn connect(&self) -> Connection {
+    pub(super) async fn connect(&self) -> Connection {
         loop {
             if let Some(node) = self.somebody() {
                 return Connection::new(
@@ -52,7 +52,7 @@ impl Clients {
         }
     }
 
-    fn goes_wrong(&self, percent: usize) -> bool {
+    pub(super) fn goes_wrong(&self, percent: usize) -> bool {
         !self.calm.load(Ordering::Relaxed) && dice(|rng| rng.percent(percent))
     }
 
@@ -136,16 +136,7 @@ impl Clients {
     pub(super) async fn consume(self) {
         loop {
             let mut connection = self.connect().await;
-            let consume = wire::Consume {
-                subscription: 1,
-                queue: QUEUE.to_owned(),
-                group: GROUP.to_owned(),
-                prefetch: 4,
-                concurrency: 4,
-                visibility_timeout_ms: LEASE_MS,
-                start_at: Some(wire::StartAt { at: Some(At::Beginning(true)) }),
-                ..wire::Consume::default()
-            };
+            let consume = subscription();
             if connection
                 .ask(|requester| Command::Consume(requester, Box::new(consume)))
                 .await
@@ -190,8 +181,22 @@ impl Clients {
             };
             // One whose lease has run out comes again.
             if wire::Settled::decode(answer.payload).expect("a SETTLED").settled == 1 {
-                self.net.ledger.settles(number);
+                self.net.ledger.settles(number, &message.lease_id);
             }
         }
+    }
+}
+
+/// The request of an ordinary consumer.
+pub(super) fn subscription() -> wire::Consume {
+    wire::Consume {
+        subscription: 1,
+        queue: QUEUE.to_owned(),
+        group: GROUP.to_owned(),
+        prefetch: 4,
+        concurrency: 4,
+        visibility_timeout_ms: LEASE_MS,
+        start_at: Some(wire::StartAt { at: Some(At::Beginning(true)) }),
+        ..wire::Consume::default()
     }
 }

@@ -31,9 +31,12 @@ pub(super) struct Covered {
     pub(super) deliveries: u64,
     pub(super) settled: u64,
     pub(super) looks: u64,
+    pub(super) claims: u64,
+    pub(super) late_claims: u64,
     pub(super) duplicates: u64,
     pub(super) leaderships: u64,
     pub(super) deposed: u64,
+    pub(super) transfers: u64,
     pub(super) outlived: u64,
     pub(super) crashes: u64,
     pub(super) cuts: u64,
@@ -57,15 +60,18 @@ impl Covered {
     /// What every run of many seeds must have seen. A turn that outlives its leadership is not
     /// among it: Raft takes proposals in order, so that takes a term that is lost and won again
     /// between two of its steps. The rule for it is held by the tests of `leadership.rs`.
-    fn counts(&self) -> [(&'static str, u64); 23] {
+    fn counts(&self) -> [(&'static str, u64); 26] {
         [
             ("acknowledged", self.acknowledged),
             ("deliveries", self.deliveries),
             ("settled", self.settled),
             ("looks", self.looks),
+            ("claims", self.claims),
+            ("late claims", self.late_claims),
             ("duplicates", self.duplicates),
             ("leaderships", self.leaderships),
             ("deposed", self.deposed),
+            ("transfers", self.transfers),
             ("crashes", self.crashes),
             ("cuts", self.cuts),
             ("pauses", self.pauses),
@@ -90,9 +96,12 @@ impl Covered {
         self.deliveries += other.deliveries;
         self.settled += other.settled;
         self.looks += other.looks;
+        self.claims += other.claims;
+        self.late_claims += other.late_claims;
         self.duplicates += other.duplicates;
         self.leaderships += other.leaderships;
         self.deposed += other.deposed;
+        self.transfers += other.transfers;
         self.outlived += other.outlived;
         self.crashes += other.crashes;
         self.cuts += other.cuts;
@@ -138,6 +147,8 @@ struct Inner {
     /// Consumers have asked to settle these.
     asked_to_settle: BTreeSet<Number>,
     settled: BTreeSet<Number>,
+    /// The lease id of each message's latest delivery.
+    latest_leases: BTreeMap<Number, Bytes>,
     /// `None`: the run has no lanes, priorities or limits.
     limits: Option<Limits>,
     /// Its messages are so large that they stay in the journal.
@@ -295,8 +306,9 @@ impl Ledger {
     }
 
     /// A shard lets a consumer have a message.
-    pub(super) fn delivers(&self, node: u64, number: Number) {
+    pub(super) fn delivers(&self, node: u64, number: Number, lease_id: &Bytes) {
         let mut inner = self.lock();
+        inner.latest_leases.insert(number, lease_id.clone());
         inner.covered.deliveries += 1;
         assert!(
             !inner.settled.contains(&number),
@@ -324,8 +336,12 @@ impl Ledger {
     }
 
     /// A consumer hears that it is settled.
-    pub(super) fn settles(&self, number: Number) {
+    pub(super) fn settles(&self, number: Number, lease_id: &Bytes) {
         let mut inner = self.lock();
+        assert!(
+            inner.latest_leases[&number] == lease_id,
+            "an earlier lease has settled a later delivery of message {number}"
+        );
         inner.covered.settled += 1;
         inner.settled.insert(number);
     }

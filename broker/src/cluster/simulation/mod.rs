@@ -6,6 +6,7 @@
 //! for the shard) and `runtime.rs` (the executor). docs/testing.md explains what is tried;
 //! `cargo xtask simulate --cluster --seed N` (`QWERQ_SIM_SEED`) replays a seed.
 
+mod claimant;
 mod clients;
 mod connection;
 mod ledger;

@@ -34,8 +34,10 @@ use crate::cluster::raft::moment::Moment;
 use crate::cluster::raft::record;
 use crate::cluster::raft::rpc;
 use crate::cluster::raft::snapshot::{self, Incoming};
+use crate::cluster::raft::transfer::{self, Notice, Transport};
 use crate::cluster::raft::types::{Address, LogId, Raft, Vote};
 use crate::files::DiskFiles;
+use crate::limits::LEADER_HEARTBEAT;
 use crate::store::Applied;
 
 /// The handles of a running node.
@@ -232,7 +234,25 @@ impl Net {
 
     /// Asks a node whether it would vote for this one, whose log ends with `last`.
     pub(super) async fn pre_vote(self, from: u64, to: u64, last: Option<LogId>) -> Option<bool> {
-        self.ask(from, to, last, answer_pre_vote).await.ok()
+        self.ask(from, to, (from, last), answer_pre_vote).await.ok()
+    }
+
+    /// Sends heartbeats whenever the node leads, like `network/heartbeat.rs`.
+    pub(super) async fn send_heartbeats(self, node: u64, end: End) {
+        loop {
+            sleep(LEADER_HEARTBEAT).await;
+            let Some(vote) = rpc::heartbeat_vote(&end.log, &end.flags, &end.lease) else {
+                continue;
+            };
+            for target in end.lease.members().into_keys().filter(|id| *id != node) {
+                let (log, lease) = (end.log.clone(), Arc::clone(&end.lease));
+                let mut peer = Peer { node, target, net: self.clone(), log, lease };
+                spawn_on(node, async move {
+                    let option = RPCOption::new(LEADER_HEARTBEAT);
+                    drop(peer.append_entries(rpc::heartbeat(vote), option).await);
+                });
+            }
+        }
     }
 
     /// Travels from a client to a node.
@@ -243,6 +263,33 @@ impl Net {
         }
         self.end(node).filter(|end| !end.flags.replaced.load(Ordering::Acquire)).map(|end| end.door)
     }
+}
+
+/// Sends the requests of a node's leadership transfer.
+#[derive(Clone)]
+pub(super) struct Sender {
+    pub(super) node: u64,
+    pub(super) net: Net,
+}
+
+impl Transport for Sender {
+    async fn notify(self, to: u64, notice: Notice) -> Option<bool> {
+        self.net.ask(self.node, to, notice, answer_notice).await.ok()
+    }
+
+    async fn tell_to_elect(self, to: u64) -> io::Result<()> {
+        self.net.ask(self.node, to, (), answer_elect).await
+    }
+}
+
+fn answer_notice(end: End, notice: Notice) -> Reply<bool> {
+    Box::pin(async move { Some(transfer::receive(&end.log, &end.flags, notice)) })
+}
+
+fn answer_elect(end: End, (): ()) -> Reply<()> {
+    Box::pin(async move {
+        if end.log.is_healing() { None } else { rpc::elect(&end.raft, &end.flags).await.ok() }
+    })
 }
 
 /// Makes openraft's connections.
@@ -327,8 +374,8 @@ fn answer_vote(end: End, request: VoteRequest<u64>) -> Reply<VoteResponse<u64>> 
     )
 }
 
-fn answer_pre_vote(end: End, last: Option<LogId>) -> Reply<bool> {
-    Box::pin(async move { Some(rpc::pre_vote(&end.log, &end.flags, &end.lease, last)) })
+fn answer_pre_vote(end: End, (from, last): (u64, Option<LogId>)) -> Reply<bool> {
+    Box::pin(async move { Some(rpc::pre_vote(&end.log, &end.flags, &end.lease, from, last)) })
 }
 
 /// A snapshot on its way.

@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use super::connection::ClientPort;
 use super::network::{Dialler, End, Net};
-use super::runtime::{dice, ring, sleep, spawn_on, up_to};
+use super::runtime::{dice, on_node, ring, sleep, spawn_on, up_to};
 use super::shard::{Shown, Watched, checkpoint, found, generation, parts};
 use super::witness::Witness;
 use crate::cluster::link::{Link, NodeFlags};
@@ -65,6 +66,8 @@ pub(super) struct Node {
     begins_after: Option<Applied>,
     /// Its disk is slow.
     pub(super) slow: bool,
+    /// The time that its disk adds to every write.
+    pub(super) latency: Duration,
     /// Its disk hangs.
     pub(super) hangs: bool,
     /// It is down to its reserve.
@@ -84,7 +87,7 @@ pub(super) struct Up {
 }
 
 pub(super) fn address(node: u64) -> Address {
-    Address { raft: format!("node-{node}"), client: String::new(), http: String::new() }
+    Address { raft: format!("node-{node}"), ..Address::default() }
 }
 
 fn files() -> SimFiles {
@@ -103,6 +106,7 @@ impl Node {
             journal: files(),
             begins_after: None,
             slow: false,
+            latency: Duration::ZERO,
             hangs: false,
             is_low: false,
             up: None,
@@ -213,7 +217,7 @@ impl Node {
         let reader = journal.reader();
         let (log, writer) =
             ManualWriter::open(journal, self.hard_state.clone().into(), hard_state, last, applied);
-        let flags = Arc::new(NodeFlags::new(&log.hard_state()));
+        let flags = Arc::new(on_node(self.id, || NodeFlags::new(&log.hard_state())));
         let lease = Arc::new(Lease::new(self.id));
         let (back, commands) = channel();
         let door = ClientPort::new(self.id, back.clone());
@@ -267,6 +271,7 @@ impl Node {
                 incoming,
                 door: door.clone(),
             };
+            spawn_on(id, net.clone().send_heartbeats(id, end.clone()));
             net.plug(id, end);
             spawn_on(id, observe(net.clone(), raft.clone()));
             let watch = Watch {
@@ -399,11 +404,18 @@ impl Node {
             true => up_to(50, 700),
             false => up_to(0, if stalls { 150 } else { 3 }),
         };
+        let takes = takes + self.latency;
         spawn_on(self.id, async move {
             sleep(takes).await;
             writer.lock().unwrap().work();
             *busy.lock().unwrap() = false;
         });
+    }
+
+    /// The term in which Raft reports that it leads.
+    pub(super) fn led(&self) -> Option<u64> {
+        let term = self.up.as_ref()?.flags.led.load(std::sync::atomic::Ordering::Acquire);
+        (term > 0).then_some(term)
     }
 
     /// What the world may see of it.

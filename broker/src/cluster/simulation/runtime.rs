@@ -221,6 +221,14 @@ pub(super) fn spawn_on(node: u64, work: impl Future<Output = ()> + Send + 'stati
     });
 }
 
+/// Calls `read` with a node's clock.
+pub(super) fn on_node<T>(node: u64, read: impl FnOnce() -> T) -> T {
+    let outer = with(|executor| std::mem::replace(&mut executor.current, node));
+    let value = read();
+    with(|executor| executor.current = outer);
+    value
+}
+
 /// Has one task go on; says whether there was one.
 pub(super) fn step() -> bool {
     let picked = with(|executor| {

@@ -68,6 +68,7 @@ pub(super) fn parts(node: u64, dir: &Path, back: Sender<Command>, has_limits: bo
     let queue_defaults = if has_limits { limited(queue_defaults) } else { queue_defaults };
     let (changes, _) = tokio::sync::mpsc::unbounded_channel();
     Parts {
+        broker_id: Arc::default(),
         config: Arc::new(Config { queue_defaults, ..Config::in_tests(dir) }),
         calls: Arc::new(Calls::new(
             Arc::clone(&registry),
@@ -108,6 +109,7 @@ fn status(node_id: u64) -> ClusterStatus {
         waits: None,
         state: None,
         members: Vec::new(),
+        details: Default::default(),
     }
 }
 
@@ -182,7 +184,7 @@ impl Watched {
                         self.node,
                         format!("delivers message {number} to session {}", session.0),
                     );
-                    self.ledger.delivers(self.node, number);
+                    self.ledger.delivers(self.node, number, &message.lease_id);
                     self.ledger.limits(|limits| {
                         limits.delivers(number, &message, session, since, world_time())
                     });

@@ -19,7 +19,7 @@ use crate::journal::{self, Journal};
 use crate::store::Applied;
 
 /// On the disk that the sources are on, where nothing that a killed test leaves is committed.
-fn home() -> TempDir {
+pub(super) fn home() -> TempDir {
     tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../target"))
         .or_else(|_| tempfile::tempdir())
         .unwrap()
@@ -30,7 +30,7 @@ fn run(work: impl Future<Output = ()>) {
 }
 
 /// A log over small segments, whose store would have included nothing but what was purged.
-fn open_log(path: &Path) -> Log<DiskFiles> {
+pub(super) fn open_log(path: &Path) -> Log<DiskFiles> {
     let files = DiskFiles::open(path).unwrap();
     let hard_state = HardState::load(&files).unwrap().unwrap_or_else(|| HardState::new(1));
     let mut options = journal::Options { segment_bytes: 64 * 1024, ..journal::Options::new(1) };

@@ -297,9 +297,11 @@ impl AuditLog<'_> {
             | Body::KeysForgotten { .. }
             | Body::DelayedKeysForgotten { .. }
             | Body::Leased(_)
+            | Body::Claimable(_)
             | Body::TtlExtended { .. }
             | Body::ExpiryPostponed { .. }
             | Body::WallClock { .. }
+            | Body::RowsPacked
             | Body::ClientSeen { .. }
             | Body::ClientsWatched
             | Body::Audited { .. }

@@ -365,6 +365,7 @@ impl Log {
                     | Body::Moved(Moved { origin: Origin::Due { .. }, .. })
                     | Body::Settle(_)
                     | Body::Leased(_)
+                    | Body::Claimable(_)
                     | Body::ExpiryPostponed { .. }
                     | Body::FilteredOut(_)
                     | Body::ClientSeen { .. }

@@ -10,8 +10,9 @@ pub(super) mod pipeline;
 use std::time::Instant;
 
 use qwerq_core::dispatch::{Ending, Reason};
-use qwerq_core::entry::Origin;
-use qwerq_core::{Applied, Body, Proposal};
+use qwerq_core::entry::{Origin, Publish};
+use qwerq_core::stored::Fields;
+use qwerq_core::{Applied, Body, MessageId, Proposal, Space};
 
 use super::context::RequestContext;
 use super::records::Remarks;
@@ -166,6 +167,7 @@ impl Shard {
                 self.parts.metrics.published.add(count);
                 self.checkpoints.published(count);
                 self.activities.of(publish.queue).published += count;
+                self.cache_ids(publish, &appended.buffer[logged.payload_at..]);
             }
             if let Body::Finished(finished) = &logged.body {
                 self.checkpoints.published(finished.records.len() as u64);
@@ -223,6 +225,20 @@ impl Shard {
         self.leader.set_retries.tidy(now);
         if let Some(buffer) = self.payloads.keep(appended) {
             self.log.reuse(buffer);
+        }
+    }
+
+    /// Caches the ids of a publish that is about to be applied, so that MESSAGE_STATUS need not
+    /// read its messages.
+    fn cache_ids(&mut self, publish: &Publish, record: &[u8]) {
+        let Some(queue) = self.state.queue(publish.queue) else { return };
+        for (space, is_delayed) in [(Space::Live, false), (Space::Delayed, true)] {
+            let items = publish.items.iter().filter(|item| (item.due != 0) == is_delayed);
+            let ids = items.map(|item| {
+                let stored = &record[item.stored.start as usize..item.stored.end as usize];
+                Fields::of(stored).id().map(MessageId)
+            });
+            self.leader.id_cache.extend(queue, space, ids);
         }
     }
 

@@ -61,7 +61,9 @@ impl Shard {
         let mut results = std::mem::take(&mut self.scratch);
         results.clear();
         let mut duplicates = 0;
-        for item in reply.items {
+        for (position, item) in reply.items.into_iter().enumerate() {
+            let version =
+                reply.item_versions.get(position).copied().unwrap_or(reply.schema_version);
             match item {
                 ItemReply::Stored { id, entry, at, replaced, late } => {
                     let seq = self.leader.first_seqs[entry] + u64::from(at);
@@ -69,7 +71,7 @@ impl Shard {
                         &mut results,
                         id,
                         Some(seq),
-                        reply.schema_version,
+                        version,
                         ResultFlag::of(replaced, late),
                     );
                 }
@@ -77,7 +79,7 @@ impl Shard {
                     &mut results,
                     id,
                     None,
-                    reply.schema_version,
+                    version,
                     ResultFlag::of(replaced, late),
                 ),
                 ItemReply::Duplicate { id, seq } => {
@@ -86,7 +88,7 @@ impl Shard {
                         &mut results,
                         id,
                         seq,
-                        reply.schema_version,
+                        version,
                         &[ResultFlag::Duplicate],
                     );
                 }
@@ -102,7 +104,7 @@ impl Shard {
                         &mut results,
                         id,
                         seq,
-                        reply.schema_version,
+                        version,
                         &[ResultFlag::Duplicate],
                     );
                 }

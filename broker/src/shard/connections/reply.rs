@@ -56,6 +56,8 @@ pub(in crate::shard) struct PublishReply {
     /// What is given back when it is answered.
     pub(in crate::shard) place: Option<PublishPermit>,
     pub(in crate::shard) schema_version: u32,
+    /// Overrides `schema_version` for each item, unless it is empty.
+    pub(in crate::shard) item_versions: Vec<u32>,
     pub(in crate::shard) contract_unknown: bool,
     pub(in crate::shard) items: Vec<ItemReply>,
     /// When the request arrived.
@@ -289,7 +291,7 @@ pub(in crate::shard) fn refusal(rejection: &qwerq_core::Rejection) -> wire::Erro
             .detail("queue", queue)
             .detail("bytes", size)
             .detail("limit", max),
-        Rejection::DedupFull { queue, max } => {
+        Rejection::DedupFull { queue, max } | Rejection::KeyMemoryFull { queue, keys: max } => {
             ErrorCode::DedupFull.with(text).detail("queue", queue).detail("limit", max)
         }
         Rejection::StaleLease { .. } => ErrorCode::StaleLease.with(text),

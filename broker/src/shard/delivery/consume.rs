@@ -171,6 +171,9 @@ impl Shard {
             self.leader.dispatch.follow_controls(&self.state, self.clock.now(), key);
             let shared = SharedLimit { id: consume.shared_limit_id, slots: consume.shared_limit };
             self.leader.dispatch.count_slots(key, (shared.id != 0).then_some(shared));
+            if consume.claims {
+                self.leader.dispatch.allow_claims(self.clock.now(), key);
+            }
         }
         Ok(opened.map(|()| ack).map_err(|rejection| reply::refusal(&rejection)))
     }

@@ -4,9 +4,12 @@
 //! The core's dispatch decides who gets which message. `consume.rs` has subscriptions and
 //! settlements, `fetch.rs` single requests for messages, `receipts.rs` those of front ends,
 //! `read.rs` subscriptions without a group, and `serve.rs` those of responders. `transit.rs` keeps
-//! leases alive until their messages arrive, and `recalls.rs` takes messages back.
+//! leases alive until their messages arrive, and `recalls.rs` takes messages back. `drain.rs` and
+//! `claims.rs` carry running jobs over a restart.
 
+mod claims;
 pub(super) mod consume;
+pub(super) mod drain;
 pub(super) mod failed_attempts;
 pub(super) mod fetch;
 mod group_rights;

@@ -46,6 +46,16 @@ impl Shard {
             }
             NoticeKind::Sought => ("the group was moved to another position", false),
         };
+        self.send_recall_frames(session, leases, ended, cancel);
+    }
+
+    pub(super) fn send_recall_frames(
+        &mut self,
+        session: SessionId,
+        leases: &[LeaseId],
+        ended: &str,
+        cancel: bool,
+    ) {
         for leases in leases.chunks(LEASES_MAX) {
             let lease_ids =
                 leases.iter().map(|id| Bytes::copy_from_slice(&id.to_bytes())).collect();

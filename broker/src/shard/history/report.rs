@@ -86,6 +86,7 @@ impl Shard {
                     kind: mark.kind.word().to_owned(),
                     queue: queue.to_owned(),
                     text: mark.words(),
+                    more: mark.more,
                 })
             });
         Ok(wire::HistoryResponse {

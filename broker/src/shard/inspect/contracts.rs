@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use qwerq_contracts::descriptor_set;
 use qwerq_core::{Queue, SchemaRecord};
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_proto::{ErrorCode, router, wire};
 
 use super::View;
 use crate::session::Requester;
@@ -107,6 +107,9 @@ pub(in crate::shard) fn version_on_wire(
     queue: &Queue,
     record: &SchemaRecord,
 ) -> wire::SchemaVersion {
+    let label = queue.options.labels.get(router::LABEL);
+    let service =
+        label.filter(|it| record.reply_type.is_none() && router::is_valid(&queue.name, it));
     wire::SchemaVersion {
         queue: queue.name.to_string(),
         version: record.version,
@@ -118,5 +121,6 @@ pub(in crate::shard) fn version_on_wire(
         registered_by: record.registered_by.clone(),
         active: queue.schemas().active().is_some_and(|active| active.version == record.version),
         retired: queue.schemas().is_retired(record.version),
+        router: service.cloned().unwrap_or_default(),
     }
 }

@@ -22,7 +22,7 @@ pub(super) mod schedules;
 pub(super) mod stats;
 
 use qwerq_core::schedule::Agenda;
-use qwerq_core::{Dispatch, QueueId, Space, State, StuckSets};
+use qwerq_core::{Dispatch, IdCache, QueueId, Space, State, StuckSets};
 use qwerq_proto::wire;
 
 use super::clients::holders::Holders;
@@ -65,6 +65,7 @@ pub(super) struct View<'a> {
 pub(super) struct Reader<'a> {
     view: View<'a>,
     payloads: &'a mut Payloads,
+    id_cache: &'a mut IdCache,
     budget: &'a mut Budget,
 }
 
@@ -86,8 +87,13 @@ pub(super) enum Step<J> {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(view: View<'a>, payloads: &'a mut Payloads, budget: &'a mut Budget) -> Self {
-        Reader { view, payloads, budget }
+    pub(super) fn new(
+        view: View<'a>,
+        payloads: &'a mut Payloads,
+        id_cache: &'a mut IdCache,
+        budget: &'a mut Budget,
+    ) -> Self {
+        Reader { view, payloads, id_cache, budget }
     }
 
     /// Passes a stored message to `read`. Returns `None` if the message is damaged.

@@ -3,6 +3,7 @@
 use qwerq_core::dispatch::{GRACE_MS, GroupKey};
 use qwerq_core::options::{Mode, OnFull};
 use qwerq_core::{Group, Millis, Queue};
+use qwerq_proto::router;
 
 use super::View;
 use crate::metrics::{GroupFigures, GroupsOf, QueueStats, Stats};
@@ -36,11 +37,13 @@ impl View<'_> {
     pub(in crate::shard) fn queue_stats(&self, queue: &Queue, groups: bool) -> QueueStats {
         let (is_stream, now) = (queue.options.mode == Mode::Stream, self.clock.now());
         let (schedules, schedules_waiting) = self.agenda.count(queue.id);
+        let service = queue.options.labels.get(router::LABEL);
         let mut figures = QueueStats {
             name: queue.name.clone(),
             takes_dead_letters: !is_stream
                 && self.state.dead_letter_sources(&queue.name).next().is_some(),
             is_stream,
+            is_job: service.is_some_and(|service| router::is_valid(&queue.name, service)),
             depth: queue.stored_messages(),
             bytes: queue.stored_bytes(),
             record_bytes: self.state.records(queue).map_or(0, Queue::stored_bytes),

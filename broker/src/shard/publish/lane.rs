@@ -5,6 +5,7 @@
 //! the core's admission. This module does not know the limits of a lane.
 //! `admin/queues/field_options.rs` keeps the option and the contract in agreement.
 
+use qwerq_contracts::registry::QueueContract;
 use qwerq_core::options::Mode;
 use qwerq_core::{Priority, Queue};
 use qwerq_proto::{ErrorCode, wire};
@@ -22,18 +23,12 @@ pub(super) fn assign_lanes(
     if queue.options.lane_by.is_empty() {
         return Ok(());
     }
-    let items = &mut command.publish.items;
     // The option may have changed since the connection has read the lanes.
     let lanes = match command.lanes.take().filter(|read| *read.path == *queue.options.lane_by) {
         Some(read) => read.lanes,
-        None => read_lanes(
-            parts,
-            queue,
-            command.schema_version,
-            items.iter().map(|item| &item.payload[..]),
-        )?,
+        None => read_lanes(parts, queue, |contract, path| command.read_lanes(contract, path))?,
     };
-    items.iter_mut().zip(lanes).for_each(|(item, lane)| item.lane = lane);
+    command.publish.items.iter_mut().zip(lanes).for_each(|(item, lane)| item.lane = lane);
     Ok(())
 }
 
@@ -47,29 +42,27 @@ pub(in crate::shard) fn assign_lane(
     lane: &mut String,
 ) -> Result<(), wire::Error> {
     if !queue.options.lane_by.is_empty() {
-        *lane = read_lanes(parts, queue, version, [payload].into_iter())?.concat();
+        let lanes = read_lanes(parts, queue, |contract, path| {
+            contract.lanes(version, path, [payload].into_iter())
+        })?;
+        *lane = lanes.concat();
     }
     Ok(())
 }
 
-fn read_lanes<'a>(
+fn read_lanes(
     parts: &Parts,
     queue: &Queue,
-    version: u32,
-    payloads: impl Iterator<Item = &'a [u8]>,
+    read: impl FnOnce(&QueueContract, &str) -> Option<Vec<String>>,
 ) -> Result<Vec<String>, wire::Error> {
     let (name, path) = (&queue.name, &queue.options.lane_by);
-    parts
-        .registry
-        .get(name)
-        .and_then(|contract| contract.lanes(version, path, payloads))
-        .ok_or_else(|| {
-            let text = format!(
-                "queue `{name}` takes its lanes from the field `{path}`, and has no contract \
+    parts.registry.get(name).and_then(|contract| read(&contract, path)).ok_or_else(|| {
+        let text = format!(
+            "queue `{name}` takes its lanes from the field `{path}`, and has no contract \
                 with that field; register one first"
-            );
-            ErrorCode::ContractRequired.with(text).detail("queue", name)
-        })
+        );
+        ErrorCode::ContractRequired.with(text).detail("queue", name)
+    })
 }
 
 /// Refuses a lane or priority that the queue or a node of the cluster cannot take.

@@ -55,10 +55,15 @@ impl Shard {
     /// Notes the accepted items of a publisher whose contract the queue does not have.
     #[cold]
     pub(super) fn note_unknown_contract(&self, command: &PublishCommand, replies: &[ItemReply]) {
+        let contract = self.parts.registry.get(&command.publish.queue);
+        let is_unknown = |item: &wire::PublishItem| {
+            command.item_versions.is_empty()
+                || contract.as_ref().is_none_or(|known| known.is_unknown(command.contract_of(item)))
+        };
         let mut accepted = replies
             .iter()
             .zip(&command.publish.items)
-            .filter(|(reply, _)| !matches!(reply, ItemReply::Refused(_)));
+            .filter(|(reply, item)| !matches!(reply, ItemReply::Refused(_)) && is_unknown(item));
         if let Some((_, first)) = accepted.next() {
             self.parts.metrics.note_unknown_contract(
                 self.sent(command),

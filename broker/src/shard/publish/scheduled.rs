@@ -24,7 +24,6 @@ use crate::shard::connections::reply;
 use crate::shard::context::RequestContext;
 use crate::shard::format::FormatGate;
 use crate::shard::{Parts, Shard};
-use crate::store::Write;
 use crate::timestamp;
 
 /// The time that the message is for.
@@ -217,9 +216,7 @@ impl Shard {
 
     /// Refuses a run while a publish would be refused for the disk, or would wait for it.
     fn check_space(&self) -> Result<(), wire::Error> {
-        if !self.has_room_for(Write::Publish) {
-            return Err(super::storage_full());
-        }
+        self.check_disk_for_publish()?;
         match self.checkpoints.is_behind(true) {
             true => Err(ErrorCode::Overloaded
                 .with("the disk does not keep up with the publishers; try again")

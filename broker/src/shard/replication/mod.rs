@@ -230,6 +230,7 @@ impl Shard {
         };
         self.log.push(clock.now(), Body::Epoch { epoch });
         self.log.push(clock.now(), Body::ClientsWatched);
+        self.propose_broker_id(clock.now());
         let proposal = self.log.proposal(clock.now(), term, serial).expect("there is an entry");
         self.link().propose(proposal.0);
     }
@@ -290,6 +291,7 @@ impl Shard {
         self.clock = Clock::after(&self.state);
         self.parts.registry.clear();
         self.parts.policies.clear();
+        self.announce_broker_id();
         self.planner(RequestContext::BROKER).restore_contracts()?;
         self.leader.begin(
             &self.state,
@@ -312,13 +314,13 @@ impl Shard {
     pub(super) fn depose(&mut self) {
         let in_cluster = self.in_cluster.as_mut().expect("only a shard of a cluster comes here");
         in_cluster.leadership.end();
+        let connections = self.sessions.count();
+        let sessions: Vec<_> = self.sessions.take_all().collect();
+        in_cluster.link.set_closing(sessions.iter().map(|session| &session.outbox));
         in_cluster.link.set_serving(None);
-        tracing::warn!(
-            connections = self.sessions.count(),
-            "this node does not lead any more; its connections are closed"
-        );
+        tracing::warn!(connections, "this node does not lead any more; its connections are closed");
         let error = not_leader(self.parts.cluster.as_ref());
-        for session in self.sessions.take_all() {
+        for session in sessions {
             // The frames of this turn may come from a state that another leader has changed since.
             session.outbox.forget_held();
             redirect(&session.outbox, &error);

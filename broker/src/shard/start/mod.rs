@@ -4,8 +4,8 @@
 
 mod last_run;
 
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender};
+use std::sync::{Arc, OnceLock};
 
 use qwerq_contracts::registry::Registry;
 use qwerq_core::{Body, Dispatch, MessageIds, State};
@@ -82,6 +82,7 @@ pub(crate) struct Parts {
     pub(crate) policies: Arc<Policies>,
     pub(crate) calls: Arc<Calls>,
     pub(crate) tokens: Arc<Tokens>,
+    pub(crate) broker_id: Arc<OnceLock<String>>,
     pub(crate) tracer: Option<Arc<Tracer>>,
     /// The channel on which background threads send their results to the shard.
     pub(crate) back: Sender<Command>,
@@ -178,7 +179,9 @@ impl Shard {
         let epoch = shard.state.epoch() + 1;
         shard.log.push(shard.clock.now(), Body::Epoch { epoch });
         shard.log.push(shard.clock.now(), Body::ClientsWatched);
+        shard.propose_broker_id(shard.clock.now());
         shard.commit()?;
+        shard.announce_broker_id();
         shard.leader.begin(&shard.state, Dispatch::new(&shard.state, runtime::random()));
         shard.begin_history("the broker started");
         Ok(shard)
@@ -189,12 +192,15 @@ impl Shard {
         commands: Receiver<Command>,
         node: &Node,
     ) -> Result<Shard, StartError> {
+        // A snapshot may be about to replace the files.
+        parts.metrics.disk.forget_files();
         let hard_state = match node.prepare()? {
             Some(hard_state) => hard_state,
             None => begin_cluster(&parts, node)?,
         };
         let (hard_state, found) = match open(&parts, OpenAs::Member(&hard_state)) {
             Err(error) if error.is_damage() => {
+                parts.metrics.disk.forget_files();
                 let hard_state = node.heal(hard_state, &error)?;
                 let found = open(&parts, OpenAs::Member(&hard_state))?;
                 (hard_state, found)
@@ -314,6 +320,7 @@ fn open(parts: &Parts, opening: OpenAs<'_>) -> Result<Recovered, StartError> {
     let mut state = load(&store)?;
     let files = DiskFiles::open(&config.data_dir.join("journal"))
         .map(|files| files.slowed(config.sync_delay).with_reserve(Arc::clone(&parts.reserve)))
+        .map(|files| files.monitored(Arc::clone(&parts.metrics.disk)))
         .map_err(|source| Fault::Io {
             action: format!("opening {}", config.data_dir.join("journal").display()),
             source,
@@ -346,6 +353,7 @@ fn open(parts: &Parts, opening: OpenAs<'_>) -> Result<Recovered, StartError> {
     last_run::report(journal.found());
     let store = Arc::new(compact_if_mostly_empty(parts, store, store_options, &journal)?);
     parts.reserve.refill();
+    parts.metrics.disk.expect_same_file(config.data_dir.join("store").join(store::FILE));
     Ok(Recovered { store, state, journal, locations, bytes, last })
 }
 

@@ -8,6 +8,8 @@
 
 use std::time::{Duration, Instant};
 
+use qwerq_core::QueueId;
+
 use crate::config::Durability;
 use crate::journal::{Journal, Synced, Syncer};
 use crate::limits::{
@@ -28,6 +30,9 @@ pub(in crate::shard) const GENERATION_AGE: Duration = Duration::from_secs(10);
 /// The part of a disk that a generation of few messages may take.
 const PART_OF_DISK: u64 = 32;
 
+/// The number of queues whose rows one turn encodes for a checkpoint.
+const STAGED_PER_TURN: usize = 1_000;
+
 pub(in crate::shard) struct Checkpoints {
     checkpointer: Checkpointer,
     /// [`GENERATION_AGE`], or less in tests.
@@ -44,6 +49,8 @@ pub(in crate::shard) struct Checkpoints {
     writing: usize,
     since: Instant,
     running: bool,
+    /// The next queue whose rows are to be staged, while a checkpoint is being prepared.
+    staging: Option<QueueId>,
     /// A backup or the eviction of records waits for the next one, so it begins as soon as it can.
     pub(super) is_wanted: bool,
 }
@@ -72,6 +79,7 @@ impl Checkpoints {
             writing: 0,
             since: now,
             running: false,
+            staging: None,
             is_wanted: false,
         }
     }
@@ -114,7 +122,7 @@ impl Checkpoints {
     }
 
     fn until_old(&self) -> Duration {
-        if self.is_wanted {
+        if self.is_wanted || self.staging.is_some() {
             Duration::ZERO
         } else {
             self.age.saturating_sub(runtime::since(self.since))
@@ -225,7 +233,14 @@ impl Shard {
         // A checkpoint must include all that is written. If batches are in flight, the next turn
         // waits for them.
         if self.checkpoints.is_due() && self.leader.pipeline.is_empty() {
-            self.begin_checkpoint()?;
+            let from = self.checkpoints.staging.unwrap_or(QueueId(0));
+            self.checkpoints.staging = self.state.stage_rows(from, STAGED_PER_TURN);
+            // Under heavy load the generation must not outgrow its limit meanwhile.
+            let is_overdue =
+                self.checkpoints.bytes >= self.checkpoints.full_at() + LITTLE_BYTES_MAX;
+            if self.checkpoints.staging.is_none() || is_overdue {
+                self.begin_checkpoint()?;
+            }
         }
         Ok(())
     }
@@ -286,6 +301,7 @@ impl Shard {
         self.checkpoints.messages = 0;
         self.checkpoints.delayed = 0;
         self.checkpoints.running = true;
+        self.checkpoints.staging = None;
         self.checkpoints.is_wanted = false;
         self.backup_checkpoint_begins();
         // The store must never be ahead of what is synced in the journal.
@@ -337,6 +353,7 @@ impl Shard {
         self.checkpoints.running = false;
         self.checkpoints.writing = 0;
         self.payloads.locations.thaw();
+        self.leader.id_cache.prune(&self.state);
         self.backup_checkpoint_ended(&done.kept);
         done.kept.extend(self.leader.backups.kept());
         match (self.log.journal(), &self.in_cluster) {

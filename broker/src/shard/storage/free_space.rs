@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use qwerq_proto::ErrorCode;
+use qwerq_proto::{ErrorCode, wire};
 
 use crate::runtime;
 use crate::session::Operation;
@@ -92,6 +92,20 @@ impl Shard {
         // What came after the last check takes room in the journal, and again in the store.
         let since = grown + (self.log.bytes() + self.leader.postponed.admitted_bytes) as u64;
         !shortage.stops(write) && room.takes(write, coming.saturating_add(2 * since))
+    }
+
+    /// Refuses a publish if the disk is almost full, or if a restart would lose the message.
+    pub(in crate::shard) fn check_disk_for_publish(&self) -> Result<(), wire::Error> {
+        let text = if self.parts.metrics.disk.has_lost_file() {
+            "a data file of the broker was deleted, so it cannot store messages; see `qwer-q \
+             status`"
+        } else if !self.has_room_for(Write::Publish) {
+            "the disk is almost full; consume or purge messages, or free some space, then publish \
+             again"
+        } else {
+            return Ok(());
+        };
+        Err(ErrorCode::StorageFull.with(text).retry_after_ms(1_000))
     }
 
     /// The refusal of an operator's request that would copy messages, if they have no room.

@@ -2,11 +2,16 @@
 //! leaves anything in the session, so that PgBouncer may hand each one to another server
 //! connection.
 //!
-//! `url.rs` reads the address, `tls.rs` encrypts, `tables.rs` names and checks the tables, and
-//! `problem.rs` formats errors.
+//! `url.rs` reads the address, which `environment.rs` and `passfile.rs` complete as libpq does.
+//! `target.rs` selects a host, and `tls.rs` encrypts. `tables.rs` finds the tables and checks
+//! privileges, `shape.rs` checks their columns, and `problem.rs` formats errors.
 
+mod environment;
+mod passfile;
 mod problem;
+pub(crate) mod shape;
 mod tables;
+mod target;
 mod tls;
 mod url;
 
@@ -26,7 +31,7 @@ use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Row, SimpleQueryMessage, SimpleQueryRow};
 
 pub(crate) use problem::Problem;
-pub(crate) use tables::{Needs, Table, Tables};
+pub(crate) use tables::{Needs, Table, Tables, quote_identifier};
 use tls::{Encryption, Mode};
 use url::Server;
 pub(crate) use url::Settings;
@@ -53,7 +58,10 @@ pub(crate) struct DatabaseArgs {
 impl DatabaseArgs {
     /// Parses the URL, and warns about parameters that have no effect.
     pub(crate) fn settings(&self) -> Result<Settings, Failure> {
-        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+        let variable = |name: &str| match name {
+            "HOME" => std::env::home_dir().map(|home| home.display().to_string()),
+            _ => std::env::var(name).ok().filter(|value| !value.is_empty()),
+        };
         let given = self
             .database_url
             .as_ref()
@@ -68,11 +76,20 @@ impl DatabaseArgs {
                 relay --help` shows a URL";
             Failure::usage(format!("the database URL {why}")).next_step(form)
         })?;
-        settings.schema =
-            self.schema.clone().filter(|schema| !schema.is_empty()).or(settings.schema.take());
+        settings.schema = self.schema.clone().filter(|schema| !schema.is_empty());
         for name in &settings.ignored {
             output::note(format!(
                 "warning: the parameter `{name}` of the database's URL has no effect"
+            ));
+        }
+        for name in environment::unsupported(&variable) {
+            output::note(format!("warning: {name} is not supported, and has no effect"));
+        }
+        if let Some(path) = settings.passfile.as_deref().filter(|path| passfile::is_exposed(path)) {
+            output::note(format!(
+                "warning: the password file {} is ignored, because other users have access to it; \
+                 run `chmod 600` on it",
+                path.display()
             ));
         }
         Ok(settings)
@@ -103,15 +120,23 @@ impl Database {
         statement_timeout: Duration,
     ) -> Result<Database, Problem> {
         let mut problems = Vec::new();
-        for server in &settings.servers {
+        let attempts = settings
+            .targets
+            .iter()
+            .flat_map(|target| settings.servers.iter().map(move |server| (target, server)));
+        for (target, server) in attempts {
             let opened = async {
                 let connected = timeout(
                     settings.connect_timeout,
                     Database::connect(settings, server, statement_timeout),
                 )
                 .await;
-                let database =
+                let mut database =
                     connected.map_err(|_| Problem::silent(settings.connect_timeout))??;
+                target.check(&database).await?;
+                if settings.schema.is_none() && !settings.search_path.is_empty() {
+                    database.tables = tables::find(&database, &settings.search_path).await?;
+                }
                 tables::check(&database, needs).await?;
                 Ok::<Database, Problem>(database)
             };
@@ -138,6 +163,11 @@ impl Database {
         };
         let encryption = Encryption::new(&settings.tls, mode, server)?;
         let mut config = settings.config.clone();
+        if let Some(path) = &settings.passfile
+            && let Some(password) = passfile::password(path, server, &config)
+        {
+            config.password(password);
+        }
         let mut connected =
             config.ssl_mode(first).connect_raw(server.dial().await?, encryption.clone()).await;
         let other_way_may_do = |error: &tokio_postgres::Error| {
@@ -233,7 +263,7 @@ impl Server {
             let socket = UnixStream::connect(format!("{}/.s.PGSQL.{}", self.host, self.port)).await;
             return Ok(Box::new(socket.map_err(|error| Problem::unreachable(&error))?));
         }
-        let socket = TcpStream::connect((self.host.as_str(), self.port))
+        let socket = TcpStream::connect((self.address.as_deref().unwrap_or(&self.host), self.port))
             .await
             .map_err(|error| Problem::unreachable(&error))?;
         socket.set_nodelay(true).map_err(|error| Problem::unreachable(&error))?;

@@ -23,15 +23,17 @@ pub(crate) struct Problem {
     pub(crate) failure: Failure,
     /// Somebody must change something; a restart or a failover does not explain it.
     pub(crate) lasts: bool,
+    /// A lock or the content of a row caused it. Statements on other rows can still succeed.
+    pub(crate) is_row_level: bool,
 }
 
 impl Problem {
     pub(crate) fn lasting(failure: Failure) -> Problem {
-        Problem { failure, lasts: true }
+        Problem { failure, lasts: true, is_row_level: false }
     }
 
     pub(crate) fn passing(failure: Failure) -> Problem {
-        Problem { failure, lasts: false }
+        Problem { failure, lasts: false, is_row_level: false }
     }
 
     pub(super) fn unreachable(error: &dyn Display) -> Problem {
@@ -60,6 +62,7 @@ impl Problem {
         Problem {
             failure: self.failure.context(other.failure.sentence()),
             lasts: self.lasts && other.lasts,
+            is_row_level: false,
         }
     }
 }
@@ -83,7 +86,7 @@ impl From<tokio_postgres::Error> for Problem {
                     "enable `ssl` in PostgreSQL; the URL's sslmode forbids a connection without \
                      TLS"
                 }
-                "password missing" => "put the password into the URL, or into PGPASSWORD",
+                "password missing" => "put the password into the URL, PGPASSWORD or ~/.pgpass",
                 "server did not use channel binding" => {
                     "use TLS and a SCRAM password, or take channel_binding=require out of the URL"
                 }
@@ -97,10 +100,12 @@ impl From<tokio_postgres::Error> for Problem {
             );
         };
         match cause.get_ref().and_then(|inner| inner.downcast_ref::<CertificateRefused>()) {
-            Some(refused) => Problem::lasting(Failure::failed(format!("{} {}", refused.subject, refused.reason)).next_step(
-                "add sslrootcert=FILE with the CA certificate to the URL, and use a host that the \
-                 certificate names",
-            )),
+            Some(refused) => Problem::lasting(
+                Failure::failed(format!("{} {}", refused.subject, refused.reason)).next_step(
+                    "add sslrootcert=FILE with the CA certificate to the URL (the default is \
+                 ~/.postgresql/root.crt), and use a host that the certificate names",
+                ),
+            ),
             None => Problem::unreachable(cause),
         }
     }
@@ -110,6 +115,14 @@ impl From<tokio_postgres::Error> for Problem {
 fn refused(refusal: &DbError) -> Problem {
     let failure = Failure::failed(format!("the database returned an error: {}", refusal.message()));
     let code = refusal.code();
+    // This detail quotes a whole row, whose payload does not belong in a log.
+    let quotes_row = [SqlState::NOT_NULL_VIOLATION, SqlState::CHECK_VIOLATION].contains(code);
+    let details = refusal.detail().filter(|_| !quotes_row).into_iter().chain(refusal.hint());
+    let failure = details.fold(failure, Failure::context);
+
+    if let Some(step) = row_level_advice(code) {
+        return Problem { is_row_level: true, ..Problem::passing(failure.next_step(step)) };
+    }
     // PgBouncer has one code for all that it refuses.
     let pooler_says =
         |words: &str| *code == SqlState::PROTOCOL_VIOLATION && refusal.message().contains(words);
@@ -121,9 +134,14 @@ fn refused(refusal: &DbError) -> Problem {
     } else if *code == SqlState::INVALID_CATALOG_NAME || pooler_says("no such database") {
         "check the name of the database in the URL"
     } else if pooler_says("unsupported startup parameter") {
-        "take `options` out of the URL; --schema names the schema"
+        "take `options` out of the URL and unset PGOPTIONS; --schema names the schema"
     } else if *code == SqlState::INSUFFICIENT_PRIVILEGE {
         "connect as the owner of the tables, or grant the user this privilege"
+    } else if *code == SqlState::INVALID_COLUMN_REFERENCE {
+        // PostgreSQL 18 refuses to change a published table whose replica identity includes the
+        // generated column of 0.1.1.
+        "migrate the tables with the statements of `qwer-q outbox sql`, or take them out of the \
+         publication"
     } else if code.code().starts_with("42") || *code == SqlState::INVALID_SCHEMA_NAME {
         CREATE_TABLES
     } else if *code == SqlState::READ_ONLY_SQL_TRANSACTION {
@@ -132,4 +150,16 @@ fn refused(refusal: &DbError) -> Problem {
         return Problem::passing(failure.next_step("if this persists, check the PostgreSQL log"));
     };
     Problem::lasting(failure.next_step(step))
+}
+
+/// Returns advice if the error concerns only the rows of one statement.
+fn row_level_advice(code: &SqlState) -> Option<&'static str> {
+    if [SqlState::LOCK_NOT_AVAILABLE, SqlState::T_R_DEADLOCK_DETECTED].contains(code) {
+        return Some("another transaction has locked a row; commit it or roll it back");
+    }
+    // The classes of data exceptions, constraint violations, and errors raised by triggers.
+    ["22", "23", "P0"]
+        .iter()
+        .any(|class| code.code().starts_with(class))
+        .then_some("check the row, and any constraint or trigger that was added to the tables")
 }

@@ -31,8 +31,7 @@ pub(crate) struct Tables {
 impl Tables {
     /// Returns the table names in `schema`, or on the search path.
     pub(super) fn of(schema: Option<&str>) -> Tables {
-        let outbox = schema
-            .map_or_else(String::new, |schema| format!("\"{}\".", schema.replace('"', "\"\"")))
+        let outbox = schema.map_or_else(String::new, |schema| quote_identifier(schema) + ".")
             + "qwerq_outbox";
         Tables { refused: format!("{outbox}_refused"), lease: format!("{outbox}_lease"), outbox }
     }
@@ -44,6 +43,28 @@ impl Tables {
             Table::Lease => &self.lease,
         }
     }
+}
+
+/// Quotes a name for use in a statement.
+pub(crate) fn quote_identifier(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+/// Finds the first usable schema of a search path that has the outbox. A name matches as it is
+/// written, or else in lower case.
+const FIND_SCHEMA: &str = "\
+    select nspname::text from unnest($1) with ordinality as path (name, place)
+    join pg_namespace on nspname in (name, lower(name), replace(name, '$user', current_user))
+    join pg_class on relnamespace = pg_namespace.oid and relname = 'qwerq_outbox'
+    where has_schema_privilege(pg_namespace.oid, 'usage')
+    order by place, nspname <> name limit 1";
+
+/// Resolves the tables on a search path from the URL. Setting it in the session instead would not
+/// work behind PgBouncer.
+pub(super) async fn find(database: &Database, search_path: &[String]) -> Result<Tables, Problem> {
+    let rows = database.query(FIND_SCHEMA, &[(&search_path, Type::TEXT_ARRAY)]).await?;
+    let found: Option<&str> = rows.first().map(|row| row.try_get(0)).transpose()?;
+    Ok(Tables::of(found.or(search_path.first().map(String::as_str))))
 }
 
 const FACTS: &str = "\

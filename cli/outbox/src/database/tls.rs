@@ -29,6 +29,9 @@ pub(super) enum Mode {
     VerifyFull,
 }
 
+/// The paths of a certificate and its key.
+pub(super) type IdentityFiles = (PathBuf, PathBuf);
+
 /// The TLS parameters of the URL.
 #[derive(Debug)]
 pub(super) struct TlsSettings {
@@ -36,7 +39,7 @@ pub(super) struct TlsSettings {
     /// The trusted authorities. `None`: those of the system.
     pub(super) authorities: Option<PathBuf>,
     /// The client's own certificate and key.
-    pub(super) identity: Option<(PathBuf, PathBuf)>,
+    pub(super) identity: Option<IdentityFiles>,
     /// The login must be bound to the connection.
     pub(super) binds_channel: bool,
 }
@@ -80,6 +83,9 @@ impl Encryption {
         let config = match mode {
             Mode::VerifyFull => trust()?.client(identity.as_ref()).map_err(of_file)?,
             Mode::VerifyCa => trust()?.client_of_any_name(identity.as_ref()).map_err(of_file)?,
+            Mode::Allow | Mode::Prefer if settings.authorities.is_some() => {
+                trust()?.client_of_any_name(identity.as_ref()).map_err(of_file)?
+            }
             Mode::Disable | Mode::Allow | Mode::Prefer | Mode::Require => {
                 Trust::any_certificate(identity.as_ref(), settings.binds_channel)
                     .map_err(|error| unusable(error.to_string()))?

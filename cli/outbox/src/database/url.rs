@@ -13,25 +13,13 @@ use percent_encoding::percent_decode_str;
 use tokio_postgres::Config;
 use tokio_postgres::config::ChannelBinding;
 
-use super::tls::{Mode, TlsSettings};
-
-/// The libpq environment variables that supply parameters missing from the URL.
-const VARIABLES: [(&str, &str); 10] = [
-    ("host", "PGHOST"),
-    ("port", "PGPORT"),
-    ("user", "PGUSER"),
-    ("password", "PGPASSWORD"),
-    ("dbname", "PGDATABASE"),
-    ("sslmode", "PGSSLMODE"),
-    ("sslrootcert", "PGSSLROOTCERT"),
-    ("sslcert", "PGSSLCERT"),
-    ("sslkey", "PGSSLKEY"),
-    ("channel_binding", "PGCHANNELBINDING"),
-];
+use super::environment::{self, VARIABLES, Variables, home_file};
+use super::target::Target;
+use super::tls::{IdentityFiles, Mode, TlsSettings};
 
 /// The beginnings of parameters that tune another tool's pool or driver, or ask for what is done
 /// anyway. They need no warning.
-const HARMLESS: [&str; 16] = [
+const HARMLESS: [&str; 13] = [
     "client_encoding",
     "connection_limit",
     "default_query_exec_mode",
@@ -42,19 +30,16 @@ const HARMLESS: [&str; 16] = [
     "prepare",
     "socket_timeout",
     "sslcompression",
-    "sslnegotiation",
-    "sslsni",
     "statement_cache",
     "supa",
-    "target_session_attrs",
     "uselibpqcompat",
 ];
 
 /// Where Debian and Red Hat put the server's socket.
-const SOCKET_FOLDER: &str = "/var/run/postgresql";
+pub(super) const SOCKET_FOLDER: &str = "/var/run/postgresql";
 
 /// Names in lower case, and their values.
-type Parameters = BTreeMap<String, String>;
+pub(super) type Parameters = BTreeMap<String, String>;
 
 /// All that is needed to connect.
 pub(crate) struct Settings {
@@ -64,6 +49,11 @@ pub(crate) struct Settings {
     pub(super) config: Config,
     pub(super) tls: TlsSettings,
     pub(super) schema: Option<String>,
+    /// The schemas to search if `schema` is not set. If empty, the session's search path applies.
+    pub(super) search_path: Vec<String>,
+    /// The password file, if no password was given.
+    pub(super) passfile: Option<PathBuf>,
+    pub(super) targets: &'static [Target],
     pub(super) connect_timeout: Duration,
     /// The names of unknown parameters.
     pub(super) ignored: Vec<String>,
@@ -73,28 +63,27 @@ pub(crate) struct Settings {
 #[derive(Debug, Clone)]
 pub(super) struct Server {
     pub(super) host: String,
+    /// The `hostaddr` to dial. `host` still applies to the certificate and the password file.
+    pub(super) address: Option<String>,
     pub(super) port: u16,
 }
 
 impl Server {
     pub(super) fn is_socket(&self) -> bool {
-        self.host.starts_with('/')
+        self.address.is_none() && self.host.starts_with('/')
     }
 }
 
 impl fmt::Display for Server {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Server { host, port } = self;
+        let Server { host, port, .. } = self;
         if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
     }
 }
 
 impl Settings {
     /// Reads an address. The error continues the sentence "the URL of the database".
-    pub(super) fn parse(
-        text: &str,
-        variable: &dyn Fn(&str) -> Option<String>,
-    ) -> Result<Settings, String> {
+    pub(super) fn parse(text: &str, variable: Variables<'_>) -> Result<Settings, String> {
         let text = text.trim_start_matches('\u{feff}').trim();
         // `docker run --env-file` keeps the quotes of a value.
         let text = ['"', '\'']
@@ -126,33 +115,39 @@ impl Settings {
         if let Some(ssl) = given.remove("ssl").or(required) {
             given.entry("sslmode".to_owned()).or_insert(ssl);
         }
-        for (name, source) in VARIABLES {
-            if let Some(value) = variable(source) {
-                given.entry(name.to_owned()).or_insert(value);
-            }
-        }
+        environment::complete(&mut given, variable)?;
         if let Some(mode) = older(variable("PGREQUIRESSL")) {
             given.entry("sslmode".to_owned()).or_insert(mode);
         }
-        if given
-            .remove("gssencmode")
-            .or_else(|| variable("PGGSSENCMODE"))
-            .is_some_and(|mode| mode == "require")
-        {
+        if given.remove("gssencmode").is_some_and(|mode| mode == "require") {
             return Err("is used with gssencmode=require, which is not supported; use \
                 sslmode=verify-full instead"
                 .to_owned());
         }
         let servers = servers(&mut given)?;
         let config = config(&mut given)?;
-        let tls = tls(&mut given, config.get_channel_binding() == ChannelBinding::Require)?;
+        let binds_channel = config.get_channel_binding() == ChannelBinding::Require;
+        let tls = tls(&mut given, binds_channel, variable)?;
         let paths = ["schema", "currentschema", "search_path"].map(|name| given.remove(name));
-        let schema = paths
+        let search_path = paths
             .iter()
             .flatten()
+            .take(1)
             .flat_map(|path| path.split(','))
             .map(|name| name.trim().trim_matches('"').to_owned())
-            .next();
+            .collect();
+        let passfile = given
+            .remove("passfile")
+            .map(PathBuf::from)
+            .or_else(|| home_file(".pgpass", variable))
+            .filter(|_| config.get_password().is_none());
+        let targets =
+            Target::parse(given.remove("target_session_attrs").as_deref().unwrap_or("any"))?;
+        // Only the defaults of these are supported, but other values add no protection.
+        let not_default =
+            [("sslnegotiation", "postgres"), ("sslsni", "1")].map(|(name, default)| {
+                given.remove(name).filter(|value| value != default).map(|_| name.to_owned())
+            });
         let seconds =
             given.remove("connect_timeout").map(|seconds| seconds.parse::<u16>()).transpose();
         let seconds = seconds
@@ -175,9 +170,12 @@ impl Settings {
             servers,
             config,
             tls,
-            schema,
+            schema: None,
+            search_path,
+            passfile,
+            targets,
             connect_timeout: Duration::from_secs(seconds.unwrap_or(10).into()),
-            ignored,
+            ignored: ignored.into_iter().chain(not_default.into_iter().flatten()).collect(),
         })
     }
 }
@@ -218,6 +216,9 @@ fn of_url(scheme: &str, rest: &str) -> Result<Parameters, String> {
     ];
     let mut given: Parameters =
         parts.into_iter().map(|(name, value)| (name.to_owned(), decoded(value))).collect();
+    // SQLAlchemy names its driver in the scheme. It and JDBC encode a query as a form.
+    let is_form = scheme.contains(['+', ':']);
+    let mut query_hosts = Vec::new();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair
             .split_once('=')
@@ -233,9 +234,41 @@ fn of_url(scheme: &str, rest: &str) -> Result<Parameters, String> {
         if value.contains('@') && !may_have_at {
             return Err("has an @ in a parameter".to_owned());
         }
-        given.insert(name.to_ascii_lowercase(), decoded(value));
+        let name = name.to_ascii_lowercase();
+        let plus_is_space = match name.as_str() {
+            // `-c+` is never valid for libpq, so it reveals a form behind a plain scheme.
+            "options" => is_form || value.contains("-c+") || value.contains("+-"),
+            "application_name" | "currentschema" | "search_path" => is_form,
+            _ => false,
+        };
+        let value = if plus_is_space { decoded(&value.replace('+', " ")) } else { decoded(value) };
+        if name == "host" {
+            query_hosts.push(value.clone());
+        }
+        given.insert(name, value);
     }
+    add_query_hosts(&mut given, &query_hosts, is_form);
     Ok(given)
+}
+
+/// Applies SQLAlchemy's form for several hosts, `?host=a:5432&host=b:5433`.
+fn add_query_hosts(given: &mut Parameters, addresses: &[String], is_form: bool) {
+    let (hosts, ports): (Vec<&str>, Vec<&str>) = addresses
+        .iter()
+        .map(|address| match host_and_port(address) {
+            (host, port) if port.parse::<u16>().is_ok() => (host, port),
+            // The colons of an IPv6 address or a socket folder do not begin a port.
+            _ => (address.as_str(), ""),
+        })
+        .unzip();
+    let has_ports = ports.iter().any(|port| !port.is_empty());
+    if has_ports {
+        given.insert("port".to_owned(), ports.join(","));
+    }
+    // For libpq, the last value of a repeated parameter wins.
+    if has_ports || (is_form && hosts.len() > 1) {
+        given.insert("host".to_owned(), hosts.join(","));
+    }
 }
 
 fn host_and_port(address: &str) -> (&str, &str) {
@@ -265,16 +298,22 @@ fn of_words(mut rest: &str) -> Option<Parameters> {
         given.insert(name.trim_end().to_ascii_lowercase(), value);
         rest = characters.as_str().trim_start();
     }
-    VARIABLES.iter().any(|(name, _)| given.contains_key(*name)).then_some(given)
+    let mut known = VARIABLES.iter().map(|(name, _)| *name).chain(["service"]);
+    known.any(|name| given.contains_key(name)).then_some(given)
 }
 
 fn servers(given: &mut Parameters) -> Result<Vec<Server>, String> {
-    let local =
-        || if Path::new(SOCKET_FOLDER).is_dir() { SOCKET_FOLDER } else { "localhost" }.to_owned();
-    let hosts = given.remove("hostaddr").or(given.remove("host")).unwrap_or_else(local);
+    let local = if Path::new(SOCKET_FOLDER).is_dir() { SOCKET_FOLDER } else { "localhost" };
+    let addresses = given.remove("hostaddr").unwrap_or_default();
+    let hosts = given.remove("host").unwrap_or_else(|| addresses.clone());
+    if !addresses.is_empty() && addresses.split(',').count() != hosts.split(',').count() {
+        return Err("needs one hostaddr for each host".to_owned());
+    }
     let ports = given.remove("port").unwrap_or_default();
     let ports: Vec<&str> = ports.split(',').collect();
     let server = |(at, host): (usize, &str)| -> Result<Server, String> {
+        let address = addresses.split(',').nth(at).filter(|address| !address.is_empty());
+        let host = if host.is_empty() { address.unwrap_or(local) } else { host };
         let port = ports.get(at).unwrap_or(&ports[0]);
         let port = if port.is_empty() {
             5432
@@ -284,7 +323,7 @@ fn servers(given: &mut Parameters) -> Result<Vec<Server>, String> {
         if !host.starts_with('/') && !is_name(&host.replace([':', '%'], "")) {
             return Err("has a host that is neither a name nor an address".to_owned());
         }
-        Ok(Server { host: host.to_owned(), port })
+        Ok(Server { host: host.to_owned(), address: address.map(str::to_owned), port })
     };
     hosts.split(',').enumerate().map(server).collect()
 }
@@ -317,7 +356,11 @@ fn config(given: &mut Parameters) -> Result<Config, String> {
     Ok(config)
 }
 
-fn tls(given: &mut Parameters, binds_channel: bool) -> Result<TlsSettings, String> {
+fn tls(
+    given: &mut Parameters,
+    binds_channel: bool,
+    variable: Variables<'_>,
+) -> Result<TlsSettings, String> {
     let asked = given.remove("sslmode");
     let mut mode = match asked.as_deref() {
         Some("disable" | "false" | "0") => Mode::Disable,
@@ -331,23 +374,19 @@ fn tls(given: &mut Parameters, binds_channel: bool) -> Result<TlsSettings, Strin
                 .to_owned(),
         ),
     };
-    let (authorities, identity) =
-        match (given.remove("sslrootcert"), given.remove("sslcert"), given.remove("sslkey")) {
-            (authorities, Some(certificate), Some(key)) => {
-                (authorities, Some((certificate.into(), key.into())))
-            }
-            // Prisma calls the authority `sslcert`.
-            (None, authorities, None) | (authorities, None, None) => (authorities, None),
-            _ => {
-                return Err("needs both sslcert and sslkey for a client certificate".to_owned());
-            }
-        };
-    let is_strict =
-        given.remove("sslaccept").is_some_and(|accepted| accepted != "accept_invalid_certs");
-    if mode != Mode::Disable && (is_strict || authorities.as_deref() == Some("system")) {
+    let (authorities, identity) = tls_files(given, variable)?;
+    let accepts_invalid = given.remove("sslaccept").map(|value| value == "accept_invalid_certs");
+    let is_system = authorities.as_deref() == Some(Path::new("system"));
+    if mode != Mode::Disable && (accepts_invalid == Some(false) || is_system) {
         mode = Mode::VerifyFull;
     }
-    // As in libpq, an authority that is named is used.
+    // As in libpq, a CA file verifies the server in every mode. Other drivers can opt out.
+    let opts_out = asked.as_deref() == Some("no-verify") || accepts_invalid == Some(true);
+    let authorities = match authorities {
+        Some(file) if mode < Mode::Require && (opts_out || !file.exists()) => None,
+        None if !opts_out => home_file(".postgresql/root.crt", variable),
+        named => named,
+    };
     if asked.as_deref() == Some("require") && authorities.is_some() {
         mode = mode.max(Mode::VerifyCa);
     }
@@ -356,10 +395,31 @@ fn tls(given: &mut Parameters, binds_channel: bool) -> Result<TlsSettings, Strin
     }
     Ok(TlsSettings {
         mode,
-        authorities: authorities.filter(|file| file != "system").map(PathBuf::from),
+        authorities: authorities.filter(|_| !is_system),
         identity,
         binds_channel,
     })
+}
+
+/// Returns the CA file that the parameters name, and the client's certificate and key.
+fn tls_files(
+    given: &mut Parameters,
+    variable: Variables<'_>,
+) -> Result<(Option<PathBuf>, Option<IdentityFiles>), String> {
+    let [authorities, certificate, key] =
+        ["sslrootcert", "sslcert", "sslkey"].map(|name| given.remove(name).map(PathBuf::from));
+    let default_certificate = home_file(".postgresql/postgresql.crt", variable);
+    let default_key = home_file(".postgresql/postgresql.key", variable);
+
+    if certificate.is_none() && key.is_none() {
+        return Ok((authorities, default_certificate.zip(default_key)));
+    }
+    match (certificate.or(default_certificate), key.or(default_key)) {
+        (Some(certificate), Some(key)) => Ok((authorities, Some((certificate, key)))),
+        // Prisma calls the CA file `sslcert`.
+        (certificate, None) if authorities.is_none() => Ok((certificate, None)),
+        _ => Err("needs both sslcert and sslkey for a client certificate".to_owned()),
+    }
 }
 
 #[cfg(test)]
@@ -375,7 +435,7 @@ mod tests {
         let password = String::from_utf8_lossy(config.get_password().unwrap_or_default());
         let (user, name) =
             (config.get_user().unwrap_or_default(), config.get_dbname().unwrap_or_default());
-        let more = settings.schema.iter().chain(&settings.ignored).cloned();
+        let more = settings.search_path.iter().chain(&settings.ignored).cloned();
         let more =
             more.chain(settings.tls.authorities.iter().map(|file| file.display().to_string()));
         Ok(more.fold(
@@ -409,7 +469,7 @@ mod tests {
             ("postgresql+asyncpg://u:p@db/shop?ssl=require", "u p db:5432 shop Require"),
             (
                 "jdbc:postgresql://db/shop?user=u@x&password=p@1&ssl=true&currentSchema=a,b",
-                "u@x p@1 db:5432 shop VerifyFull a",
+                "u@x p@1 db:5432 shop VerifyFull a b",
             ),
             (
                 "postgres://u@x:p@a/s?s#%41%zz+@db/shop?sslmode=disable&colour=red",

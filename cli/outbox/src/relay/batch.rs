@@ -10,11 +10,22 @@ use std::time::Duration;
 use qwerq::{Client, Error, ErrorCode, Message, Published};
 use tokio::time::{Instant, timeout};
 
-use super::message::{self, Active, Outgoing};
+use super::contracts::Contracts;
+use super::message::{self, Outgoing};
 use super::rows::{Claimed, Refused};
 
 /// How long the broker may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The broker, and the conditions for publishing to it.
+#[derive(Clone, Copy)]
+pub(super) struct Destination<'a> {
+    pub(super) broker: &'a Client,
+    /// The end of the lease. No publish begins after it.
+    pub(super) until: Instant,
+    /// Whether a JSON row waits for a missing queue instead of creating it.
+    pub(super) json_needs_queue: bool,
+}
 
 /// The outcome of a batch. Rows that are not listed stay in the outbox.
 #[derive(Debug, Default)]
@@ -51,28 +62,29 @@ impl From<Error> for Stop {
     }
 }
 
-/// Begins no publish after `until`. `active` is what is known of the queue's contract.
+/// Converts and publishes the rows.
 pub(super) async fn send(
-    broker: &Client,
+    target: Destination<'_>,
     queue: &str,
     rows: Vec<Claimed>,
-    active: &mut Option<Active>,
-    until: Instant,
+    contracts: &mut Contracts,
 ) -> Outcome {
+    let Destination { broker, until, .. } = target;
     let mut outcome = Outcome::default();
-    if rows.iter().any(|row| row.body.is_some())
-        && let Err(error) = in_time(Active::refresh(active, broker, queue)).await
-    {
+    if let Err(error) = in_time(contracts.prepare(target, queue, &rows)).await {
         return Outcome { stop: Some(error.into()), ..outcome };
     }
     let mut ready = Vec::with_capacity(rows.len());
     for row in rows {
-        match message::of_row(row, active.as_ref()) {
+        match message::of_row(row, contracts) {
             Ok(outgoing) => ready.push(outgoing),
             Err(refused) => outcome.refused.push(refused),
         }
     }
-    let mut runs: VecDeque<&[Outgoing]> = ready.chunk_by(|a, b| a.contract == b.contract).collect();
+    // The release that introduced broker ids also introduced a contract per message.
+    let mixes_versions = broker.broker_id().is_some();
+    let mut runs: VecDeque<&[Outgoing]> =
+        ready.chunk_by(|a, b| mixes_versions || a.contract == b.contract).collect();
     while let Some(run) = runs.pop_front() {
         if until <= Instant::now() {
             outcome.stop = Some(Stop::Late);
@@ -116,11 +128,19 @@ async fn publish(
     queue: &str,
     run: &[Outgoing],
 ) -> Result<Vec<Result<Published, Error>>, Error> {
-    let publisher = broker.publisher_under(queue, run[0].contract);
+    let is_mixed = run.iter().any(|row| row.contract != run[0].contract);
+    let publisher = broker.publisher_under(queue, run[0].contract.filter(|_| !is_mixed));
+    let message = |row: &Outgoing| {
+        let mut message = row.message.clone();
+        if let Some(fingerprint) = row.contract.filter(|_| is_mixed) {
+            message.options = message.options.contract(fingerprint);
+        }
+        message
+    };
     match run {
         // Only a publish that is not atomic follows the queue's `on_invalid`.
-        [row] => Ok(vec![publisher.publish(row.message.clone()).await]),
-        _ => Ok(publisher.submit_atomic(run.iter().map(|row| row.message.clone())).await?.await),
+        [row] => Ok(vec![publisher.publish(message(row)).await]),
+        _ => Ok(publisher.submit_atomic(run.iter().map(message)).await?.await),
     }
 }
 
@@ -136,20 +156,12 @@ enum Verdict {
     Waits(Error),
 }
 
-/// Decides by the name of the error, and not by its class: `queue-full` is a rejection too.
+/// Classifies a result by the protocol's error table. An unknown code makes the row wait.
 fn verdict(result: Result<Published, Error>, row: &Outgoing, rows: usize) -> Verdict {
     let Err(error) = result else { return Verdict::Stored };
     match error.code() {
         Some(ErrorCode::AtomicRefused) if rows > 1 => Verdict::Fine,
-        Some(
-            ErrorCode::SchemaViolation
-            | ErrorCode::MessageTooLarge
-            | ErrorCode::InvalidArgument
-            | ErrorCode::InvalidName
-            | ErrorCode::InvalidHeader
-            | ErrorCode::ReservedQueue
-            | ErrorCode::VersionRetired,
-        ) => Verdict::Refused(error),
+        Some(code) if code.is_permanent() => Verdict::Refused(error),
         Some(ErrorCode::QueueFull) if never_fits(&row.message, &error) => Verdict::Refused(error),
         _ => Verdict::Waits(error),
     }

@@ -8,7 +8,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_postgres::types::Type;
 
-use crate::database::{Database, Problem};
+use super::Lost;
+use crate::binding;
+use crate::database::{Database, Parameters, Problem, shape};
 
 /// The longest lease. One that ends much later than that is from a clock that was set back, and
 /// does not count.
@@ -26,14 +28,26 @@ pub(super) struct Lease {
     until: Option<Instant>,
     /// The last logged state: whether this relay is active.
     said: Option<bool>,
+    /// Whether the next renewal first binds the outbox to this relay's broker.
+    rebind: bool,
+    /// Whether the tables can store a binding.
+    is_migrated: bool,
 }
 
 impl Lease {
-    pub(super) fn new(length: Duration) -> Lease {
+    pub(super) fn new(length: Duration, rebind: bool) -> Lease {
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let holder =
             format!("{host}, process {} ({:08x})", std::process::id(), rand::random::<u32>());
-        Lease { holder, length, due: Instant::now(), until: None, said: None }
+        Lease {
+            holder,
+            length,
+            due: Instant::now(),
+            until: None,
+            said: None,
+            rebind,
+            is_migrated: false,
+        }
     }
 
     /// When to renew it, or to ask for it again.
@@ -46,27 +60,41 @@ impl Lease {
         self.until
     }
 
+    /// Whether the last renewal found tables of 0.1.2 or later, to which stricter rules apply.
+    pub(super) fn is_migrated(&self) -> bool {
+        self.is_migrated
+    }
+
     /// Renews the lease, or takes it if it is free. `outbox status` shows `held_queues`.
+    ///
+    /// Fails if the outbox is bound to another broker than `broker_id`.
     pub(super) async fn renew(
         &mut self,
         database: &Database,
+        broker_id: Option<&str>,
         held_queues: &str,
-    ) -> Result<(), Problem> {
-        let statement = format!(
-            "insert into {} as lease (holder, until, held_queues) values ($1, now() + make_interval(secs => $2), $3)
-            on conflict (only_row) do update set holder = $1, until = excluded.until, held_queues = $3
-            where lease.holder = $1 or lease.until <= now() or lease.until > now() + interval '{} milliseconds'",
-            database.tables.lease,
-            2 * LENGTH_MS_MAX
-        );
+    ) -> Result<(), Lost> {
+        self.detect_migration(database).await?;
+        if self.rebind && self.is_migrated {
+            binding::replace(database, broker_id).await?;
+        }
+        self.rebind = false;
+
         let (asked, seconds) = (Instant::now(), self.length.as_secs_f64());
-        let rows = database
-            .execute(
-                &statement,
-                &[(&self.holder, Type::TEXT), (&seconds, Type::FLOAT8), (&held_queues, Type::TEXT)],
-            )
-            .await?;
-        let works = rows > 0;
+        let parameters: &Parameters<'_> = &[
+            (&self.holder, Type::TEXT),
+            (&seconds, Type::FLOAT8),
+            (&held_queues, Type::TEXT),
+            (&broker_id, Type::TEXT),
+        ];
+        let works = database.execute(&self.statement(database), parameters).await? > 0;
+        if !works
+            && let Some(bound) = binding::read(database).await?
+            && Some(bound.as_str()) != broker_id
+        {
+            return Err(Lost::Broker(binding::mismatch(&bound, broker_id)));
+        }
+
         self.until = works.then(|| asked + self.length);
         self.due = asked + self.length / ATTEMPTS;
         match (self.said.replace(works) != Some(works), works) {
@@ -79,9 +107,39 @@ impl Lease {
         Ok(())
     }
 
+    /// Checks old tables at each renewal, so that a migration takes effect without a restart.
+    async fn detect_migration(&mut self, database: &Database) -> Result<(), Problem> {
+        if !self.is_migrated {
+            self.is_migrated = shape::is_migrated(database).await?;
+        }
+        if !self.is_migrated && self.said.is_none() {
+            tracing::warn!("{}", shape::NOT_MIGRATED);
+        }
+        Ok(())
+    }
+
+    /// Returns the statement that takes the lease and binds an unbound outbox, atomically.
+    fn statement(&self, database: &Database) -> String {
+        let (column, value, may_bind) = match self.is_migrated {
+            true => (", broker_id", ", $4", "lease.broker_id is null or lease.broker_id = $4"),
+            false => ("", "", "true"),
+        };
+        let columns = format!("holder, until, held_queues{column}");
+        let values = format!("$1, now() + make_interval(secs => $2), $3{value}");
+        format!(
+            "insert into {} as lease (only_row, {columns}) values (true, {values})
+            on conflict (only_row) do update set ({columns}) = ({values})
+            where ({may_bind}) and (lease.holder = $1 or lease.until <= now()
+                or lease.until > now() + interval '{} milliseconds')",
+            database.tables.lease,
+            2 * LENGTH_MS_MAX
+        )
+    }
+
     /// The connection is lost. The next one may lead to another server, which must be asked.
     pub(super) fn doubt(&mut self) {
         (self.until, self.due) = (None, Instant::now());
+        self.is_migrated = false;
     }
 
     /// Lets another relay take over at once.

@@ -2,18 +2,24 @@
 //!
 //! `rounds.rs` processes the queues while `lease.rs` holds the lease. `rows.rs` has the statements,
 //! `keys.rs` deduplicates resends, `message.rs` turns a row into a message, `batch.rs` publishes,
-//! and `monitor.rs` answers HTTP.
+//! and `monitor.rs` answers HTTP with the measurements of `backlog.rs`. `options.rs` and
+//! `contracts.rs` read the JSON columns, for which `coercion.rs` converts SQL's value formats.
 
+mod backlog;
 mod batch;
+mod coercion;
+mod contracts;
 mod keys;
 mod lease;
 mod message;
 mod monitor;
+mod options;
 mod rounds;
 mod rows;
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -25,9 +31,11 @@ use qwerq_cli_support::failure::Failure;
 use qwerq_cli_support::input::interruption::Interruption;
 use qwerq_cli_support::output::{log, say};
 use qwerq_proto::duration;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use crate::database::{Database, DatabaseArgs, Needs, Problem, Settings, Table};
+use crate::database::{Database, DatabaseArgs, Needs, Problem, Settings, Table, shape};
+use backlog::Sampler;
+use batch::Destination;
 use lease::Lease;
 use monitor::Figures;
 use rounds::Rounds;
@@ -36,6 +44,9 @@ use rounds::Rounds;
 pub(crate) const EXAMPLES: &str = "Several relays can run at once: one is active, and a standby \
     takes over if it stops. At startup, a wrong password or missing table makes the relay exit; \
     after that, it retries until the problem is fixed.
+
+The first relay binds the outbox to its broker or cluster. A relay for another broker needs \
+    --rebind.
 
 Examples:
   qwer-q outbox relay --database-url postgres://shop@localhost/shop
@@ -69,6 +80,9 @@ pub(crate) struct RelayArgs {
     #[arg(long, value_name = "DURATION", env = "QWERQ_OUTBOX_LEASE", default_value = "10s", hide_env_values = true,
           value_parser = |text: &str| within(text, 1_000..=lease::LENGTH_MS_MAX))]
     lease: Duration,
+    /// Bind the outbox to this broker at startup, even if it is bound to another one
+    #[arg(long)]
+    rebind: bool,
     /// Address to listen on for /metrics, /readyz and /healthz
     #[arg(
         long,
@@ -112,7 +126,7 @@ pub(crate) fn run(args: &RelayArgs) -> Result<(), Failure> {
         let address = monitor::serve(args.bind, args.metrics_port, Arc::clone(&figures)).await?;
         say(format!("the relay has started: http {address}"))?;
         let (lease, rounds) =
-            (Lease::new(args.lease), Rounds::new(args.poll, Arc::clone(&figures)));
+            (Lease::new(args.lease, args.rebind), Rounds::new(args.poll, Arc::clone(&figures)));
         Relay {
             args,
             settings,
@@ -120,6 +134,7 @@ pub(crate) fn run(args: &RelayArgs) -> Result<(), Failure> {
             figures,
             lease,
             rounds,
+            sampler: Sampler::new(),
             database: None,
             broker: None,
             has_worked: false,
@@ -161,6 +176,7 @@ struct Relay<'a> {
     figures: Arc<Figures>,
     lease: Lease,
     rounds: Rounds,
+    sampler: Sampler,
     database: Option<Database>,
     /// It does not reconnect by itself: it would send a batch again after the lease has ended.
     broker: Option<Client>,
@@ -202,16 +218,33 @@ impl Relay<'_> {
             let database =
                 Database::open(&self.settings, NEEDS, self.args.lease.max(STATEMENT_TIMEOUT_MIN))
                     .await?;
+            shape::check(&database).await?;
             tracing::info!(server = %database.address(), "connected to the database");
             self.database = Some(database);
             self.figures.has_database.store(true, Relaxed);
         }
         if self.broker.is_none() {
-            self.broker = Some(self.args.broker.builder().name("qwer-q-outbox").connect().await?);
-            tracing::info!("connected to the broker");
-            self.figures.has_broker.store(true, Relaxed);
+            let broker = self.connect_broker().await?;
+            let broker_id = broker.broker_id();
+            if broker_id.is_none() {
+                tracing::warn!("the broker is older than 0.1.2, so the outbox cannot bind to it");
+            }
+            tracing::info!(broker_id, "connected to the broker");
+            self.broker = Some(broker);
         }
         Ok(())
+    }
+
+    /// Connects to the broker, and keeps the metrics current while that takes time.
+    async fn connect_broker(&mut self) -> Result<Client, Lost> {
+        let database = self.database.as_ref().expect("the database connects first");
+        let mut connecting = pin!(self.args.broker.builder().name("qwer-q-outbox").connect());
+        loop {
+            self.sampler.sample(database, &self.figures).await?;
+            if let Ok(connected) = timeout_at(self.sampler.due(), &mut connecting).await {
+                return Ok(connected?);
+            }
+        }
     }
 
     /// Relays, or waits for the lease, until a signal comes or a connection fails.
@@ -224,13 +257,21 @@ impl Relay<'_> {
             if broker.state() == ConnectionState::Closed {
                 return Err(qwerq::Error::Closed.into());
             }
+            self.sampler.sample(database, &self.figures).await?;
             if self.lease.due() <= Instant::now() {
-                self.lease.renew(database, &self.rounds.held_queues()).await?;
+                let broker_id = broker.broker_id();
+                self.lease
+                    .renew(database, broker_id.as_deref(), &self.rounds.held_queues())
+                    .await?;
+                // A broker counts for readiness only once it is known to be the right one.
+                self.figures.has_broker.store(true, Relaxed);
                 self.figures.works.store(self.lease.until().is_some(), Relaxed);
             }
             match self.lease.until() {
                 Some(until) if next_step <= Instant::now() => {
-                    let wait = self.rounds.step(database, broker, until).await?;
+                    let target =
+                        Destination { broker, until, json_needs_queue: self.lease.is_migrated() };
+                    let wait = self.rounds.step(database, target).await?;
                     next_step = Instant::now() + wait;
                 }
                 Some(_) => {}
@@ -243,7 +284,7 @@ impl Relay<'_> {
             if began.elapsed() > *RETRY.end() {
                 self.warned = None;
             }
-            let wake = next_step.min(self.lease.due());
+            let wake = next_step.min(self.lease.due()).min(self.sampler.due());
             tokio::select! {
                 biased;
                 () = self.stop.happened() => return Ok(()),

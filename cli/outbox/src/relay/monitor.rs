@@ -4,10 +4,10 @@
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -27,6 +27,24 @@ const DEFAULT_PORT: u16 = 9879;
 const CONNECTIONS_MAX: usize = 64;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long a measurement of the database stays valid.
+const SAMPLE_LIFETIME: Duration = Duration::from_secs(10);
+
+/// A gauge that is read from the database. It has no value while the relay cannot refresh it.
+#[derive(Debug, Default)]
+pub(super) struct Sampled(Mutex<Option<(u64, Instant)>>);
+
+impl Sampled {
+    pub(super) fn set(&self, value: u64) {
+        *self.0.lock().expect("no holder panics") = Some((value, Instant::now()));
+    }
+
+    fn get(&self) -> Option<f64> {
+        let (value, at) = (*self.0.lock().expect("no holder panics"))?;
+        (at.elapsed() < SAMPLE_LIFETIME).then_some(value as f64)
+    }
+}
+
 /// The relay's metrics.
 #[derive(Debug, Default)]
 pub(super) struct Figures {
@@ -36,7 +54,8 @@ pub(super) struct Figures {
     pub(super) relayed: AtomicU64,
     pub(super) refused: AtomicU64,
     pub(super) held_queues: AtomicU64,
-    pub(super) oldest_ms: AtomicU64,
+    pub(super) oldest_ms: Sampled,
+    pub(super) refused_backlog: Sampled,
     pub(super) poll_us: AtomicU64,
 }
 
@@ -52,10 +71,8 @@ impl Figures {
     }
 
     fn metrics(&self) -> String {
-        let (flag, number) = (
-            |is_so: bool| f64::from(u8::from(is_so)),
-            |figure: &AtomicU64| figure.load(Relaxed) as f64,
-        );
+        let flag = |is_so: bool| Some(f64::from(u8::from(is_so)));
+        let number = |figure: &AtomicU64| Some(figure.load(Relaxed) as f64);
         let families = [
             (
                 "ready",
@@ -69,24 +86,30 @@ impl Figures {
                 "Rows that were moved to the table of refused rows.",
                 number(&self.refused),
             ),
+            (
+                "refused_backlog_rows",
+                "Rows in the table of refused rows.",
+                self.refused_backlog.get(),
+            ),
             ("held_queues", "Queues that take no messages now.", number(&self.held_queues)),
             (
                 "oldest_row_age_seconds",
-                "Age of the oldest row that the last round saw.",
-                number(&self.oldest_ms) / 1e3,
+                "Age of the oldest row in the outbox.",
+                self.oldest_ms.get().map(|ms| ms / 1e3),
             ),
             (
                 "poll_duration_seconds",
                 "Duration of the slowest query for rows in the last round.",
-                number(&self.poll_us) / 1e6,
+                number(&self.poll_us).map(|us| us / 1e6),
             ),
         ];
-        let family = |(name, help, value): (&str, &str, f64)| {
+        let family = |(name, help, value): (&str, &str, Option<f64>)| {
             let (kind, name) = (
                 if name.ends_with("_total") { "counter" } else { "gauge" },
                 format!("qwerq_relay_{name}"),
             );
-            format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n")
+            let sample = value.map_or_else(String::new, |value| format!("{name} {value}\n"));
+            format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{sample}")
         };
         families.map(family).concat()
     }

@@ -10,21 +10,24 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use qwerq::{Client, ErrorCode};
+use qwerq::ErrorCode;
 use qwerq_cli_support::broker::valid_name;
 use qwerq_proto::excerpt;
 use tokio::time::Instant;
 
-use super::batch::{self, Stop};
+use super::batch::{self, Destination, Stop};
+use super::contracts::Contracts;
 use super::keys::Keys;
-use super::message::Active;
 use super::monitor::Figures;
-use super::rows::{self, BATCH_ROWS_MAX, Head, Refused, Seen};
+use super::rows::{self, BATCH_BYTES_MAX, BATCH_ROWS_MAX, Head, Refused, Scope, Seen};
 use super::{Lost, REMINDER};
 use crate::database::{Database, Problem};
 
-/// The most bytes of a batch, unless it is one row.
-const BATCH_BYTES_MAX: u64 = 4 << 20;
+/// How long a statement waits for a lock. It is long enough for PostgreSQL's internal locks.
+const LOCK_TIMEOUT_MS: u32 = 50;
+
+/// The same for a queue that is already on hold, whose retries must not slow down the others.
+const HELD_LOCK_TIMEOUT_MS: u32 = 1;
 
 /// The relay reads no larger row. A message has at most half as much, and its JSON may be longer.
 const ROW_BYTES_MAX: u64 = 32 << 20;
@@ -63,7 +66,9 @@ struct Round {
 /// The relay's per-queue state.
 struct Queue {
     keys: Keys,
-    contract: Option<Active>,
+    contracts: Contracts,
+    /// Rows that the broker has stored, but that are not deleted yet.
+    sent: Vec<(i64, String)>,
     /// It is small after a hold, so that the attempts on a full queue read and write little.
     rows_max: usize,
     hold: Option<Hold>,
@@ -85,12 +90,11 @@ impl Rounds {
     }
 
     /// Gives the next queue its turn, or ends the round. Returns how long to wait before the next
-    /// step. The lease lasts `until`.
+    /// step.
     pub(super) async fn step(
         &mut self,
         database: &Database,
-        broker: &Client,
-        until: Instant,
+        target: Destination<'_>,
     ) -> Result<Duration, Lost> {
         let now = Instant::now();
         let new = || Round {
@@ -107,11 +111,11 @@ impl Rounds {
         let head = rows::look(database, after, held).await?;
         round.slowest_look = round.slowest_look.max(now.elapsed());
         let Some(head) = head else { return Ok(self.end(&round)) };
-        let turn = self.turn(database, broker, &head, until).await;
+        let turn = self.turn(database, target, &head).await;
         round.has_more |= turn.as_ref().is_ok_and(|has_more| *has_more);
         round.oldest_ms = round.oldest_ms.max(head.age_ms);
-        // The round goes on after a failure. So a queue whose statements always fail, such as for a
-        // locked row, starves no other.
+        // The round goes on after a failure. So a queue whose statements always fail starves no
+        // other.
         self.round = Some(Round { after: Some(head.queue), ..round });
         turn.map(|_| Duration::ZERO)
     }
@@ -119,13 +123,12 @@ impl Rounds {
     /// This relay does not work for now.
     pub(super) fn rest(&self) {
         self.figures.held_queues.store(0, Relaxed);
-        self.figures.oldest_ms.store(0, Relaxed);
     }
 
     /// A line for each queue that takes no messages: its name, a space and the reason.
     pub(super) fn held_queues(&self) -> String {
         let held = self.queues.iter().filter_map(|(name, queue)| {
-            Some(format!("{name} {}\n", rows::storable(&queue.hold.as_ref()?.reason)))
+            Some(rows::storable(&format!("{name} {}", queue.hold.as_ref()?.reason)) + "\n")
         });
         held.take(HELD_QUEUES_NAMED_MAX).collect()
     }
@@ -134,15 +137,15 @@ impl Rounds {
     fn end(&mut self, round: &Round) -> Duration {
         self.queues.retain(|_, queue| queue.seen_at.elapsed() < QUEUE_KEPT);
         // Somebody else has removed their rows.
-        self.queues
-            .values_mut()
-            .filter(|queue| queue.seen_at < round.began)
-            .for_each(|queue| queue.hold = None);
+        for queue in self.queues.values_mut().filter(|queue| queue.seen_at < round.began) {
+            queue.hold = None;
+            queue.contracts.stop_waiting();
+        }
         self.figures.held_queues.store(
             self.queues.values().filter(|queue| queue.hold.is_some()).count() as u64,
             Relaxed,
         );
-        self.figures.oldest_ms.store(round.oldest_ms, Relaxed);
+        self.figures.oldest_ms.set(round.oldest_ms);
         self.figures
             .poll_us
             .store(u64::try_from(round.slowest_look.as_micros()).unwrap_or(u64::MAX), Relaxed);
@@ -156,45 +159,29 @@ impl Rounds {
             .max((2 * round.slowest_look).min(SLOW_POLL_WAIT_MAX))
     }
 
-    /// Relays one batch. Returns whether more rows can follow at once.
+    /// Gives a queue its turn, unless it is on hold. Returns whether more rows can follow at once.
     async fn turn(
         &mut self,
         database: &Database,
-        broker: &Client,
+        target: Destination<'_>,
         head: &Head,
-        until: Instant,
     ) -> Result<bool, Lost> {
-        let name = head.queue.as_str();
-        let unread = refused_unread(head);
-        if !unread.is_empty() {
-            refuse(database, name, &unread, &self.figures).await?;
-            return Ok(true);
-        }
-        let queue = self.queues.entry(name.to_owned()).or_insert_with(Queue::new);
+        let queue = self.queues.entry(head.queue.clone()).or_insert_with(Queue::new);
         queue.seen_at = Instant::now();
-        let batch = batch_of(&head.rows, queue.rows_max);
-        if batch.is_empty() || queue.waits(queue.seen_at) {
+        if head.rows.is_empty() || queue.waits(queue.seen_at) {
             return Ok(false);
         }
-        let claimed = rows::claim(database, name, batch, &mut queue.keys).await?;
-        let outcome = batch::send(broker, name, claimed, &mut queue.contract, until).await;
-        refuse(database, name, &outcome.refused, &self.figures).await?;
-        rows::delete(database, name, &outcome.sent).await?;
-        self.figures.relayed.fetch_add(outcome.sent.len() as u64, Relaxed);
-        match outcome.stop {
-            None => {
-                (queue.hold, queue.rows_max) = (None, (4 * queue.rows_max).min(BATCH_ROWS_MAX));
-                return Ok(batch.len() < head.rows.len() || batch.len() == BATCH_ROWS_MAX);
+
+        let lock_timeout_ms =
+            if queue.hold.is_some() { HELD_LOCK_TIMEOUT_MS } else { LOCK_TIMEOUT_MS };
+        let scope = Scope { database, queue: &head.queue, lock_timeout_ms };
+        match queue.relay(scope, target, head, &self.figures).await {
+            Err(Lost::Database(problem)) if problem.is_row_level => {
+                queue.hold(&head.queue, rows::storable(&problem.failure.sentence()), 0);
+                Ok(false)
             }
-            Some(Stop::Held(reason)) => queue.hold(name, reason, outcome.sent.len()),
-            Some(Stop::Late) => queue.hold(
-                name,
-                "a batch took longer than the lease; raise --lease".to_owned(),
-                outcome.sent.len(),
-            ),
-            Some(Stop::Lost(error)) => return Err(error.into()),
+            outcome => outcome,
         }
-        Ok(false)
     }
 }
 
@@ -202,12 +189,61 @@ impl Queue {
     fn new() -> Queue {
         Queue {
             keys: Keys::new(),
-            contract: None,
+            contracts: Contracts::default(),
+            sent: Vec::new(),
             rows_max: BATCH_ROWS_MAX,
             hold: None,
             warned_at: None,
             seen_at: Instant::now(),
         }
+    }
+
+    /// Relays one batch. Returns whether more rows can follow at once.
+    async fn relay(
+        &mut self,
+        scope: Scope<'_>,
+        target: Destination<'_>,
+        head: &Head,
+        figures: &Figures,
+    ) -> Result<bool, Lost> {
+        // A lock can outlast the broker's deduplication, so these rows must not be sent again.
+        if !self.sent.is_empty() {
+            self.delete_sent(scope, figures).await?;
+            return Ok(true);
+        }
+        let unread = refused_unread(head);
+        if !unread.is_empty() {
+            refuse(scope, &unread, figures).await?;
+            return Ok(true);
+        }
+
+        let batch = batch_of(&head.rows, self.rows_max);
+        let claimed = rows::claim(scope, batch, &mut self.keys).await?;
+        let outcome = batch::send(target, scope.queue, claimed, &mut self.contracts).await;
+        let rows_sent = outcome.sent.len();
+        self.sent = outcome.sent;
+        refuse(scope, &outcome.refused, figures).await?;
+        self.delete_sent(scope, figures).await?;
+
+        let reason = match outcome.stop {
+            None => {
+                (self.hold, self.rows_max) = (None, (4 * self.rows_max).min(BATCH_ROWS_MAX));
+                let is_full = batch.len() == BATCH_ROWS_MAX || batch[0].bytes > BATCH_BYTES_MAX;
+                return Ok(is_full || batch.len() < head.rows.len());
+            }
+            Some(Stop::Held(reason)) => reason,
+            Some(Stop::Late) => "a batch took longer than the lease; raise --lease".to_owned(),
+            Some(Stop::Lost(error)) => return Err(error.into()),
+        };
+        self.hold(scope.queue, reason, rows_sent);
+        Ok(false)
+    }
+
+    async fn delete_sent(&mut self, scope: Scope<'_>, figures: &Figures) -> Result<(), Problem> {
+        rows::delete(scope, &self.sent).await?;
+        let deleted = std::mem::take(&mut self.sent);
+        figures.relayed.fetch_add(deleted.len() as u64, Relaxed);
+        Ok(())
     }
 
     fn waits(&self, now: Instant) -> bool {
@@ -218,7 +254,7 @@ impl Queue {
     /// it accepts none.
     fn hold(&mut self, name: &str, reason: String, rows_sent: usize) {
         if self.warned_at.is_none_or(|at| at.elapsed() >= REMINDER) {
-            tracing::warn!(queue = %name, "the rows of this queue are on hold: {reason}");
+            tracing::warn!(queue = %excerpt(name), "the rows of this queue are on hold: {reason}");
             self.warned_at = Some(Instant::now());
         }
         let wait = self
@@ -265,16 +301,14 @@ fn refused_unread(head: &Head) -> Vec<Refused> {
     head.rows.iter().filter(|row| row.bytes > ROW_BYTES_MAX).map(too_large).collect()
 }
 
-async fn refuse(
-    database: &Database,
-    queue: &str,
-    refused: &[Refused],
-    figures: &Figures,
-) -> Result<(), Problem> {
+async fn refuse(scope: Scope<'_>, refused: &[Refused], figures: &Figures) -> Result<(), Problem> {
     let Some(first) = refused.first() else { return Ok(()) };
-    rows::refuse(database, queue, refused).await?;
+    rows::refuse(scope, refused).await?;
     figures.refused.fetch_add(refused.len() as u64, Relaxed);
-    let (table, error) = (&database.tables.refused, rows::storable(&first.error));
-    tracing::warn!(queue = %excerpt(queue), rows = refused.len(), id = first.id, "moved to {table}: {}: {error}", first.code);
+    let (table, error) = (&scope.database.tables.refused, rows::storable(&first.error));
+    tracing::warn!(
+        queue = %excerpt(scope.queue), rows = refused.len(), id = first.id,
+        "moved to {table}: {}: {error}", first.code
+    );
     Ok(())
 }

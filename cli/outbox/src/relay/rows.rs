@@ -14,8 +14,42 @@ use crate::status::ms_since;
 /// The most rows of a batch.
 pub(super) const BATCH_ROWS_MAX: usize = 500;
 
+/// The most bytes of a batch, unless it is one row.
+pub(super) const BATCH_BYTES_MAX: u64 = 4 << 20;
+
+/// The settings for a read of the outbox.
+///
+/// Any plan but the index reads the whole backlog. With `row_security` off, a policy causes an
+/// error instead of hiding rows. Where serializable is the default, each poll would make
+/// PostgreSQL cancel writers that conflict with nothing else.
+pub(super) const READ_SETTINGS: &str = "\
+    set transaction isolation level read committed;
+    set local enable_seqscan = off; set local enable_bitmapscan = off; set local enable_sort = off;
+    set local jit = off; set local row_security = off;";
+
 /// The most characters of an error that a table keeps.
 const ERROR_CHARS_MAX: usize = 2_000;
+
+/// The queue whose rows a statement changes.
+#[derive(Clone, Copy)]
+pub(super) struct Scope<'a> {
+    pub(super) database: &'a Database,
+    pub(super) queue: &'a str,
+    /// How long the statement may wait for a locked row. All other queues wait with it.
+    pub(super) lock_timeout_ms: u32,
+}
+
+impl Scope<'_> {
+    /// Returns the condition for the queue `$1` and the ids from `$2` to `$3`. Evaluating it sets
+    /// the statement's lock timeout, which saves a round trip.
+    fn condition(self) -> String {
+        format!(
+            "queue = $1 and id between $2 and $3
+            and (select set_config('lock_timeout', '{}', true)) <> ''",
+            self.lock_timeout_ms
+        )
+    }
+}
 
 /// The oldest rows of a queue.
 #[derive(Debug)]
@@ -45,6 +79,8 @@ pub(super) struct Claimed {
     pub(super) contract: Option<Vec<u8>>,
     pub(super) body: Option<String>,
     pub(super) options: Option<String>,
+    /// The time of the insert, in milliseconds since 1970.
+    pub(super) created_at_ms: u64,
 }
 
 /// A row that no further attempt would help.
@@ -66,21 +102,34 @@ pub(super) async fn look(
     // The settings must come before the planner, in the same transaction. That needs one text,
     // which can have no parameters.
     let literal = |text: &str| format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"));
-    let is_next =
-        after.map_or_else(|| "true".to_owned(), |queue| format!("queue > {}", literal(queue)));
+    let is_next = after.map_or_else(
+        || "queue is not null".to_owned(),
+        |queue| format!("queue > {}", literal(queue)),
+    );
     let is_wanted =
         held.map_or_else(|| "true".to_owned(), |queue| format!("head.queue <> {}", literal(queue)));
-    // Any plan but the index reads the whole backlog. Without `row_security` a policy causes an
-    // error, and hides nothing. Where serializable is the default, each poll would make PostgreSQL
-    // cancel writers that conflict with nothing else.
+    // Measuring a JSON value decompresses it. PostgreSQL evaluates `sized` lazily, so it stops at
+    // the first row that exceeds the batch.
     let statements = format!(
-        "set transaction isolation level read committed;
-        set local enable_seqscan = off; set local enable_bitmapscan = off; set local enable_sort = off; set local row_security = off;
+        "{READ_SETTINGS}
         select queue, {}, array_to_string(array(
-            select concat_ws(' ', id, bytes, sent_as is not null) from {outbox}
-            where queue = head.queue and id >= head.id and {is_wanted} order by id limit {BATCH_ROWS_MAX}
+            with sized as materialized (
+                select *, count(*) over so_far as place, sum(size) over so_far as total
+                from (
+                    select id, sent_as is not null as has_key,
+                        coalesce(octet_length(payload), octet_length(body::text), 0)
+                            + coalesce(octet_length(options::text), 0) as size
+                    from {outbox} where queue = head.queue and id >= head.id and {is_wanted}
+                    order by id limit {BATCH_ROWS_MAX}
+                ) oldest
+                window so_far as (order by id rows unbounded preceding)
+            )
+            select concat_ws(' ', id, size, has_key) from sized
+            limit (select place from sized where total > {BATCH_BYTES_MAX} limit 1)
         ), ',')
-        from (select queue, id, created_at from {outbox} where {is_next} order by queue, id limit 1) head",
+        from (
+            select queue, id, created_at from {outbox} where {is_next} order by queue, id limit 1
+        ) head",
         ms_since("created_at")
     );
     let Some(row) = database.first_row_of(&statements).await? else { return Ok(None) };
@@ -104,16 +153,20 @@ pub(super) async fn look(
 /// It waits for the disk even where writers do not. So their commits are durable too, and no crash
 /// takes back a row that was published.
 pub(super) async fn claim(
-    database: &Database,
-    queue: &str,
+    scope: Scope<'_>,
     rows: &[Seen],
     keys: &mut Keys,
 ) -> Result<Vec<Claimed>, Problem> {
+    let Scope { database, queue, .. } = scope;
+    let in_scope = scope.condition();
     let statement = format!(
-        "update {} set sent_as = coalesce(sent_as, $6 || ($7 + array_position($5, id) - 1) || '.{LOOK_BACK}')
-        where queue = $1 and id between $2 and $3 and id = any($4)
+        "update {} set
+            sent_as = coalesce(sent_as, $6 || ($7 + array_position($5, id) - 1) || '.{LOOK_BACK}'),
+            message_id = coalesce(message_id, gen_random_uuid())
+        where {in_scope} and id = any($4)
             and (select set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true)) <> ''
-        returning id, sent_as, uuid_send(message_id), payload, contract, body::text, options::text",
+        returning id, sent_as, uuid_send(message_id), payload, contract, body::text, options::text,
+            (greatest(least(extract(epoch from created_at), 1e12), 0) * 1000)::bigint",
         database.tables.outbox
     );
     let ids: Vec<i64> = rows.iter().map(|row| row.id).collect();
@@ -142,6 +195,7 @@ pub(super) async fn claim(
             contract: row.try_get(4)?,
             body: row.try_get(5)?,
             options: row.try_get(6)?,
+            created_at_ms: row.try_get::<_, i64>(7)?.unsigned_abs(),
         });
     }
     claimed.sort_unstable_by_key(|row| row.id);
@@ -152,16 +206,14 @@ pub(super) async fn claim(
 /// restore another row may have the id.
 ///
 /// It does not wait for the disk. A row that a crash brings back still has its key.
-pub(super) async fn delete(
-    database: &Database,
-    queue: &str,
-    sent: &[(i64, String)],
-) -> Result<(), Problem> {
+pub(super) async fn delete(scope: Scope<'_>, sent: &[(i64, String)]) -> Result<(), Problem> {
     if sent.is_empty() {
         return Ok(());
     }
+    let Scope { database, queue, .. } = scope;
+    let in_scope = scope.condition();
     let statement = format!(
-        "delete from {} where queue = $1 and id between $2 and $3 and sent_as = any($4)
+        "delete from {} where {in_scope} and sent_as = any($4)
             and (select set_config('synchronous_commit', 'off', true)) <> ''",
         database.tables.outbox
     );
@@ -183,16 +235,16 @@ pub(super) async fn delete(
 }
 
 /// Moves rows to the table of refused ones.
-pub(super) async fn refuse(
-    database: &Database,
-    queue: &str,
-    rows: &[Refused],
-) -> Result<(), Problem> {
+pub(super) async fn refuse(scope: Scope<'_>, rows: &[Refused]) -> Result<(), Problem> {
+    let Scope { database, queue, .. } = scope;
+    let in_scope = scope.condition();
     let Tables { outbox, refused, .. } = &database.tables;
     let statement = format!(
-        "with moved as (delete from {outbox} where queue = $1 and id between $2 and $3 and id = any($4) returning *)
-        insert into {refused} (id, queue, message_id, payload, contract, body, options, created_at, error_code, error)
-        select id, queue, message_id, payload, contract, body, options, created_at, $5[array_position($4, id)], $6[array_position($4, id)]
+        "with moved as (delete from {outbox} where {in_scope} and id = any($4) returning *)
+        insert into {refused} (id, queue, message_id, payload, contract, body, options, created_at,
+            refused_at, error_code, error)
+        select id, queue, message_id, payload, contract, body, options, created_at,
+            clock_timestamp(), $5[array_position($4, id)], $6[array_position($4, id)]
         from moved"
     );
     let ids: Vec<i64> = rows.iter().map(|row| row.id).collect();

@@ -9,7 +9,7 @@ use std::future::Future;
 use futures_util::{StreamExt, stream};
 use qwerq::Client;
 use qwerq_core::options::Labels;
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_proto::{ErrorCode, router, wire};
 
 use crate::failure::Failure;
 
@@ -26,6 +26,8 @@ pub struct Found {
     pub queues: BTreeMap<String, Setup>,
     /// The names of the other queues.
     pub others: Vec<String>,
+    /// The backlog of each other queue that is a job type and is not empty.
+    pub other_jobs: BTreeMap<String, u64>,
     /// Total number of schedules across all queues.
     pub schedules: usize,
     /// Default options for new queues. `None` if the broker is too old to report defaults and
@@ -108,8 +110,14 @@ pub async fn read(client: &Client, wants: impl Fn(&str) -> bool) -> Result<Found
             queue.schedules.insert(info.name.clone(), schedule(info));
         }
     }
+    let other_jobs = others
+        .iter()
+        .filter(|(info, _)| info.depth > 0 && router::name_of(info).is_some())
+        .map(|(info, _)| (info.name.clone(), info.depth))
+        .collect();
     Ok(Found {
         queues,
+        other_jobs,
         others: others.into_iter().map(|(info, _)| info.name).collect(),
         schedules: schedules.len(),
         defaults,

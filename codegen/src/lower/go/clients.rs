@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use heck::{ToLowerCamelCase, ToUpperCamelCase};
 
 use qwerq_sdk_templates::go::{
-    ClientsFile, ContractVariable, GENERATION, RpcGroup, RpcMember, STRICT_GENERATION,
+    ClientsFile, ContractVariable, GENERATION, LATEST_GENERATION, RpcGroup, RpcMember,
 };
 use qwerq_sdk_templates::outbox::OutboxQueue;
 
@@ -15,6 +15,7 @@ use super::{
     index::Index,
     names,
     package::{self, Package, RUNTIME},
+    routers,
     strict::ClientType,
 };
 use crate::{
@@ -165,15 +166,14 @@ fn view_with(
         let variable = contract_variable(words);
         let instance = client.instantiate(message, answer.as_deref());
         let constructed = format!("{RUNTIME}.New{instance}(client, &{variable})");
-        let (member_type, value) = match &client.wrapper {
-            Some(wrapper) => {
-                (wrapper.clone(), format!("&{wrapper}{{{}: {constructed}}},", client.generic))
-            }
-            None => (format!("{RUNTIME}.{instance}"), format!("{constructed},")),
+        let member_type = client.field_type(message, answer.as_deref());
+        let value = match &client.wrapper {
+            Some(wrapper) => format!("&{wrapper}{{{}: {constructed}}},", client.generic),
+            None => format!("{constructed},"),
         };
 
         members.push(format!("// {member} is the client for queue {queue}, which {doc}."));
-        members.push(format!("{member} *{member_type}"));
+        members.push(format!("{member} {member_type}"));
         values.push((Row::Cells(vec![format!("{member}:"), value]), Some(member.len())));
         contract_variables
             .push(ContractVariable { variable, fields: contract_fields(contract, settings) });
@@ -204,13 +204,18 @@ fn view_with(
         mark: MARK,
         contracts: summary(contracts),
         has_runtime: options.runtime == Runtime::Copy,
-        generation: if settings.strict { STRICT_GENERATION } else { GENERATION },
+        generation: if settings.strict || !model.routers.is_empty() {
+            LATEST_GENERATION
+        } else {
+            GENERATION
+        },
         package: package_name(&options.module),
         imports: aliases.lines(options),
         members,
         values: align(&sections(values)),
         contract_variables,
         groups,
+        routers: routers::view(model, &types, settings),
         declared: crate::groups::view(
             &model.groups,
             group_prefix,

@@ -19,6 +19,7 @@ mod imports;
 mod index;
 mod names;
 mod package;
+mod routers;
 mod source;
 mod strict;
 mod twice;

@@ -24,7 +24,7 @@ pub(super) struct ClientType {
     /// The name of the runtime's generic type.
     pub(super) generic: &'static str,
     /// The name of the interface that consumers receive instead of the message type.
-    subset: Option<String>,
+    pub(super) subset: Option<String>,
     /// The name of the struct that hides `Wait`.
     pub(super) wrapper: Option<String>,
 }
@@ -48,6 +48,14 @@ impl ClientType {
             generic,
             subset: has_subset.then(|| format!("{member}Subset")),
             wrapper: hides_wait.then(|| format!("{member}Queue")),
+        }
+    }
+
+    /// Returns the type of a struct field that holds the client.
+    pub(super) fn field_type(&self, message: &str, answer: Option<&str>) -> String {
+        match &self.wrapper {
+            Some(wrapper) => format!("*{wrapper}"),
+            None => format!("*{}.{}", package::RUNTIME, self.instantiate(message, answer)),
         }
     }
 

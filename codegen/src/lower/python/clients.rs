@@ -1,12 +1,12 @@
 //! Builds the Python clients: a contract constant and typed member per queue, and shortcuts for
-//! service RPCs.
+//! service RPCs and routers.
 
 use std::collections::BTreeMap;
 
 use heck::ToUpperCamelCase;
 use qwerq_sdk_templates::outbox::OutboxQueue;
 use qwerq_sdk_templates::python::{
-    ClientsFile, GroupView, QueueView, RpcView, SubsetView, SyncFile,
+    ClientsFile, GroupView, JobView, QueueView, RouterView, RpcView, SubsetView, SyncFile,
 };
 
 use super::{files::Files, names::identifier, types::Types};
@@ -15,6 +15,7 @@ use crate::{
     ir::{
         ClientModel, Model, QueueContract,
         clients::{Member, Service, ServiceRpc, summary},
+        routers::{Job, Router},
     },
     settings::Settings,
 };
@@ -46,6 +47,8 @@ pub(super) fn views(
     };
     let queues: Vec<QueueView> = model.members.iter().map(|member| clients.queue(member)).collect();
     let groups = model.services.iter().map(|service| clients.group(model, service)).collect();
+    let routers: Vec<RouterView> =
+        model.routers.iter().map(|router| clients.router(model, router, &queues)).collect();
     let constants =
         queues.iter().map(|queue| queue.constant.as_str()).collect::<Vec<_>>().join(", ");
     let runtime_import = match runtime {
@@ -70,6 +73,8 @@ pub(super) fn views(
         outbox_name: outbox_name.clone(),
         outbox_class: "SyncQueueOutbox",
         queues: queues.clone(),
+        routers: routers.clone(),
+        router_class: "SyncRouter",
     };
     let imports = clients.modules.into_values().collect();
     let declared = crate::groups::view(
@@ -88,6 +93,8 @@ pub(super) fn views(
             subsets: clients.subsets,
             queues,
             groups,
+            routers,
+            router_class: "Router",
             declared,
             outbox,
             outbox_name,
@@ -162,25 +169,67 @@ impl Clients<'_> {
     /// Returns a contract's type arguments for its groups, its consumed type and its records.
     fn strict_parameters(&mut self, contract: &QueueContract, words: &str) -> String {
         let groups = self.settings.groups.get(&contract.queue).into_iter().flatten();
-        let groups: Vec<String> = groups.map(|group| format!("{group:?}")).collect();
-        let group = match groups.is_empty() {
-            true => "str".to_owned(),
-            false => format!("_typing.Literal[{}]", groups.join(", ")),
-        };
+        let group = self.group_type(groups.map(String::as_str));
 
-        let body = match &contract.reads {
-            Some(reads) => {
-                let name = identifier(&format!("{}Subset", words.to_upper_camel_case()));
-                let paths: Vec<&str> = reads.iter().map(String::as_str).collect();
-                self.subset(&name, &contract.message_type, &paths);
-                name
-            }
-            None => self.class(&contract.message_type),
-        };
+        let body = self.body_type(contract, words);
+        if let Some(reads) = &contract.reads {
+            let paths: Vec<&str> = reads.iter().map(String::as_str).collect();
+            self.subset(&body, &contract.message_type, &paths);
+        }
 
         let lacks_records = self.settings.without_records.contains(&contract.queue);
         let records = if lacks_records { "no keep_finished" } else { "keep_finished" };
         format!("{group}, {body}, _typing.Literal[\"{records}\"]")
+    }
+
+    /// Returns the type of a group name. A strict output allows only the declared ones, if any.
+    fn group_type<'g>(&self, declared: impl Iterator<Item = &'g str>) -> String {
+        let groups: Vec<String> = declared.map(|group| format!("{group:?}")).collect();
+        if self.settings.strict && !groups.is_empty() {
+            format!("_typing.Literal[{}]", groups.join(", "))
+        } else {
+            "str".to_owned()
+        }
+    }
+
+    /// Returns the type of consumed messages.
+    fn body_type(&mut self, contract: &QueueContract, words: &str) -> String {
+        if self.settings.strict && contract.reads.is_some() {
+            identifier(&format!("{}Subset", words.to_upper_camel_case()))
+        } else {
+            self.class(&contract.message_type)
+        }
+    }
+
+    fn router(
+        &mut self,
+        model: &ClientModel<'_>,
+        router: &Router<'_>,
+        queues: &[QueueView],
+    ) -> RouterView {
+        let job = |job: &Job| {
+            let Member { contract, words } = &model.members[job.member];
+            JobView {
+                // A method named `qwerq` would hide the runtime from the annotations in its class.
+                name: if job.words == "qwerq" { "qwerq_".into() } else { identifier(&job.words) },
+                queue: queues[job.member].clone(),
+                body: self.body_type(contract, words),
+                returns: match &contract.result_type {
+                    Some(result) => format!("qwerq.JobResult[{}]", self.class(result)),
+                    None => "_typing.Any".to_owned(),
+                },
+            }
+        };
+        let jobs = router.jobs.iter().map(job).collect();
+
+        RouterView {
+            service: router.service.to_owned(),
+            name: identifier(&router.words),
+            constant: constant(&router.words),
+            class: identifier(&router.words.to_upper_camel_case()),
+            group: self.group_type(router.groups.iter().copied()),
+            jobs,
+        }
     }
 
     fn group(&mut self, model: &ClientModel<'_>, service: &Service<'_>) -> GroupView {

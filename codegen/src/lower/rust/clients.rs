@@ -2,11 +2,11 @@
 //! view.
 
 use qwerq_sdk_templates::outbox::OutboxMethod;
-use qwerq_sdk_templates::rust::{ClientsFile, QueueMember, RpcGroup, RpcMember};
+use qwerq_sdk_templates::rust::{Accessor, ClientsFile, QueueMember, RpcGroup, RpcMember};
 
-use super::{external::ExternalTypes, ident, layout, rename::Names};
+use super::{external::ExternalTypes, ident, layout, oneofs, rename::Names, routers};
 use crate::ir::{
-    ClientModel,
+    ClientModel, Model,
     clients::{Member, Service, ServiceRpc},
 };
 use crate::settings::Settings;
@@ -19,8 +19,9 @@ pub(super) fn view(
     model: &ClientModel<'_>,
     names: &Names,
     external: &ExternalTypes,
-    settings: &Settings,
+    schema: &Model,
 ) -> ClientsFile {
+    let settings = &schema.settings;
     // `supers` leads from the module that names the type to the root module.
     let path = |full_name: &str, supers: &str| match external.get(full_name) {
         Some(path) => path.clone(),
@@ -30,48 +31,22 @@ pub(super) fn view(
         }
     };
     let groups = groups(model, &|full_name: &str| path(full_name, "super::"));
-    let members = model.members.iter().map(|Member { contract, words }| {
-        let (queue, message) = (&contract.queue, &contract.message_type);
-        let (handle, open, doc) = match (&contract.reply_type, &contract.result_type) {
-            (Some(reply), _) => (
-                "::qwerq::Service",
-                "service",
-                format!("is called with `{message}` and replies with `{reply}`"),
-            ),
-            (None, Some(result)) => (
-                "::qwerq::ResultQueue",
-                "result_queue",
-                format!("carries `{message}` and has the result type `{result}`"),
-            ),
-            (None, None) => ("::qwerq::Queue", "queue", format!("carries `{message}`")),
-        };
-        let doc = format!("Queue `{queue}`, which {doc}.");
-        let types = std::iter::once(message)
-            .chain(contract.reply_type.as_ref().or(contract.result_type.as_ref()));
-        let types: Vec<String> = types.map(|name| path(name, "super::")).collect();
+    let routers = routers::view(model, &|name| path(name, "super::super::"), settings);
+    let oneofs = oneofs::tables(schema);
+    let members = model.members.iter().map(|member @ Member { contract, words }| {
         let result = |result: &String| {
             let name = assignment("const RESULT_TYPE: &'static str", &format!("{result:?}"));
             [name, assignment("type Result", &path(result, "super::super::"))].concat()
         };
-        let method = ident::snake(words);
-        let contract_name = ident::camel(words);
-        let hides_wait = settings.strict
-            && contract.reply_type.is_none()
-            && settings.without_records.contains(queue);
-        let signature = if hides_wait {
-            signature(
-                &method,
-                "::qwerq::WithoutRecords",
-                &[format!("{handle}<{}>", types.join(", "))],
-            )
-        } else {
-            signature(&method, handle, &types)
-        };
         QueueMember {
-            doc,
-            signature,
-            body: body(open, &contract_name, hides_wait),
-            contract: contract_name,
+            accessor: accessor(
+                &ident::snake(words),
+                member,
+                &|name| path(name, "super::"),
+                settings,
+            ),
+            contract: ident::camel(words),
+            oneofs: oneofs.get(&contract.message_type).cloned().unwrap_or_default(),
             queue: contract.queue.clone(),
             queue_constant: assignment(
                 "const QUEUE: &'static str",
@@ -105,7 +80,44 @@ pub(super) fn view(
     });
     let outbox =
         model.members.iter().filter(|member| member.has_outbox()).map(outbox_method).collect();
-    ClientsFile { members, groups, declared, outbox }
+    ClientsFile { members, groups, routers, declared, outbox }
+}
+
+/// The method named `method` that returns a queue's handle, with the types as `path` writes them.
+pub(super) fn accessor(
+    method: &str,
+    Member { contract, words }: &Member<'_>,
+    path: &dyn Fn(&str) -> String,
+    settings: &Settings,
+) -> Accessor {
+    let (queue, message) = (&contract.queue, &contract.message_type);
+    let (handle, open, doc) = match (&contract.reply_type, &contract.result_type) {
+        (Some(reply), _) => (
+            "::qwerq::Service",
+            "service",
+            format!("is called with `{message}` and replies with `{reply}`"),
+        ),
+        (None, Some(result)) => (
+            "::qwerq::ResultQueue",
+            "result_queue",
+            format!("carries `{message}` and has the result type `{result}`"),
+        ),
+        (None, None) => ("::qwerq::Queue", "queue", format!("carries `{message}`")),
+    };
+    let doc = format!("Queue `{queue}`, which {doc}.");
+    let types = std::iter::once(message)
+        .chain(contract.reply_type.as_ref().or(contract.result_type.as_ref()));
+    let types: Vec<String> = types.map(|name| path(name)).collect();
+
+    let hides_wait = settings.strict
+        && contract.reply_type.is_none()
+        && settings.without_records.contains(queue);
+    let signature = if hides_wait {
+        signature(method, "::qwerq::WithoutRecords", &[format!("{handle}<{}>", types.join(", "))])
+    } else {
+        signature(method, handle, &types)
+    };
+    Accessor { doc, signature, body: body(open, &ident::camel(words), hides_wait) }
 }
 
 fn outbox_method(Member { contract, words }: &Member<'_>) -> OutboxMethod {

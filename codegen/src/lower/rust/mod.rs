@@ -13,8 +13,10 @@ mod external;
 mod ident;
 mod layout;
 mod messages;
+mod oneofs;
 mod outline;
 mod rename;
+mod routers;
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -35,6 +37,9 @@ const CONTRACTS_MODULE: &str = "contracts";
 
 /// The groups module, which the root re-exports in the same way.
 const GROUPS_MODULE: &str = "groups";
+
+/// The routers module, which the root re-exports in the same way.
+const ROUTERS_MODULE: &str = "routers";
 
 /// Type names reserved in the root module.
 const ROOT_TYPES: [&str; 1] = ["Queues"];
@@ -70,10 +75,14 @@ pub(crate) fn lower(
             root.client_modules =
                 format!("{}, {}", root.client_modules, tree.export(GROUPS_MODULE, diagnostics));
         }
-        let view = clients::view(clients, &names, &external, &schema.settings);
+        let view = clients::view(clients, &names, &external, schema);
         if !view.outbox.is_empty() {
             // It is a function, so a package may have the same name.
             root.client_modules.push_str(", outbox");
+        }
+        if !view.routers.is_empty() {
+            root.client_modules =
+                format!("{}, {}", root.client_modules, tree.export(ROUTERS_MODULE, diagnostics));
         }
         tree.files.push(OutputFile {
             path: PathBuf::from(format!("{}.rs", root.clients)),

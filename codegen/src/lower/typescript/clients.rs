@@ -1,7 +1,7 @@
-//! Builds the TypeScript clients: a typed member per queue, and shortcuts for service RPCs.
+//! Builds the TypeScript clients: a typed member per queue, and shortcuts for RPCs and routers.
 
 use heck::{ToLowerCamelCase, ToUpperCamelCase};
-use qwerq_sdk_templates::typescript::{GroupView, QueueView, QueuesFile, RpcView};
+use qwerq_sdk_templates::typescript::{GroupView, QueueView, QueuesFile, RouterView, RpcView};
 
 use super::{
     Context,
@@ -15,6 +15,7 @@ use crate::{
     ir::{
         ClientModel, QueueContract,
         clients::{Member, Service, ServiceRpc, summary},
+        routers::{Job, Router},
     },
     output::OutputFile,
 };
@@ -25,14 +26,16 @@ const OWN_NAMES: [&str; 7] =
 
 /// The view of `queues.ts`.
 pub(super) fn all(context: &Context<'_>) -> QueuesFile {
-    view(context, "./queues.js", &context.clients.members, groups(context.clients))
+    let routers = context.clients.routers.iter().map(|one| router(context, one)).collect();
+    view(context, "./queues.js", &context.clients.members, groups(context.clients), routers)
 }
 
 /// A client for a single queue. A bundle that imports it includes no other contract.
 pub(super) fn only(context: &Context<'_>, member: &Member<'_>) -> OutputFile {
     // Without underscores, the name cannot collide with that of a `_pb` file.
     let stem = format!("only/{}", member.words.replace('_', "-"));
-    let view = view(context, &format!("./{stem}.js"), std::slice::from_ref(member), Vec::new());
+    let module = format!("./{stem}.js");
+    let view = view(context, &module, std::slice::from_ref(member), Vec::new(), Vec::new());
     OutputFile { path: format!("{stem}.ts").into(), text: view.text() }
 }
 
@@ -41,12 +44,20 @@ fn view(
     module: &str,
     members: &[Member<'_>],
     groups: Vec<GroupView>,
+    routers: Vec<RouterView>,
 ) -> QueuesFile {
     let mut imports = Imports::new(module, context.options.import_suffix);
     for name in OWN_NAMES.into_iter().chain(groups.iter().map(|group| group.class.as_str())) {
         imports.declare(name);
     }
     runtime_names(members, context.runtime(), &mut imports);
+    for router in &routers {
+        imports.declare(&router.jobs_type);
+        imports.declare(&router.handlers_type);
+        imports.value(&Symbol::new("makeRouter", context.runtime()));
+        imports.r#type(&Symbol::new("JobRouter", context.runtime()));
+        imports.r#type(&Symbol::new("HandlersOf", context.runtime()));
+    }
 
     let views = |imports: &mut Imports| -> Vec<QueueView> {
         members.iter().map(|member| queue(context, member, imports)).collect()
@@ -80,6 +91,7 @@ fn view(
         imports: imports.statements(),
         queues,
         groups,
+        routers,
         declared,
         has_outbox: members.iter().any(Member::has_outbox),
         checked,
@@ -106,6 +118,32 @@ fn groups(model: &ClientModel<'_>) -> Vec<GroupView> {
         rpcs: service.rpcs.iter().map(rpc).collect(),
     };
     model.services.iter().map(group).collect()
+}
+
+fn router(context: &Context<'_>, router: &Router<'_>) -> RouterView {
+    let job = |job: &Job| {
+        let Member { contract, words } = &context.clients.members[job.member];
+        RpcView {
+            doc: queue_doc(contract),
+            name: identifier(&job.words.to_lower_camel_case()),
+            member: identifier(&words.to_lower_camel_case()),
+        }
+    };
+    let prefix = identifier(&router.words.to_upper_camel_case());
+    let handle = if context.settings.strict && !router.groups.is_empty() {
+        format!("JobRouter<{prefix}Jobs, {}>", strict::union(&router.groups))
+    } else {
+        format!("JobRouter<{prefix}Jobs>")
+    };
+
+    RouterView {
+        service: router.service.to_owned(),
+        name: identifier(&router.words.to_lower_camel_case()),
+        handle,
+        jobs_type: format!("{prefix}Jobs"),
+        handlers_type: format!("{prefix}Handlers"),
+        jobs: router.jobs.iter().map(job).collect(),
+    }
 }
 
 /// Imports the runtime symbols that the templates name. They come first, so none gets an alias.
@@ -160,7 +198,29 @@ fn queue(context: &Context<'_>, member: &Member<'_>, imports: &mut Imports) -> Q
         None => generic("QueueOutbox", &format!("typeof {schema}")),
     });
 
-    let doc = match (&contract.reply_type, &contract.result_type) {
+    let fingerprint = contract.fingerprint_hex().unwrap_or_default();
+    let reads = contract
+        .reads
+        .as_ref()
+        .map(|reads| reads.iter().map(|field| format!("{field:?}")).collect::<Vec<_>>().join(", "));
+    QueueView {
+        doc: queue_doc(contract),
+        name: identifier(&words.to_lower_camel_case()),
+        queue: contract.queue.clone(),
+        version: contract.version,
+        fingerprint,
+        reads,
+        schema,
+        reply: response.clone().filter(|_| contract.reply_type.is_some()),
+        result: response.filter(|_| contract.result_type.is_some()),
+        handle,
+        outbox,
+        strict,
+    }
+}
+
+fn queue_doc(contract: &QueueContract) -> String {
+    match (&contract.reply_type, &contract.result_type) {
         (None, None) => {
             format!("Queue `{}`, which carries `{}`.", contract.queue, contract.message_type)
         }
@@ -176,25 +236,6 @@ fn queue(context: &Context<'_>, member: &Member<'_>, imports: &mut Imports) -> Q
                 contract.queue, contract.message_type
             )
         }
-    };
-    let fingerprint = contract.fingerprint_hex().unwrap_or_default();
-    let reads = contract
-        .reads
-        .as_ref()
-        .map(|reads| reads.iter().map(|field| format!("{field:?}")).collect::<Vec<_>>().join(", "));
-    QueueView {
-        doc,
-        name: identifier(&words.to_lower_camel_case()),
-        queue: contract.queue.clone(),
-        version: contract.version,
-        fingerprint,
-        reads,
-        schema,
-        reply: response.clone().filter(|_| contract.reply_type.is_some()),
-        result: response.filter(|_| contract.result_type.is_some()),
-        handle,
-        outbox,
-        strict,
     }
 }
 

@@ -66,6 +66,9 @@ fn other_exports(queues: &QueuesFile) -> impl Iterator<Item = &str> {
     let mut names: Vec<&str> = typescript::runtime_exports().collect();
     names.extend(["Queues", "connect", "groups", "outbox"]);
     names.extend(queues.groups.iter().map(|group| group.class.as_str()));
+    for router in &queues.routers {
+        names.extend([router.jobs_type.as_str(), router.handlers_type.as_str()]);
+    }
     names.extend(
         queues.queues.iter().filter_map(|queue| Some(queue.strict.as_ref()?.name.as_str())),
     );

@@ -105,7 +105,7 @@ fn property(name: &str) -> String {
 }
 
 /// Returns a union of string literal types.
-fn union(members: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+pub(super) fn union(members: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let quoted: Vec<_> =
         members.into_iter().map(|member| format!("{:?}", member.as_ref())).collect();
     if quoted.is_empty() { "never".to_owned() } else { quoted.join(" | ") }

@@ -18,6 +18,11 @@ app.kubernetes.io/instance: {{ include "qwer-q.name" . | quote }}
 app.kubernetes.io/component: broker
 {{- end -}}
 
+{{- define "qwer-q.relayLabels" -}}
+{{ include "qwer-q.labels" . }}
+app.kubernetes.io/component: relay
+{{- end -}}
+
 {{- define "qwer-q.image" -}}
 {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
 {{- end -}}
@@ -53,7 +58,7 @@ app.kubernetes.io/component: broker
 {{- end }}
 {{- end -}}
 
-{{/* What the pods of brokers and backups share. */}}
+{{/* What the pods of brokers, backups and relays share. */}}
 {{- define "qwer-q.pod" -}}
 automountServiceAccountToken: false
 # A service named qwerq would set variables such as QWERQ_PORT.

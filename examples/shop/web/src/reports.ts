@@ -14,8 +14,8 @@ export interface ReportView {
 
 /** The request and the last step have the same id. The last step exists once the request is acknowledged. */
 export async function reportView(queues: Queues, id: string, signal: AbortSignal): Promise<ReportView> {
-  const request = await queues.reportRequests.status(id, { signal });
-  const last = request.outcome === "acknowledged" ? await queues.reports.status(id, { signal }) : undefined;
+  const request = await queues.reports.split.status(id, { signal });
+  const last = request.outcome === "acknowledged" ? await queues.reports.addUp.status(id, { signal }) : undefined;
   if (last?.result) {
     return { report: toJson(ReportSchema, last.result, { alwaysEmitImplicit: true }) };
   }

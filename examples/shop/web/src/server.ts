@@ -30,7 +30,7 @@ async function answer(request: IncomingMessage, { pathname, searchParams }: URL)
     case "POST /report": {
       const day = searchParams.get("day") ?? "";
       // Whoever asks for a day that waits already gets the id of that request.
-      const { id } = await queues.reportRequests.publish({ day }, { uniqueKey: day, signal });
+      const { id } = await queues.reports.split.publish({ day }, { uniqueKey: day, signal });
       return { id };
     }
     case "GET /report": {

@@ -31,13 +31,13 @@ test("an order that breaks a rule is rolled back", async () => {
 test("a report is followed from its request to its result", async (t) => {
   const broker = new TestBroker();
   await using queues = await connect("test", { dial: broker.dial });
-  const { id } = await queues.reportRequests.publish({ day: "2026-03-31" });
+  const { id } = await queues.reports.split.publish({ day: "2026-03-31" });
   assert.deepEqual(await reportView(queues, id, t.signal), { progress: undefined });
 
-  await queues.reports.publish({ day: "2026-03-31" }, { id });
-  const [request] = await queues.reportRequests.fetch();
+  await queues.reports.addUp.publish({ day: "2026-03-31" }, { id });
+  const [request] = await queues.reports.split.fetch();
   await request?.ackConfirmed();
-  void queues.reports.process(({ body }) => ({ day: body.day, orders: 2n, totalCents: 0n }));
-  await broker.handled("reports", { id });
+  void queues.reports.addUp.process(({ body }) => ({ day: body.day, orders: 2n, totalCents: 0n }));
+  await broker.handled("reports.add_up", { id });
   assert.deepEqual(await reportView(queues, id, t.signal), { report: { day: "2026-03-31", orders: "2", totalCents: "0" } });
 });

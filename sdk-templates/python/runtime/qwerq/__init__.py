@@ -45,6 +45,8 @@ from .publish_batch import Receipt
 from .queue import BaseQueue, BaseResultQueue, Queue, ResultQueue
 from .queues import Queues
 from .responder import Request, Responder
+from .router import Router, RouterContract, RouterCounts, SyncRouter
+from .router_handlers import JobOptions, JobResult
 from .schedules import Schedule, ScheduleOptions
 from .service import Service
 from .shared_limit import SharedLimit
@@ -95,6 +97,8 @@ __all__ = [
     "HandlerOptions",
     "Handling",
     "Hooks",
+    "JobOptions",
+    "JobResult",
     "Message",
     "MessageId",
     "Offset",
@@ -124,6 +128,9 @@ __all__ = [
     "ResultContract",
     "ResultQueue",
     "Retry",
+    "Router",
+    "RouterContract",
+    "RouterCounts",
     "Schedule",
     "ScheduleOptions",
     "Service",
@@ -138,6 +145,7 @@ __all__ = [
     "SyncQueueOutbox",
     "SyncQueues",
     "SyncResultQueue",
+    "SyncRouter",
     "SyncService",
     "UnavailableError",
     "UnconfirmedError",

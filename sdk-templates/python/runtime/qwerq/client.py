@@ -165,7 +165,8 @@ class Client:
         work = Work(
             Window(
                 options.get("publish_window", 1024), options.get("publish_window_bytes", 16 << 20)
-            )
+            ),
+            max_lease=seconds(options.get("max_lease", 12 * 60 * 60.0)),
         )
         self._connection = Connection(
             work,
@@ -174,13 +175,14 @@ class Client:
             options.get("reconnect") or Reconnect(),
             wait=seconds(options.get("wait", 0.0)),
             grace=seconds(options.get("grace", 25.0)),
-            max_lease=seconds(options.get("max_lease", 12 * 60 * 60.0)),
         )
         self._hooks = list(options.get("hooks", ()))
         self._publisher = Publisher(self._connection, self._hooks)
         self._loop = asyncio.get_running_loop()
         self._process = os.getpid()
         self._last_number = 0
+        # The possible new oneof members that were logged, by queue.
+        self._unknown_members: dict[str, set[str]] = {}
         self.admin = Admin(self._connection)
 
     @property

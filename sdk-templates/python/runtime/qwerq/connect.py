@@ -213,6 +213,7 @@ def _agree(frame: Frame, wanted: float | None) -> Agreed:
         has_flow_control=FLOW_CONTROL in ack.features,
         has_0_1_1=V0_1_1 in ack.features,
         has_0_1_2=V0_1_2 in ack.features,
+        has_claims=ack.claims,
     )
 
 

@@ -65,7 +65,6 @@ class Connection:
         reconnect: Reconnect,
         wait: float,
         grace: float,
-        max_lease: float,
     ) -> None:
         self.work = work
         self._loop = asyncio.get_running_loop()
@@ -82,7 +81,6 @@ class Connection:
         self._greeting = greeting
         self._backoff = Backoff(reconnect)
         self._wait = wait
-        self._max_lease = max_lease
         self._session: Session | None = None
         self._running: asyncio.Task[None] | None = None
         self._closing: asyncio.Task[None] | None = None
@@ -220,7 +218,7 @@ class Connection:
             self.session.cancel(request)
 
     def _begin(self, link: Link) -> Session:
-        session = Session(self.work, link, self._max_lease)
+        session = Session(self.work, link)
         self._session = session
         self.is_cluster = link.agreed.is_cluster
         self.frame_room = max(link.agreed.max_frame_bytes - FRAME_OVERHEAD, 1024)
@@ -236,6 +234,9 @@ class Connection:
                     self._end(ClosedError())
                     return
                 self._backoff.lasted(monotonic() - session.began)
+                agreed = session.agreed
+                if agreed.has_claims or session.ended.result().how == "goaway":
+                    self._backoff.hurry(is_failover=agreed.has_claims and agreed.is_cluster)
                 session = self._begin(await self._reconnect(leader))
         except QwerqError as error:
             log.error("the client gives up: %s", printable(str(error)))
@@ -327,13 +328,7 @@ class Connection:
     async def _reconnect(self, leader: str) -> Link:
         """Reconnects with backoff, or raises the last error."""
         last: QwerqError = DisconnectedError(False)
-        while (pause := self._backoff.next()) is not None:
-            if isinstance(last, ConnectError) and last.electing is not None:
-                # The cluster is there, and an election takes a moment only.
-                pause = (
-                    max(last.electing, min(pause, ELECTION_PAUSE_MAX))
-                    + random.random() * last.electing
-                )
+        while (pause := self._next_pause(last)) is not None:
             await asyncio.sleep(pause)
             try:
                 link = await connect_any(leader, self._addresses, self._greeting)
@@ -345,6 +340,17 @@ class Connection:
             log.info("connected to %s again", link.address)
             return link
         raise last
+
+    def _next_pause(self, last: QwerqError) -> float | None:
+        """Returns the delay before the next attempt, or None if the attempts are used up."""
+        if (extra := self._backoff.extra()) is not None:
+            return extra
+        leases = self.work.leases
+        pause = self._backoff.next(has_claims=len(leases) > 0 or leases.has_unsent)
+        if pause is None or not isinstance(last, ConnectError) or last.electing is None:
+            return pause
+        # The cluster is there, and an election takes a moment only.
+        return max(last.electing, min(pause, ELECTION_PAUSE_MAX)) + random.random() * last.electing
 
     async def close(self) -> None:
         """Implements `Client.close`. Running handlers can publish and call until they finish."""
@@ -371,12 +377,19 @@ class Connection:
         if session is not None:
             session.leases.give_back()
             session.catch_up()
-            if session.is_unconfirmed and not (is_heard and await session.confirm(CLOSE_TIMEOUT)):
-                warn(
-                    "the program is exiting, but the broker has not confirmed its last acks; "
-                    "their messages may be delivered again"
-                )
+        is_unconfirmed = self.work.leases.has_unsent if session is None else session.is_unconfirmed
+        if is_unconfirmed and not (is_heard and await self._confirm()):
+            warn(
+                "the program is exiting, but the broker has not confirmed its last acks; "
+                "their messages may be delivered again"
+            )
         flush()
+
+    async def _confirm(self) -> bool:
+        """Returns whether the broker confirms all settlements within `CLOSE_TIMEOUT`."""
+        confirmed = self.work.leases.confirm_all()
+        await asyncio.wait([confirmed], timeout=CLOSE_TIMEOUT)
+        return confirmed.done() and confirmed.exception() is None
 
     async def _close(self) -> None:
         if self._ended.is_set():
@@ -403,8 +416,9 @@ class Connection:
         for handler in self.handlers:
             handler.cancel()
         session = self.session
+        if session is not None or self.work.has_any():
+            self.work.leases.give_back()
         if session is not None:
-            session.leases.give_back()
             for request in session.waiting():
                 self._cancel(request)
                 request.fail(DisconnectedError(True))
@@ -441,7 +455,8 @@ class Connection:
         self.closed = error
         work = self.work
         work.window.close(error)
-        is_unsent = False
+        is_unsent = work.leases.has_unsent
+        work.leases.close()
         for queue in work.publish_queues:
             while (batch := queue.take(FRAME_BYTES_DEFAULT)) is not None:
                 # A batch sent on any earlier connection may have been stored.
@@ -466,10 +481,7 @@ class Connection:
 def _warn_at_exit() -> None:
     """Warns of unsent work in event loops that were stopped without cancelling their tasks."""
     for connection, process in list(_connections.items()):
-        session = connection.session
         if process != os.getpid() or connection._ended.is_set() or connection._loop.is_running():
             continue
-        if not connection.work.window.is_empty or (
-            session is not None and session.leases.has_notes
-        ):
+        if not connection.work.window.is_empty or connection.work.leases.has_notes:
             warn(ENDS_UNCONFIRMED)

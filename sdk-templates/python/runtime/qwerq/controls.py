@@ -8,7 +8,7 @@ from . import opcode, wire
 from .admin import Admin
 from .errors import IgnoreRefusal
 
-__all__ = ["QueueCounts", "control", "counts"]
+__all__ = ["QueueCounts", "control", "inspect_queue"]
 
 
 @dataclass(frozen=True)
@@ -41,8 +41,8 @@ async def control(admin: Admin, change: wire.Control) -> None:
     )
 
 
-async def counts(admin: Admin, queue: str) -> QueueCounts:
-    """Implements `Queue.counts`."""
+async def inspect_queue(admin: Admin, queue: str) -> tuple[QueueCounts, str]:
+    """Returns a queue's counts and the name of its dead letter queue."""
     name = wire.QueueName(queue)
     info = await admin.ask(
         opcode.QUEUE_INFO, name, opcode.QUEUE_INFO_RESPONSE, wire.QueueInfo, repeats=True
@@ -60,12 +60,13 @@ async def counts(admin: Admin, queue: str) -> QueueCounts:
         )
         paused = controls.pause is not None
 
+    configured = None if info.options is None else info.options.dead_letter_queue
+    # The broker reports the default as `none`.
+    target = configured if configured and configured != "none" else f"{queue}.dlq"
     dead = 0
     if not queue.endswith(".dlq"):
-        configured = None if info.options is None else info.options.dead_letter_queue
-        # The broker reports the default as `none`.
-        target = configured if configured and configured != "none" else f"{queue}.dlq"
         with IgnoreRefusal("queue-not-found"):
             dead = (await admin.queue_info(target)).depth
 
-    return QueueCounts(info.ready, info.delayed, info.in_flight, info.backing_off, dead, paused)
+    counts = QueueCounts(info.ready, info.delayed, info.in_flight, info.backing_off, dead, paused)
+    return counts, target

@@ -38,12 +38,14 @@ def raw(payload: bytes) -> bytes:
 class Source:
     """The queue name and decoder shared by the messages of a subscription or request."""
 
-    __slots__ = ("decode", "message_type", "queue")
+    __slots__ = ("check", "decode", "message_type", "queue")
 
     def __init__(self, queue: str, decode: Decode = raw, message_type: str = "message") -> None:
         self.queue = queue
         self.decode = decode
         self.message_type = message_type
+        # Called for each decoded message; see `unknown_members`.
+        self.check: Callable[[StoredMessage[Any]], None] | None = None
 
 
 class StoredMessage(Generic[T]):
@@ -124,6 +126,8 @@ class StoredMessage(Generic[T]):
                     error,
                 ) from error
             self._body = body
+            if source.check is not None:
+                source.check(self)
         result: T = body
         return result
 
@@ -138,9 +142,9 @@ class Message(StoredMessage[T]):
     """A delivered message, leased to this consumer until it is settled.
 
     Settle it with `ack`, `nack`, `snooze`, `reject` or `release`; a `Worker` does so automatically.
-    These methods do not wait for the broker. If the lease has ended, for example after a
-    disconnect, they have no effect and the message is redelivered. Use `ack_confirmed` or
-    `reject_confirmed` to detect that.
+    These methods do not wait for the broker. A subscription's lease survives a broker restart or
+    failover. If the lease has ended, they have no effect and the message is redelivered. Use
+    `ack_confirmed` or `reject_confirmed` to detect that.
 
     The client renews the lease until the message is settled or garbage collected, or `max_lease`
     has passed.

@@ -134,6 +134,12 @@ class Handling:
         self._watch_at = inf
         self._ended = asyncio.Event()
         self._error: Exception | None = None
+        # The batch that is being filled.
+        self._filling: Sequence[Message[Any]] = ()
+        # The calls that have outlived their connection, each with its callback for `Survivors`.
+        self._survivors: dict[Task[None], Callable[[], None]] = {}
+        subscription._survivors = connection.work.survivors
+        connection.work.before_disconnect.add(self._before_disconnect)
         connection.work.cancellers.add(self._cancel_taken)
         self._begin()
 
@@ -214,6 +220,7 @@ class Handling:
             if self._pooled is not None:
                 self._pooled.close()
             self._connection.work.cancellers.discard(self._cancel_taken)
+            self._connection.work.before_disconnect.discard(self._before_disconnect)
             self._ended.set()
 
     def _failed(self, task: Task[None]) -> None:
@@ -268,6 +275,8 @@ class Handling:
             finally:
                 if self._slot_holders:
                     self._free_slot(task, messages)
+                if task in self._survivors:
+                    self._after_thread(messages, self._survivors.pop(task))
             # Drop the references before waiting for more messages.
             del messages
             if (
@@ -319,6 +328,7 @@ class Handling:
         """
         subscription = self._subscription
         messages = [first]
+        self._filling = messages
         until = monotonic() + batching.wait
         is_open = False
         try:
@@ -329,6 +339,7 @@ class Handling:
                     break
             is_open = not subscription.is_over
         finally:
+            self._filling = ()
             for message in messages:
                 if not is_open or message.is_stale:
                     # The handler never saw this message.
@@ -353,11 +364,25 @@ class Handling:
         if limit is None or task not in self._slot_holders:
             return
         self._slot_holders.remove(task)
-        for message in messages:
+        self._after_thread(messages, limit._release)
+
+    def _after_thread(self, messages: Sequence[Message[Any]], act: Callable[[], None]) -> None:
+        """Calls `act` as soon as no abandoned thread works on `messages`."""
+        for message in messages if self._overdue else ():
             if (thread := self._overdue.get(_identity(message))) is not None:
-                thread.add_done_callback(lambda _: limit._release())
+                thread.add_done_callback(lambda _: act())
                 return
-        limit._release()
+        act()
+
+    # Reconnects.
+
+    def _before_disconnect(self) -> None:
+        """Records the running calls as survivors, and releases a batch that has not started."""
+        work = self._connection.work
+        for task, running in self._tasks.items():
+            if running is not None and task not in self._survivors:
+                self._survivors[task] = work.survivors.add(self._subscription.group, running[0])
+        work.leases.release([message._lease_id for message in self._filling if message.is_held])
 
     # Process pools.
 

@@ -1,7 +1,8 @@
-"""Tracks, renews and settles the leases of one connection.
+"""Tracks, renews and settles the leases of one client.
 
-Leases end with their connection, so each session has its own `Leases`. Settlements are batched into
-notes, which `session` sends as frames.
+Settlements are batched into notes, which `session` sends as frames. If the broker supports claims,
+a subscription's begun messages keep their leases when the connection ends, and the next connection
+claims them. All other leases end with their connection.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from functools import partial
 from math import inf
 from threading import get_ident
 from time import monotonic
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 from . import opcode, wire
 from .codec import encode, utf8
@@ -66,6 +67,13 @@ class Say(NamedTuple):
     """The fingerprint of the result's contract."""
     progress: Progress | None = None
     """For a PROGRESS, the report."""
+    claim: int | None = None
+    """For the leases of an earlier connection: their subscription, or 0 in a settlement."""
+
+    @property
+    def settles(self) -> bool:
+        """Whether the operation ends its leases."""
+        return self.opcode not in (opcode.EXTEND_VISIBILITY, opcode.PROGRESS)
 
 
 def snoozed(delay_ms: int) -> Say:
@@ -204,6 +212,8 @@ class Note:
             rest += b"\x4a" + write(len(self.say.result)) + self.say.result
         if self.say.contract:
             rest += b"\x52" + write(len(self.say.contract)) + self.say.contract
+        if self.say.claim is not None:
+            rest += b"\x58" + write(self.say.claim)
         return b"\x0a\x18".join(out) + rest
 
     def agree(self) -> None:
@@ -220,20 +230,12 @@ class Note:
 
 
 class Leases:
-    """The leases of one connection."""
+    """The leases of one client."""
 
     def __init__(
-        self,
-        running: Running,
-        max_lease: float,
-        changed: Callable[[], object],
-        report_now: Callable[[], object] | None = None,
+        self, running: Running, max_lease: float, changed: Callable[[], object] = lambda: None
     ) -> None:
-        """Creates an empty lease table.
-
-        `changed` is called when there is something to send or renew. `report_now` flushes
-        immediately, and is None if the broker does not support progress reports.
-        """
+        """Creates an empty table. `changed` is called when there is something to send or renew."""
         # Only this loop and thread may touch leases; other threads schedule their changes.
         self.loop = get_running_loop()
         self.thread = get_ident()
@@ -241,10 +243,13 @@ class Leases:
         self._running = running
         self.max_lease = max_lease
         self._changed = changed
-        self._report_now = report_now
+        self._report_now: Callable[[], object] | None = None
+        # Whether the latest broker supports claims.
+        self._has_claims = False
         self._notes: list[Note] = []
         # Notes that need no confirmation and can still take more leases.
         self._open: dict[Say, Note] = {}
+        # Not empty while there is no connection.
         self._closed_because = ""
         self.sweep_due: float | None = None
 
@@ -255,6 +260,18 @@ class Leases:
     def has_notes(self) -> bool:
         """Whether any notes are waiting to be sent."""
         return bool(self._notes)
+
+    @property
+    def has_unsent(self) -> bool:
+        """Whether a settlement waits for a connection. A lost RELEASE does no harm."""
+        return bool(self._closed_because) and any(
+            note.say.settles and note.say != RELEASE for note in self._notes
+        )
+
+    @property
+    def are_claimable(self) -> bool:
+        """Whether the next connection could claim all leases."""
+        return all(map(self._is_claimable, self._held.values()))
 
     def hold(
         self,
@@ -344,18 +361,16 @@ class Leases:
             raise unsupported("progress")
         if lease.throttle is None:
             # By its id, so that the lease and its throttle are no cycle for the garbage collector.
-            lease.throttle = Throttle(
-                self.loop, self.thread, partial(self._report, lease.id, self._report_now)
-            )
+            lease.throttle = Throttle(self.loop, self.thread, partial(self._report, lease.id))
         lease.throttle.report(progress)
 
-    def _report(self, id: bytes, report_now: Callable[[], object], progress: Progress) -> None:
-        if id in self._held:
+    def _report(self, id: bytes, progress: Progress) -> None:
+        if id in self._held and self._report_now is not None and not self._closed_because:
             note = Note(Say(opcode.PROGRESS, progress=progress), None)
             note.leases.append(id)
             self._notes.append(note)
             # The handler may block the event loop next.
-            report_now()
+            self._report_now()
 
     def settled_by_id(self, ids: Iterable[bytes]) -> None:
         """Stops tracking leases that were settled by ID instead of through their messages."""
@@ -388,6 +403,7 @@ class Leases:
         if (
             last is None
             or last.waiters is None
+            or not last.leases
             or last.say != say
             or say.result is not None
             or len(last.leases) >= NOTE_LEASES_MAX
@@ -397,6 +413,14 @@ class Leases:
         assert last.waiters is not None
         last.leases.append(id)
         last.waiters.append(waiter)
+        self._changed()
+        return waiter
+
+    def confirm_all(self) -> Future[None]:
+        """Returns a future that completes once all earlier notes are durable."""
+        waiter: Future[None] = self.loop.create_future()
+        waiter.add_done_callback(_look_at)
+        self._notes.append(Note(ACK, [waiter]))
         self._changed()
         return waiter
 
@@ -462,23 +486,32 @@ class Leases:
                 lease.is_ended, lease.cancels = True, cancels
                 self._lose(lease, why)
 
-    def give_back(self, subscription: int | None = None, *, counts: bool = True) -> None:
+    def give_back(self, subscription: int | None = None) -> None:
         """Returns the unsettled messages of one subscription or of all, except detached ones.
 
-        With `counts`, messages that the application took use up an attempt (only the oldest of each
-        fetch), so that a message that always stops the program is eventually dead-lettered.
+        Messages that the application took use up an attempt (only the oldest of each fetch), so
+        that a message that always stops the program is eventually dead-lettered.
         """
         fetches: set[object] = set()
         for lease in list(self._held.values()):
             source = lease.grant.source
             if lease.grant.detached or subscription not in (None, source):
                 continue
-            has_failed = counts and lease.is_taken and source not in fetches
+            has_failed = lease.is_taken and source not in fetches
             if not isinstance(source, int):
                 fetches.add(source)
-            self.stop_awaiting(lease)
-            self._lose(lease, "its lease ended when the subscription or the connection was closed")
-            self._write(UNSETTLED if has_failed else RELEASE, lease.id)
+            self._give_back(lease, UNSETTLED if has_failed else RELEASE)
+
+    def release_unclaimable(self) -> None:
+        """Releases the leases that would end with the connection, without using up an attempt."""
+        for lease in list(self._held.values()):
+            if not lease.grant.detached and not self._is_claimable(lease):
+                self._give_back(lease, RELEASE)
+
+    def _give_back(self, lease: Lease, say: Say) -> None:
+        self.stop_awaiting(lease)
+        self._lose(lease, "its lease ended when the subscription or the connection was closed")
+        self._write(say, lease.id)
 
     def give_back_untaken(self, subscription: int) -> None:
         """Releases a subscription's prefetched messages without using up an attempt."""
@@ -497,11 +530,71 @@ class Leases:
                 self._remove(self._held[id], LOST)
             self._write(RELEASE, id)
 
-    def close(self, why: object) -> None:
-        """Marks all leases as lost with the connection."""
+    def connected(
+        self,
+        changed: Callable[[], object],
+        report_now: Callable[[], object] | None,
+        has_claims: bool,
+    ) -> None:
+        """Queues the claims for a new connection, or gives up the leases if it cannot claim them.
+
+        `report_now` flushes immediately, and is None if the broker does not support progress.
+        """
+        if not has_claims:
+            self.close()
+        self._changed = changed
+        self._report_now = report_now
+        self._has_claims = has_claims
+        self._closed_because = ""
+
+        queued = list(self.take_notes())
+        self._notes = [note for note in queued if note.say.settles]
+        for note in self._notes:
+            note.say = note.say._replace(claim=0)
+
+        now = monotonic()
+        for lease in self._held.values():
+            length = lease.length or lease.grant.length
+            lease.renewed_at = now
+            lease.ends_at = now + length
+            subscription = cast(int, lease.grant.source)
+            claim = Say(
+                opcode.EXTEND_VISIBILITY, length_ms=milliseconds(length), claim=subscription
+            )
+            self._write(claim, lease.id)
+
+        # Of the other notes only `extend` is still needed, and it has to follow its lease's claim.
+        self._notes += [note for note in queued if not note.say.settles and note.waiters]
+
+    def disconnected(self, why: object) -> None:
+        """Keeps the leases and notes that the next connection can claim, and gives up the rest."""
         self._closed_because = (
             f"its lease was lost with the connection: {why or 'the client is closed'}"
         )
+        if not self._has_claims:
+            self.close()
+        for lease in list(self._held.values()):
+            if not self._is_claimable(lease):
+                self._lose(lease, self._closed_because)
+            elif not lease.is_taken:
+                self.release([lease.id])
+            else:
+                # While there is no connection, only `max_lease` ends it.
+                lease.ends_at = max(lease.ends_at, lease.grant.renewed_until)
+
+    def unanswered(self, note: Note) -> None:
+        """Fails a note that was in flight, except an `extend` that can follow a claim."""
+        if self._has_claims and not note.say.settles:
+            self._notes.append(note)
+        else:
+            note.fail(DisconnectedError(True))
+
+    def _is_claimable(self, lease: Lease) -> bool:
+        is_subscribed = isinstance(lease.grant.source, int)
+        return self._has_claims and is_subscribed and monotonic() <= lease.ends_at
+
+    def close(self) -> None:
+        """Gives up all leases and notes, after `disconnected`."""
         for lease in list(self._held.values()):
             self._lose(lease, self._closed_because)
         for note in self.take_notes():

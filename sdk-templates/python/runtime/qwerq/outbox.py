@@ -8,6 +8,7 @@ adapts the database drivers.
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
@@ -16,7 +17,7 @@ from .contract import (
     MessageType,
     encode_message,
 )
-from .errors import QwerqError
+from .errors import QwerqError, invalid
 from .message_id import MessageId
 from .outbox_row import row_of
 from .publish import PublishOptions
@@ -66,7 +67,7 @@ class QueueOutbox(Generic[M]):
     ) -> list[MessageId]:
         """Like `publish`, for several messages in one statement. Inserts none if one is invalid."""
         parameter, ids = _rows(self._contract, messages, options)
-        await execute_async(transaction, _INSERT, parameter)
+        _check_count(await execute_async(transaction, _statement(), parameter), len(ids))
         return ids
 
 
@@ -102,8 +103,22 @@ class SyncQueueOutbox(Generic[M]):
     ) -> list[MessageId]:
         """Like `publish`, for several messages in one statement. Inserts none if one is invalid."""
         parameter, ids = _rows(self._contract, messages, options)
-        execute(transaction, _INSERT, parameter)
+        _check_count(execute(transaction, _statement(), parameter), len(ids))
         return ids
+
+
+def _statement() -> str:
+    """Returns the insert for the schema in `QWERQ_DATABASE_SCHEMA`, if that is set."""
+    schema = os.environ.get("QWERQ_DATABASE_SCHEMA", "").replace('"', '""')
+    return _INSERT.replace("qwerq_outbox", f'"{schema}".qwerq_outbox') if schema else _INSERT
+
+
+def _check_count(inserted: int | None, expected: int) -> None:
+    if inserted is not None and inserted < expected:
+        raise invalid(
+            f"the outbox inserted {inserted} of {expected} rows; roll back, and check the driver "
+            "and the triggers of qwerq_outbox"
+        )
 
 
 def _rows(

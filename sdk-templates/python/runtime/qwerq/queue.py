@@ -17,7 +17,7 @@ from .contract import (
     encode_message,
     type_name,
 )
-from .controls import QueueCounts, control, counts
+from .controls import QueueCounts, control, inspect_queue
 from .dead_letters import DeadLetter, DeadLetterFilter, Redriven, dead_letters, redrive
 from .delivery import Message, Source, raw
 from .delivery_decoder import decode_fetched, read_message
@@ -45,6 +45,7 @@ from .subscription import (
 )
 from .type_parameters import Body, Group, KeepsRecords, Records
 from .unawaited import watched
+from .unknown_members import member_check
 from .wire import (
     CancelDelayed,
     Control,
@@ -400,8 +401,8 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         shared_limit: tuple[int, int] = (0, 0),
     ) -> Subscription[Body]:
         options = self._with_reads(options)
-        source = self._source(options.get("reads"))
         number = self._client._next_number()
+        source = self._delivery_source(options.get("reads"))
         return Subscription(
             self._client._connection,
             number,
@@ -531,7 +532,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         )
         request = Request(opcode.FETCH, encode(message), opcode.FETCHED, may_wait=True)
         payload, session = await self._client._connection.request(request)
-        source = self._source(reads)
+        source = self._delivery_source(reads)
         messages: list[Message[Body]] = []
         for at, end in decode_fetched(payload).messages:
             fetched: Message[Body] = Message(source)
@@ -584,7 +585,8 @@ class BaseQueue(Generic[T, Group, Body, Records]):
     @watched
     async def counts(self) -> QueueCounts:
         """Returns the number of messages in each state, and whether the queue is paused."""
-        return await counts(self._client.admin, self.name)
+        counts, _ = await inspect_queue(self._client.admin, self.name)
+        return counts
 
     @watched
     async def upsert_schedule(
@@ -621,6 +623,13 @@ class BaseQueue(Generic[T, Group, Body, Records]):
     def _source(self, reads: Sequence[str] | None) -> Source:
         decode = raw if self.contract is None else decoder(self.contract.message, reads)
         return Source(self.name, decode, self._message_type)
+
+    def _delivery_source(self, reads: Sequence[str] | None) -> Source:
+        source = self._source(reads)
+        if self.contract is not None:
+            logged = self._client._unknown_members.setdefault(self.name, set())
+            source.check = member_check(self.contract.message, reads, logged)
+        return source
 
     def __repr__(self) -> str:
         return f"<Queue {self.name!r} of {self._message_type}>"

@@ -55,13 +55,15 @@ def warn(
     queue: str = "",
     error: BaseException | None = None,
     extra: Mapping[str, object] | None = None,
+    fold: bool = True,
 ) -> None:
-    """Logs a line, with the stack of the error. A line about the same queue that differs only in
-    its ids and numbers is a repeat.
+    """Logs a line, with the stack of the error.
+
+    With `fold`, a line about the same queue that differs only in its ids and numbers is a repeat.
     """
     line = printable(f"queue {queue}: {text}" if queue else text)
     loop = running_loop()
-    if loop is not None:
+    if fold and loop is not None:
         table = _folded.setdefault(loop, {})
         key: object = (queue, _NUMBERS.sub("", text))
         if key not in table and len(table) >= FOLDED_MAX:

@@ -10,10 +10,13 @@ from . import opcode
 from .delivery_decoder import Deliver
 from .errors import DisconnectedError, ProtocolError, QwerqError, call_lost
 from .frame import Frame
+from .lease import Leases
 from .publish_batch import PublishQueue
 from .publish_window import Window
+from .recent_settlements import RecentSettlements
 from .retry_key import RetryKeys
 from .shutdown import Running
+from .survivors import Survivors
 from .wire import Call, Consume, ConsumeAck
 
 if TYPE_CHECKING:
@@ -80,7 +83,7 @@ class Receiver(Protocol):
         """Messages that waited have gone back to the broker."""
 
     def lost(self) -> None:
-        """The connection is gone, and with it all leases."""
+        """The connection is gone, and with it the leases of waiting messages."""
 
     def ended(self, error: QwerqError | None) -> None:
         """Called when the subscription ends, with None if it was closed normally."""
@@ -95,13 +98,20 @@ class Receiver(Protocol):
 class Work:
     """The client state that carries over from one session to the next."""
 
-    def __init__(self, window: Window) -> None:
+    def __init__(self, window: Window, max_lease: float) -> None:
         self.window = window
         # An ordered set, so that cancelled requests can be removed quickly.
         self.requests: dict[Request, None] = {}
         self.publish_queues: list[PublishQueue] = []
         self.receivers: dict[int, Receiver] = {}
         self.running = Running()
+        # The number of calls that are being answered.
+        self.calls = 0
+        self.leases = Leases(self.running, max_lease)
+        self.settlements = RecentSettlements()
+        self.survivors = Survivors()
+        # Called just before a connection ends, while its leases are still held.
+        self.before_disconnect: set[Callable[[], None]] = set()
         # Each cancels those of its handlers whose messages an operator has taken. They run on after
         # their subscription has ended.
         self.cancellers: set[Callable[[], None]] = set()
@@ -114,8 +124,12 @@ class Work:
         self.publish_answers = 0
 
     def has_any(self) -> bool:
-        """Whether any request or publish is waiting to be sent."""
-        return bool(self.requests) or any(queue.has_work() for queue in self.publish_queues)
+        """Whether any request, publish or settlement is waiting to be sent."""
+        return (
+            bool(self.requests)
+            or self.leases.has_unsent
+            or any(queue.has_work() for queue in self.publish_queues)
+        )
 
     def list(self, queue: PublishQueue, *, first: bool = False) -> None:
         """Marks the queue as having messages to send."""

@@ -226,6 +226,7 @@ class Responder:
         self._running.add(task)
         self._connection.handlers.add(task)
         self._connection.work.running.begin()
+        self._connection.work.calls += 1
         task.add_done_callback(self._finished)
 
     def _finished(self, task: asyncio.Task[None]) -> None:
@@ -236,6 +237,7 @@ class Responder:
             if monotonic() < until:
                 self._begin(session, call, until)
         self._connection.work.running.end()
+        self._connection.work.calls -= 1
 
     async def _answer(self, session: Session, call: Call, until: float) -> None:
         """The handler runs in this task, and its reply is noted before another task runs."""

@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING
 from . import opcode
 from .codec import decode, encode
 from .delivery_decoder import decode_deliver, decode_fetched, lease_ids
-from .errors import DisconnectedError, ProtocolError, QwerqError, from_wire, stale_lease, too_large
+from .errors import ProtocolError, QwerqError, from_wire, stale_lease, too_large
 from .flow_control import FLOW_OPTIONS, SET_OPTIONS, needs_0_1_2, unsupported
 from .frame import Frame, encode_frame
-from .lease import ACK, Leases, Note
+from .lease import ACK, Note
 from .publish_batch import BATCH_BYTES_MAX, Batch, PublishQueue
 from .publish_sent import (
     SentPublish,
@@ -96,6 +96,8 @@ class Agreed:
     """The broker knows snoozes, results, unique keys and parts."""
     has_0_1_2: bool
     """The broker knows what version 0.1.2 adds."""
+    has_claims: bool = False
+    """The broker lets a new connection claim the leases of an earlier one."""
 
 
 @dataclass(frozen=True)
@@ -112,14 +114,12 @@ class Exit:
 class Session(asyncio.Protocol):
     """One connection."""
 
-    def __init__(self, work: Work, link: Link, max_lease: float) -> None:
+    def __init__(self, work: Work, link: Link) -> None:
         self.work = work
         self.agreed = link.agreed
         # Where the broker was reached.
         self.address = link.address
-        self.leases = Leases(
-            work.running, max_lease, self.wake, self.catch_up if link.agreed.has_0_1_1 else None
-        )
+        self.leases = work.leases
         # Requests that the next connection sends again.
         self.again: list[Request] = []
         self.batches: list[tuple[PublishQueue, Batch]] = []
@@ -168,7 +168,15 @@ class Session(asyncio.Protocol):
         return self.ended.done()
 
     def start(self) -> None:
-        """Resubscribes, processes buffered input, and sends pending work."""
+        """Claims earlier leases, resubscribes, processes buffered input, and sends pending work."""
+        if self.agreed.has_claims:
+            for frame in self.work.settlements.frames():
+                self._put(frame)
+        report_now = self.catch_up if self.agreed.has_0_1_1 else None
+        self.leases.connected(self.wake, report_now, self.agreed.has_claims)
+        for note in self.leases.take_notes():
+            self._say(note)
+
         for receiver in list(self.work.receivers.values()):
             self.open(receiver)
         if self.agreed.is_cluster:
@@ -233,7 +241,9 @@ class Session(asyncio.Protocol):
         if receiver.needs_0_1_1 and not self.agreed.has_0_1_1:
             _SentConsume(receiver).refused(self, unsupported(receiver.needs_0_1_1))
             return
-        self._send(opcode.CONSUME, encode(receiver.consume()), _SentConsume(receiver))
+        consume = receiver.consume()
+        consume.claims = consume.follows_controls and self.agreed.has_claims
+        self._send(opcode.CONSUME, encode(consume), _SentConsume(receiver))
         self.wake()
 
     def unsubscribe(self, receiver: Receiver) -> Future[None]:
@@ -293,15 +303,6 @@ class Session(asyncio.Protocol):
         """Runs `act` after a delay, or as soon as the session ends."""
         self._later.append((monotonic() + seconds, act))
         self.wake()
-
-    async def confirm(self, limit: float) -> bool:
-        """Returns whether the broker confirms all sent frames within `limit` seconds."""
-        heard: Future[None] = self._loop.create_future()
-        heard.add_done_callback(lambda heard: heard.exception())
-        self._say(Note(ACK, [heard]))
-        self.wake()
-        await asyncio.wait([heard], timeout=limit)
-        return heard.done() and heard.exception() is None
 
     def successors(self) -> list[str]:
         """Probes a silent node, and returns the other nodes if the probe is unanswered."""
@@ -427,6 +428,8 @@ class Session(asyncio.Protocol):
                 self.work.is_warned_of_snooze = True
                 warn(f"a message was {SNOOZE_COUNTS}; update the broker")
         payload = note.payload()
+        if self.agreed.has_claims and note.leases and note.say.settles:
+            self.work.settlements.add(note.say.opcode, payload, len(note.leases))
         if note.waiters is not None:
             self._send(note.say.opcode, payload, _SentNote(note))
             self.is_unconfirmed = False
@@ -509,11 +512,11 @@ class Session(asyncio.Protocol):
             self._finish(Exit("closed"), self._transport.close)
         elif self._drain_until is not None:
             is_quiet = not self._sent and (
-                self.work.is_closing or not (len(self.leases) or self.work.running.count)
+                self.work.is_closing or (self.leases.are_claimable and not self.work.calls)
             )
             if is_quiet or monotonic() >= self._drain_until:
-                # A broker shutdown must not use up the messages' attempts.
-                self.leases.give_back(counts=False)
+                self._notify_handlers()
+                self.leases.release_unclaimable()
                 for note in self.leases.take_notes():
                     self._say(note)
                 self._flush()
@@ -684,6 +687,8 @@ class Session(asyncio.Protocol):
 
     def _tick(self) -> None:
         self.take_back()
+        if self.is_over:
+            return
         now = monotonic()
         self._timer = None
         self._timer_at = float("inf")
@@ -718,6 +723,10 @@ class Session(asyncio.Protocol):
 
     # Shutdown.
 
+    def _notify_handlers(self) -> None:
+        for notify in self.work.before_disconnect:
+            notify()
+
     def _finish(self, how: Exit, close: Callable[[], None]) -> None:
         self.take_back()
         if self.is_over:
@@ -727,7 +736,9 @@ class Session(asyncio.Protocol):
         if self._timer is not None:
             self._timer.cancel()
         close()
-        self.leases.close(how.why)
+        self._notify_handlers()
+        self.leases.disconnected(how.why)
+        self.work.settlements.expire()
         sent = list(self._sent.values())
         self._sent.clear()
         for one in sent:
@@ -825,4 +836,4 @@ class _SentNote:
 
     def lost(self, session: Session) -> None:
         session.is_unconfirmed = True
-        self._note.fail(DisconnectedError(True))
+        session.leases.unanswered(self._note)

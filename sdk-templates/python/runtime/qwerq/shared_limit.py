@@ -9,9 +9,9 @@ from asyncio import Future
 from collections import deque
 
 from .errors import invalid
-from .event_loop import call_soon
+from .event_loop import call_soon, running_loop
 
-__all__ = ["SharedLimit"]
+__all__ = ["SharedLimit", "wake"]
 
 _ids = itertools.count(1)
 
@@ -36,6 +36,9 @@ class SharedLimit:
         self._size = size
         self._id = next(_ids)
         self._free = size
+        # The number of calls so far; see `subscription.CAREFUL_COUNT`.
+        self._calls = 0
+        self._last_call_at = 0.0
         self._waiters: deque[Future[None]] = deque()
         # Each blocking client runs its handlers in its own event loop.
         self._lock = threading.RLock()
@@ -45,28 +48,23 @@ class SharedLimit:
         """The number of slots."""
         return self._size
 
-    async def _acquire(self, stop: Future[None]) -> bool:
-        """Takes a slot, first come first served. Returns False if `stop` completes first."""
+    def _acquire(self, loop: asyncio.AbstractEventLoop) -> Future[None] | None:
+        """Takes a free slot, or else returns a future that completes once one is granted.
+
+        A caller that stops waiting must pass the future to `_withdraw`.
+        """
         with self._lock:
             if self._free:
                 self._free -= 1
-                return True
-            granted: Future[None] = stop.get_loop().create_future()
+                return None
+            granted: Future[None] = loop.create_future()
             self._waiters.append(granted)
+            return granted
 
-        is_acquired = False
-        try:
-            await asyncio.wait([granted, stop], return_when=asyncio.FIRST_COMPLETED)
-            is_acquired = not stop.done()
-            return is_acquired
-        finally:
-            if not is_acquired:
-                self._withdraw(granted)
-
-    def _withdraw(self, waiter: Future[None]) -> None:
-        """Removes a waiter, and passes on the slot if it was already granted one."""
+    def _withdraw(self, waiter: Future[None] | None) -> None:
+        """Undoes `_acquire`: leaves the line, or passes on a slot that was already granted."""
         with self._lock:
-            if waiter in self._waiters:
+            if waiter is not None and waiter in self._waiters:
                 self._waiters.remove(waiter)
             else:
                 self._release()
@@ -74,10 +72,21 @@ class SharedLimit:
     def _release(self) -> None:
         """Hands a slot directly to the first waiter, so that no newcomer overtakes it."""
         with self._lock:
-            # A loop may have been closed without cancelling its tasks.
-            first = next((one for one in self._waiters if not one.get_loop().is_closed()), None)
-            if first is not None:
-                self._waiters.remove(first)
-                call_soon(first.get_loop(), first.set_result, None)
-            else:
-                self._free += 1
+            for waiter in self._waiters:
+                loop = waiter.get_loop()
+                # A loop may have been closed without cancelling its tasks.
+                if loop.is_closed():
+                    continue
+                self._waiters.remove(waiter)
+                if loop is running_loop():
+                    wake(waiter)
+                else:
+                    call_soon(loop, wake, waiter)
+                return
+            self._free += 1
+
+
+def wake(waiter: Future[None]) -> None:
+    """Completes a future, unless it is already done or cancelled."""
+    if not waiter.done():
+        waiter.set_result(None)

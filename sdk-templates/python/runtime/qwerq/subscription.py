@@ -1,6 +1,4 @@
-"""Consuming a queue: options, and the subscription that yields messages. It survives reconnects;
-its leases do not.
-"""
+"""Consuming a queue: options, and the subscription that yields messages across reconnects."""
 
 from __future__ import annotations
 
@@ -23,7 +21,8 @@ from .durations import Duration, epoch_milliseconds, milliseconds
 from .errors import ClosedError, QwerqError, invalid
 from .flow_control import PRIORITY_MAX
 from .lease import HELD, Lease
-from .shared_limit import SharedLimit
+from .shared_limit import SharedLimit, wake
+from .survivors import Survivors
 from .unawaited import watched
 from .wire import ROLE_CONSUME, ROLE_TAIL, Call, Consume, ConsumeAck, Reads
 from .wire import StartAt as WireStartAt
@@ -55,10 +54,17 @@ PREFETCH_MAX = 65_536
 TURN = 0.001
 """Seconds after which a consumer yields to the event loop, so that I/O can proceed."""
 
+QUICK_CALL = 0.01
+"""Seconds after a shared limit's last call within which waiting for a slot counts as yielding.
+
+A longer call may have blocked the event loop, so pending recalls are read before the next one.
+"""
+
 CAREFUL_COUNT = 32
 """The number of messages, after startup or a redelivery, whose acks are flushed one by one.
 
-If one of them crashes the program, the earlier ones are then not redelivered.
+If one of them crashes the program, the earlier ones are then not redelivered. The handlers of a
+shared limit count the messages after startup together.
 """
 
 
@@ -158,8 +164,8 @@ class Opened:
 class Subscription(Generic[T]):
     """An asynchronous iterator of messages, returned by `Queue.consume`.
 
-    It resubscribes after a reconnect, and discards prefetched messages whose leases ended with the
-    old connection. Leaving the `async for` loop has the same effect as `drain`.
+    It resubscribes after a reconnect, and returns the old connection's prefetched messages to the
+    broker. Leaving the `async for` loop has the same effect as `drain`.
     """
 
     def __init__(
@@ -202,7 +208,8 @@ class Subscription(Generic[T]):
         self._items: deque[Message[T]] = deque()
         self._takers: OrderedDict[Future[None], None] = OrderedDict()
         self._is_over = False
-        self._over: Future[None] = asyncio.get_running_loop().create_future()
+        # Completes when a shared limit grants a slot, or the subscription ends.
+        self._slot: Future[None] | None = None
         self._error: QwerqError | None = None
         self._ready: Future[Opened] = asyncio.get_running_loop().create_future()
         # Whoever iterates gets the error there.
@@ -215,7 +222,10 @@ class Subscription(Generic[T]):
         self._turn_due = 0.0
         self._has_turned = False
         self._careful = CAREFUL_COUNT
+        self._has_redelivery = False
         self._is_halted = False
+        # Only handlers wait for survivors, because a loop could deadlock.
+        self._survivors: Survivors | None = None
         closed = connection.closed or (
             ClosedError() if connection.work.running.is_stopping else None
         )
@@ -292,16 +302,27 @@ class Subscription(Generic[T]):
         The messages stay buffered until then, so that the broker can recall them. Once the
         subscription has ended, this raises its error or returns an empty list, and holds no slot.
         """
-        while await self._buffered(count, wait) and await limit._acquire(self._over):
+        while await self._buffered(count, wait):
+            self._slot = limit._acquire(self._connection._loop)
             messages: list[Message[T]] = []
             try:
+                if self._slot is not None:
+                    await self._slot
+                    if monotonic() < limit._last_call_at + QUICK_CALL:
+                        self._begin_turn()
                 if monotonic() >= self._turn_due:
                     await self._pass_turn()
-                messages.extend(islice(iter(self.take, None), count))
+                if limit._calls >= CAREFUL_COUNT and not self._has_redelivery:
+                    self._careful = 0
+                # The end of the subscription ends the wait without granting a slot.
+                if not self._is_over:
+                    messages.extend(islice(iter(self.take, None), count))
             finally:
                 if not messages:
-                    limit._release()
+                    limit._withdraw(self._slot)
             if messages:
+                limit._calls += 1
+                limit._last_call_at = monotonic()
                 return messages
 
         self._items.clear()
@@ -310,8 +331,9 @@ class Subscription(Generic[T]):
 
     async def _buffered(self, count: int, wait: float) -> bool:
         """Waits for a message, then up to `wait` seconds for `count`. Returns False at the end."""
-        while (self._is_halted or not self._items) and not self._is_over:
+        while not self._can_take() and not self._is_over:
             await self._arrival(None)
+            self._begin_turn()
         until = monotonic() + wait
         while len(self._items) < count and not self._is_over and monotonic() < until:
             await self._arrival(until - monotonic())
@@ -332,10 +354,10 @@ class Subscription(Generic[T]):
     def take(self) -> Message[T] | None:
         """Returns a prefetched message without waiting, or None if there is none."""
         items = self._items
-        while items and not self._is_halted:
+        while self._can_take():
             if self._careful or items[0].attempt > 1:
                 self._write_acks(items[0])
-                if not items:
+                if not self._can_take():
                     break
             message = items.popleft()
             lease = message._lease
@@ -353,6 +375,15 @@ class Subscription(Generic[T]):
             return message
         return None
 
+    def _can_take(self) -> bool:
+        """Returns whether a buffered message may start now. If so, it is the first one."""
+        if self._is_halted or not self._items:
+            return False
+        survivors = self._survivors
+        if survivors is None or not survivors.keys:
+            return True
+        return survivors.advance(self.group, self._items, self._wake_all)
+
     def _report_begun(self, lease: Lease) -> None:
         """Notifies the broker immediately, because the application may block next."""
         lease.grant.leases.report_begun(lease)
@@ -360,6 +391,7 @@ class Subscription(Generic[T]):
             session.catch_up()
 
     def _write_acks(self, following: Message[T]) -> None:
+        self._has_redelivery |= following.attempt > 1
         self._careful = CAREFUL_COUNT if following.attempt > 1 else self._careful - 1
         session = self._connection.session
         if session is not None and session.leases.has_notes:
@@ -367,7 +399,7 @@ class Subscription(Generic[T]):
 
     async def more(self, limit: float) -> bool:
         """Waits up to `limit` seconds for messages. Returns False if the subscription ended."""
-        if (self._is_halted or not self._items) and not self._is_over:
+        if not self._can_take() and not self._is_over:
             await self._arrival(limit)
         return not self._is_over
 
@@ -375,7 +407,7 @@ class Subscription(Generic[T]):
         """Waits up to `limit` seconds for a delivery or the end of the subscription."""
         taker = self._new_taker()
         try:
-            await asyncio.wait([taker], timeout=limit)
+            await (taker if limit is None else asyncio.wait([taker], timeout=limit))
         finally:
             self._takers.pop(taker, None)
 
@@ -399,9 +431,7 @@ class Subscription(Generic[T]):
     async def close(self) -> None:
         """Unsubscribes and ends all leases. Yielded but unsettled messages use up an attempt."""
         left = self.leave()
-        session = self._connection.session
-        if session is not None:
-            session.leases.give_back(self.number)
+        self._connection.work.leases.give_back(self.number)
         if left is not None:
             await left
 
@@ -571,17 +601,21 @@ class Subscription(Generic[T]):
                 taker.set_result(None)
                 count -= 1
 
+    def _wake_all(self) -> None:
+        self._wake_takers(len(self._takers))
+
     def _end(self, error: QwerqError | None) -> None:
         if self._is_over:
             return
         self._is_over = True
-        self._over.set_result(None)
+        if self._slot is not None:
+            wake(self._slot)
         self._error = error
         if not self._ready.done():
             self._ready.set_exception(error or ClosedError())
         if not self._is_leaseless or error is None:
             self._items.clear()
-        self._wake_takers(len(self._takers))
+        self._wake_all()
 
 
 class _Loop(Generic[T]):

@@ -2,7 +2,7 @@
 driver is a dependency.
 
 Each function runs a statement with one parameter, `$1`, which is text. It refuses what would commit
-the statement by itself.
+the statement by itself, and returns the row count, or `None` if the driver reports none.
 """
 
 from __future__ import annotations
@@ -18,8 +18,15 @@ __all__ = ["execute", "execute_async"]
 # libpq's PQTRANS_IDLE.
 _IDLE = 0
 
+# Returns a row if an earlier statement has given the transaction an ID, which is never so in
+# autocommit mode. Otherwise it assigns an ID, so that the transaction's next probe succeeds.
+_PROBE = (
+    "select 1 where (select case when pg_current_xact_id_if_assigned() is not null then true "
+    "else pg_current_xact_id() is null end)"
+)
 
-def execute(transaction: Any, statement: str, parameter: str) -> None:
+
+def execute(transaction: Any, statement: str, parameter: str) -> int | None:
     """Runs the statement through psycopg, SQLAlchemy, Django or a custom function."""
     given = _connection_of(transaction)
     if _is_async(given):
@@ -28,68 +35,67 @@ def execute(transaction: Any, statement: str, parameter: str) -> None:
             "package, not that of its module `sync`"
         )
     if hasattr(given, "flush"):
-        # The session's own changes lock their rows first. So the messages of one key have the order
-        # of the commits.
-        given.flush()
-        _in_sqlalchemy(given.connection(), statement, parameter)
-    elif hasattr(given, "exec_driver_sql"):
-        _in_sqlalchemy(given, statement, parameter)
-    elif hasattr(given, "cursor"):
-        if not hasattr(given, "in_atomic_block"):
-            _check_psycopg(given)
-        elif given.get_autocommit():
-            raise _commits_alone(
-                "a connection in autocommit mode",
-                "publish inside `transaction.atomic()` of that database",
-            )
-        with given.cursor() as cursor:
-            cursor.execute(statement.replace("$1", "%s"), [parameter])
-    elif not inspect.isroutine(given):
+        return _in_session(given, statement, parameter)
+    if hasattr(given, "exec_driver_sql"):
+        return _in_sqlalchemy(given, statement, parameter)
+    if hasattr(given, "cursor"):
+        return _in_dbapi(given, statement, parameter)
+    if not inspect.isroutine(given):
         raise _unknown(given)
-    elif inspect.isawaitable(result := given(statement, parameter)):
+    if inspect.isawaitable(result := given(statement, parameter)):
         getattr(result, "close", lambda: None)()
         raise TypeError(
             "the function is for asyncio; use `await outbox...` of the generated package, not "
             "that of its module `sync`"
         )
+    return _row_count(result)
 
 
-async def execute_async(transaction: Any, statement: str, parameter: str) -> None:
+async def execute_async(transaction: Any, statement: str, parameter: str) -> int | None:
     """Runs the statement through asyncpg, psycopg, SQLAlchemy or a custom async function."""
     given = _connection_of(transaction)
     if inspect.isroutine(given):
-        await given(statement, parameter)
-    elif not _is_async(given):
+        return _row_count(await given(statement, parameter))
+    if not _is_async(given):
         if any(hasattr(given, name) for name in ("flush", "exec_driver_sql", "cursor")):
             raise TypeError(
                 f"this {type(given).__name__} blocks; use `outbox` of the generated module "
                 "`sync`, without `await`"
             )
         raise _unknown(given)
-    elif hasattr(given, "flush"):
-        await given.flush()
-        await (await given.connection()).run_sync(_in_sqlalchemy, statement, parameter)
-    elif hasattr(given, "run_sync"):
-        await given.run_sync(_in_sqlalchemy, statement, parameter)
-    elif hasattr(given, "is_in_transaction"):
+    if hasattr(given, "run_sync"):
+        run = _in_session if hasattr(given, "flush") else _in_sqlalchemy
+        count: int | None = await given.run_sync(run, statement, parameter)
+        return count
+    if hasattr(given, "is_in_transaction"):
         if not given.is_in_transaction():
             raise _commits_alone(
                 "a connection without a transaction",
                 "publish inside `async with connection.transaction()`",
             )
-        await given.execute(statement, parameter)
-    else:
-        _check_psycopg(given)
-        async with given.cursor() as cursor:
-            await cursor.execute(statement.replace("$1", "%s"), [parameter])
+        return _row_count(await given.execute(statement, parameter))
+    _check_psycopg(given)
+    async with given.cursor() as cursor:
+        await cursor.execute(statement.replace("$1", "%s"), [parameter])
+        return _row_count(cursor)
+
+
+def _row_count(result: object) -> int | None:
+    """Reads the row count of a cursor, a SQLAlchemy result, or asyncpg's command tag."""
+    if isinstance(result, str) and result.startswith("INSERT 0 "):
+        return int(result.split()[2])
+    count = getattr(result, "rowcount", None)
+    return count if isinstance(count, int) and count >= 0 else None
 
 
 def _connection_of(given: Any) -> Any:
-    """Unwraps a cursor or psycopg `Transaction` to its connection, keeping cursor results."""
+    """Unwraps a cursor, a psycopg `Transaction` or a scoped session, keeping cursor results."""
     if any(hasattr(given, name) for name in ("getconn", "acquire", "raw_connection")):
         raise _commits_alone(
             "a pool", "take a connection from it, and pass that inside a transaction"
         )
+    if hasattr(given, "session_factory") and callable(given):
+        return given()
     if hasattr(given, "fetchmany") and hasattr(given, "db"):
         return given.db
     if hasattr(given, "fetchone") or hasattr(given, "savepoint_name"):
@@ -114,15 +120,67 @@ def _check_psycopg(connection: Any) -> None:
         )
 
 
-def _in_sqlalchemy(connection: Any, statement: str, parameter: str) -> None:
+def _in_dbapi(connection: Any, statement: str, parameter: str) -> int | None:
+    is_django = hasattr(connection, "in_atomic_block")
+    if not is_django:
+        _check_psycopg(connection)
+    elif connection.get_autocommit():
+        raise _commits_alone(
+            "a connection in autocommit mode",
+            "publish inside `transaction.atomic()` of that database",
+        )
+    with connection.cursor() as cursor:
+        if not is_django and not hasattr(connection, "autocommit") and hasattr(cursor, "rowcount"):
+            _check_on_server(cursor)
+        cursor.execute(statement.replace("$1", "%s"), [parameter])
+        return _row_count(cursor)
+
+
+def _check_on_server(cursor: Any) -> None:
+    """Verifies the transaction of a wrapper that does not reveal whether it autocommits."""
+    for _ in range(2):
+        cursor.execute(_PROBE, [])
+        if _row_count(cursor) != 0:
+            return
+    raise _commits_alone("a connection without a transaction", "begin one first")
+
+
+def _in_session(session: Any, statement: str, parameter: str) -> int | None:
+    # The session's own changes lock their rows first, so that the messages of one key have the
+    # order of the commits. A flush event cannot flush again.
+    if not getattr(session, "_flushing", False):
+        session.flush()
+    try:
+        connection = session.connection()
+    except importlib.import_module("sqlalchemy.exc").UnboundExecutionError:
+        connection = session.connection(bind_arguments={"bind": _only_engine(session)})
+    return _in_sqlalchemy(connection, statement, parameter)
+
+
+def _only_engine(session: Any) -> object:
+    """Returns the one engine in a session's transaction, or else the one in its `binds`."""
+    # SQLAlchemy 2.0 has no public accessor for either.
+    in_use = getattr(session.get_transaction(), "_connections", ())
+    binds = getattr(session, "binds", None) or getattr(session, "_Session__binds", {})
+    engines: set[object] = {bind.engine for bind in in_use} or set(binds.values())
+    if len(engines) != 1:
+        raise invalid(
+            "the outbox cannot tell which database of this session to use; pass "
+            '`session.connection(bind_arguments={"mapper": Model})`'
+        )
+    return engines.pop()
+
+
+def _in_sqlalchemy(connection: Any, statement: str, parameter: str) -> int | None:
     if getattr(connection.connection.dbapi_connection, "autocommit", False):
         raise _commits_alone(
             "a connection in autocommit mode", 'use one without `isolation_level="AUTOCOMMIT"`'
         )
-    connection.execute(
+    result = connection.execute(
         importlib.import_module("sqlalchemy").text(statement.replace("$1", ":rows")),
         {"rows": parameter},
     )
+    return _row_count(result)
 
 
 def _commits_alone(what: str, advice: str) -> RefusedError:

@@ -99,6 +99,8 @@ class HelloAck:
     heartbeat_ms: int = 0
     session: str = ""
     broker_version: str = ""
+    claims: bool = False
+    broker_id: str = ""
 
 
 @dataclass
@@ -151,6 +153,7 @@ class PublishItem:
     unique_key: str = ""
     parts: Parts | None = None
     part: Part | None = None
+    contract: bytes = b""
 
 
 @dataclass
@@ -212,6 +215,7 @@ class Consume:
     returns_results: bool = False
     shared_limit_id: int = 0
     shared_limit: int = 0
+    claims: bool = False
 
 
 @dataclass
@@ -242,6 +246,7 @@ class Settle:
     stack: str = ""
     result: bytes | None = None
     contract: bytes = b""
+    claim: int | None = None
 
 
 @dataclass

@@ -4,7 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterable, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    Awaitable,
+    Callable,
+    Coroutine,
+    Iterable,
+    Mapping,
+    Sequence,
+)
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from contextvars import ContextVar
 from functools import partial
@@ -29,6 +37,8 @@ from .process_proxies import Parent
 from .queue import result_writer
 from .report import warn
 from .responder import Request, Responder
+from .router import RouterContract
+from .router_handlers import JobOptions, routes
 from .shared_limit import SharedLimit
 from .signals import stop_on_signals
 from .type_parameters import Body, Group
@@ -41,6 +51,7 @@ __all__ = ["CallHandler", "CallHandlers", "Worker", "call_handler", "client_in_t
 M = TypeVar("M", bound=MessageType)
 R = TypeVar("R", bound=MessageType)
 T = TypeVar("T")
+H = TypeVar("H")
 I = TypeVar("I")  # noqa: E741
 O = TypeVar("O")  # noqa: E741
 
@@ -338,6 +349,30 @@ class Worker:
             return function
 
         return register
+
+    def implement(
+        self,
+        router: RouterContract[H, Group],
+        handlers: H,
+        *,
+        jobs: Mapping[AnyContract, JobOptions] | None = None,
+        timeout: Duration | None = None,
+        group: Group | None = None,
+        **options: Unpack[HandlerOptions],
+    ) -> None:
+        """Handles every job type of a router, as in `worker.implement(queues.PHOTOS, Photos())`.
+
+        `handlers` subclasses the router's generated base class. Each method behaves as with
+        `handler`, or as with `process` if its job has a result.
+
+        All types share `concurrency`, which defaults to the worker's limit, or else to 1. The other
+        options apply to each type, and `jobs` overrides them by contract:
+        `jobs={queues.PHOTOS_RESIZE: {"timeout": 60}}`. Raises `TypeError` if a handler is missing.
+        """
+        common: JobOptions = {**options, "timeout": timeout, "group": group}
+        for contract, handler, own in routes(router, handlers, common, jobs or {}, self._limit):
+            register: Any = self.process if hasattr(contract, "result") else self.handler
+            register(contract, **own)(handler)
 
     @overload
     def call_handler(

@@ -10,6 +10,7 @@ import json
 from asyncio.subprocess import PIPE, Process
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
 from pathlib import Path
 from tempfile import gettempdir
 from time import monotonic, sleep
@@ -305,6 +306,9 @@ class Player:
         self.begun[payload].set()
         if payload.startswith("hold"):
             await self.finish[payload].wait()
+        while payload.startswith("stubborn") and not self.finish[payload].is_set():
+            with suppress(asyncio.CancelledError):
+                await self.finish[payload].wait()
         if payload.startswith("fail"):
             raise RuntimeError("no invoice") from RuntimeError("no customer")
         if payload.startswith("panic"):

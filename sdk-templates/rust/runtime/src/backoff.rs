@@ -7,17 +7,24 @@ use crate::builder::Reconnect;
 /// The backoff resets after a connection has lasted this long.
 const GOOD_CONNECTION: Duration = Duration::from_secs(5);
 
+/// The maximum number of immediate reconnects without a stable connection in between.
+const SKIPPED_MAX: u32 = 8;
+
 #[derive(Debug)]
 pub(crate) struct Backoff {
     policy: Reconnect,
     /// The delay is between zero and `first * 2^doublings`.
     doublings: u32,
     failures: u32,
+    /// Whether the next attempt is made at once.
+    is_immediate: bool,
+    /// The number of such attempts since the last stable connection.
+    skipped: u32,
 }
 
 impl Backoff {
     pub(crate) fn new(policy: Reconnect) -> Backoff {
-        Backoff { policy, doublings: 0, failures: 0 }
+        Backoff { policy, doublings: 0, failures: 0, is_immediate: false, skipped: 0 }
     }
 
     /// Returns the next delay, or `None` when the attempts are exhausted.
@@ -25,11 +32,26 @@ impl Backoff {
         if self.policy.attempts.is_some_and(|attempts| self.failures >= attempts) {
             return None;
         }
+        if std::mem::take(&mut self.is_immediate) {
+            return Some(Duration::ZERO);
+        }
         self.failures += 1;
         let longest = self.longest();
         self.doublings += 1;
         let micros = u64::try_from(longest.as_micros()).unwrap_or(u64::MAX);
         Some(Duration::from_micros(rand::random_range(0..=micros)))
+    }
+
+    /// Adds an attempt without delay, unless connections keep breaking.
+    pub(crate) fn skip_next_delay(&mut self) {
+        self.is_immediate = self.skipped < SKIPPED_MAX;
+        self.skipped += u32::from(self.is_immediate);
+    }
+
+    /// Lets the last attempt count neither toward the limit nor toward the delay.
+    pub(crate) fn refund(&mut self) {
+        self.failures = self.failures.saturating_sub(1);
+        self.doublings = self.doublings.saturating_sub(1);
     }
 
     /// Resets the failure count. The delay resets only once the connection has proved stable.
@@ -41,6 +63,7 @@ impl Backoff {
     pub(crate) fn connected_for(&mut self, lasted: Duration) {
         if lasted >= GOOD_CONNECTION {
             self.doublings = 0;
+            self.skipped = 0;
         }
     }
 

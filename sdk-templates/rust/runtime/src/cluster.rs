@@ -24,6 +24,15 @@ impl Client {
         self.shared().broker_version.lock().clone()
     }
 
+    /// Returns the id of the most recently connected broker, or `None` if it is older than 0.1.2.
+    ///
+    /// The id identifies the broker's data. All nodes of a cluster share it, and it survives a
+    /// restart and a restore.
+    #[must_use]
+    pub fn broker_id(&self) -> Option<String> {
+        Some(self.shared().broker_id.lock().clone()).filter(|id| !id.is_empty())
+    }
+
     /// Adds the node that was started with `id` and listens on `raft_address` (`host:port`) to the
     /// cluster. Returns once it has caught up and become a voter. Calling it again resumes an
     /// interrupted join.

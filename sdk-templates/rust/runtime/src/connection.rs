@@ -54,6 +54,13 @@ const ELECTION_PAUSE: Duration = Duration::from_millis(250);
 /// The maximum reconnect delay while the client is closing.
 const CLOSING_PAUSE_MAX: Duration = Duration::from_millis(250);
 
+/// The maximum reconnect delay while the client has leases to claim.
+const CLAIM_PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// For this long after it has lost its leader, the client waits at most [`FAILOVER_PAUSE_MAX`].
+const FAILOVER: Duration = Duration::from_secs(3);
+const FAILOVER_PAUSE_MAX: Duration = Duration::from_millis(100);
+
 /// The maximum retry delay during a leader election.
 const ELECTION_PAUSE_MAX: Duration = Duration::from_millis(500);
 
@@ -217,9 +224,15 @@ async fn serve(task: &mut Task) {
             }
         };
         shared.connection.send_replace(ConnectionState::Reconnecting);
+        let agreed = connection.session.agreed;
         task.resumable = connection.session.lost(Instant::now());
         drop(connection.stream);
         backoff.connected_for(began.elapsed());
+        // These brokers hold a HELLO during an election, so the client need not wait for its end.
+        if agreed.claims {
+            backoff.skip_next_delay();
+        }
+        let failover = if agreed.claims && agreed.cluster { FAILOVER } else { Duration::ZERO };
         let link = match successor {
             Some(successor) => Ok(successor),
             None => {
@@ -228,6 +241,7 @@ async fn serve(task: &mut Task) {
                     &mut task.resumable,
                     &mut backoff,
                     leader.as_deref().unwrap_or(&last),
+                    Instant::now() + failover,
                 )
                 .await
             }
@@ -283,6 +297,7 @@ async fn reconnect(
     resumable: &mut Resumable,
     backoff: &mut Backoff,
     leader: &str,
+    failover_until: Instant,
 ) -> Result<Link, Error> {
     let mut last = Unconnected {
         error: Error::Disconnected { maybe_stored: false },
@@ -296,6 +311,13 @@ async fn reconnect(
         if let Some(electing) = last.electing {
             // The cluster is reachable and elections are short, so retry soon.
             pause = pause.clamp(electing, ELECTION_PAUSE_MAX.max(electing)) + jitter(electing);
+        }
+        if Instant::now() < failover_until && !pause.is_zero() {
+            pause = pause.min(FAILOVER_PAUSE_MAX);
+            backoff.refund();
+        } else if resumable.has_claims() && shared.settings.reconnect.attempts.is_none() {
+            // With limited attempts, shorter delays would make the client give up sooner.
+            pause = pause.min(CLAIM_PAUSE_MAX);
         }
         if resumable.shutdown.is_some() {
             // Retry quickly, because the shutdown deadline is near.
@@ -320,8 +342,11 @@ async fn reconnect(
                 // The error is permanent, so do not retry.
                 Err(Unconnected { error: error @ Error::Refused(_), .. }) => return Err(error),
                 Err(unconnected) => {
-                    shared.log.warn(format_args!("waiting for the broker: {}", unconnected.error));
                     last = unconnected;
+                    // Many attempts fail during an ordinary failover.
+                    if Instant::now() >= failover_until {
+                        shared.log.warn(format_args!("waiting for the broker: {}", last.error));
+                    }
                 }
             },
         }
@@ -513,6 +538,7 @@ async fn hello(
             // Must be set before the first publish on this connection.
             shared.set_cluster(agreed.cluster);
             shared.broker_version.lock().clone_from(&ack.broker_version);
+            shared.broker_id.lock().clone_from(&ack.broker_id);
             debug!(session = ack.session, broker = ack.broker_version, "connected");
             Ok(Link { address: address.to_owned(), stream, input, agreed })
         }
@@ -556,6 +582,7 @@ fn agree(ack: &wire::HelloAck, wanted_heartbeat: Option<Duration>) -> Agreed {
         heartbeat: wanted_heartbeat.map_or(heartbeat, |wanted| wanted.min(heartbeat)),
         silence: heartbeat * 2,
         cluster: ack.features.iter().any(|feature| feature == CLUSTER),
+        claims: ack.claims,
         features: Features::of(ack),
     }
 }

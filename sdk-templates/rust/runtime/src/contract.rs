@@ -3,6 +3,7 @@
 //! `qwer-q gen` and `#[qwerq::queue]` implement them. `queue` and `service` build typed handles on
 //! them.
 
+use crate::oneofs::Oneofs;
 use crate::subset::OmittedField;
 use crate::value_rules::RuleCheck;
 
@@ -25,6 +26,10 @@ pub trait Contract: 'static {
     const READS: Option<&'static [&'static str]> = None;
     /// The Rust type of the message.
     type Message: prost::Message + Default + 'static;
+
+    /// The message's fields, for detecting unknown oneof members.
+    #[doc(hidden)]
+    const ONEOFS: Oneofs = &[];
 
     /// Finds a `subset` in an outgoing message.
     #[doc(hidden)]

@@ -120,8 +120,8 @@ impl Delivery {
         self.lease.as_ref().map(Lease::id)
     }
 
-    /// Returns whether the lease is known to have ended, because the connection or subscription
-    /// closed or the broker revoked it.
+    /// Returns whether the lease is known to have ended, because the subscription closed, the
+    /// broker revoked it, or it could not be claimed after a reconnect.
     #[must_use]
     pub fn is_stale(&self) -> bool {
         self.lease.as_ref().is_some_and(Lease::is_lost)

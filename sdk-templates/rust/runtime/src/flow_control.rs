@@ -25,6 +25,7 @@ pub(crate) struct FlowOptions {
     pub(crate) unique_key: Option<String>,
     pub(crate) parts: Option<wire::Parts>,
     pub(crate) part: Option<wire::Part>,
+    pub(crate) contract: Option<[u8; 32]>,
 }
 
 impl FlowOptions {
@@ -46,7 +47,7 @@ impl FlowOptions {
 
     /// Returns whether the `0.1.2` feature is required.
     pub(crate) fn need_0_1_2(&self) -> bool {
-        self.parts.as_ref().is_some_and(|parts| parts.require_success)
+        self.contract.is_some() || self.parts.as_ref().is_some_and(|parts| parts.require_success)
     }
 
     fn has_unique_key(&self) -> bool {
@@ -98,6 +99,7 @@ impl FlowOptions {
         self.unique_key = self.unique_key.take().or_else(|| common.unique_key.clone());
         self.parts = self.parts.take().or_else(|| common.parts.clone());
         self.part = self.part.take().or_else(|| common.part.clone());
+        self.contract = self.contract.or(common.contract);
     }
 }
 

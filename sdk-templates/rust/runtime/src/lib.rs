@@ -40,12 +40,14 @@
 //!   ([`contracts!`], [`Contracts::check`]).
 //! - **Services.** [`App`] runs `#[qwerq::consumer]` functions and serves `#[qwerq::service]`
 //!   traits until shutdown. [`testing`] runs both without a broker.
+//! - **Job routers.** A protobuf service can declare many job types. `qwer-q gen` or
+//!   [`macro@jobs`] turns it into a trait, whose implementation [`App::jobs`] runs.
 //! - **Administration.** Options, groups, stored messages ([`Client::peek`]), dead letters
 //!   ([`Client::dead_letters`], [`Client::redrive`]) and contracts are managed through [`Client`].
 //! - **Reconnecting.** The client reconnects with backoff and jitter, then resubscribes, so
 //!   consumer loops keep running. It retries unsent requests and publishes with an idempotency key;
-//!   others fail with [`Error::Disconnected`]. Leases end with their connection, and their messages
-//!   are redelivered.
+//!   others fail with [`Error::Disconnected`]. A message that a subscription has handed out keeps
+//!   its lease across a broker restart or a change of leader.
 //! - **Closing.** [`Client::close`] stops receiving, lets the program finish its work and waits for
 //!   the broker's confirmation. Messages that the program received but did not settle use up an
 //!   attempt. Prefetched messages do not.
@@ -97,6 +99,7 @@ mod log;
 mod macro_support;
 mod message;
 mod message_control;
+mod oneofs;
 #[cfg(feature = "otel")]
 pub mod otel;
 mod outbox;
@@ -118,6 +121,7 @@ mod reconnect;
 mod request;
 mod result;
 mod retry_key;
+mod router;
 mod schedules;
 mod schema_type;
 mod service;
@@ -183,7 +187,7 @@ pub use hooks::{HandlerFuture, Hooks, Next, PublishEnd, Publishing};
 pub use id::{MessageId, ParseIdError};
 pub use message::{Durability, Headers, Message, PublishOptions, Published};
 pub use message_control::{FailedAttempt, MessageInfo, MessageList, MessageState, MessageStates};
-pub use outbox::{OutboxInsert, QueueOutbox};
+pub use outbox::{CheckedInsert, OutboxInsert, QueueOutbox};
 pub use parts::{AfterParts, PartCounts, PartsError, PublishedParts};
 pub use progress::Progress;
 pub use publish_all::{BatchError, Outgoing};
@@ -191,8 +195,11 @@ pub use publisher::{BatchReceipt, Publisher, Receipt};
 pub use queue::{Queue, ReceiveError, Typed, TypedSubscription, Undecodable};
 pub use queue_control::{PauseOptions, QueueCounts};
 pub use queue_schedules::{MissedRuns, Schedule, ScheduleOptions};
-pub use qwerq_macros::{consumer, service};
+pub use qwerq_macros::{consumer, jobs, service};
 pub use result::ResultQueue;
+pub use router::jobs::{Job, Jobs};
+pub use router::options::JobOptions;
+pub use router::{Router, RouterCounts};
 pub use schema_type::{EnumType, MessageType, OneofType};
 pub use service::{Service, TypedCall, TypedResponder};
 pub use serving::{Method, Serve};
@@ -216,7 +223,9 @@ pub mod __private {
         Bound, ByCauses, ByDebug, BySaying, ByText, NotBound, NotDebug, Processed, Returned,
         joined, length, text,
     };
+    pub use crate::oneofs::Oneofs;
     pub use crate::outline::{Comparison, Outline, UnknownFields, compare};
+    pub use crate::router::builder::JobsBuilder;
     pub use crate::schema_type::is_same;
     pub use crate::subset::{OmittedField, omitted_below, require_whole, whole_reply};
     pub use crate::worker::attempt::{Attempting, Outcome};

@@ -12,6 +12,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::subscriber::NoSubscriber;
 
+use crate::contract::ContractInfo;
+use crate::id::MessageId;
 use crate::unpoisoned::Unpoisoned;
 use crate::worker::ctx::Ctx;
 
@@ -24,6 +26,9 @@ const LINES_MAX: usize = 128;
 /// A lower limit for handler failures, so that they cannot crowd out other warnings.
 const FAILURES_MAX: usize = 64;
 
+/// The maximum number of unknown oneof members that are logged per queue.
+const UNKNOWN_MEMBERS_MAX: usize = 16;
+
 /// The placeholder for lines over the limit.
 const LEFT_OUT: &str = "there are too many different warnings; some are left out";
 
@@ -35,6 +40,8 @@ pub(crate) struct Log {
     to_stderr: bool,
     has_said_that_snooze_counts: AtomicBool,
     lines: Unpoisoned<HashMap<String, Repeats>>,
+    /// The field numbers that were logged as unknown oneof members, by queue.
+    unknown_members: Unpoisoned<HashMap<&'static str, Vec<u32>>>,
 }
 
 #[derive(Debug)]
@@ -49,6 +56,7 @@ impl Log {
             to_stderr,
             has_said_that_snooze_counts: AtomicBool::new(false),
             lines: Unpoisoned::default(),
+            unknown_members: Unpoisoned::default(),
         }
     }
 
@@ -98,6 +106,30 @@ impl Log {
             "the broker does not know the contract of queue {queue} that this program was built \
              with; register it, or run `qwer-q gen`"
         ));
+    }
+
+    /// Warns once per queue and field that the field may be a new member of `oneof`.
+    pub(crate) fn unknown_member(
+        &self,
+        contract: &ContractInfo,
+        id: MessageId,
+        number: u32,
+        oneof: &str,
+    ) {
+        let ContractInfo { queue, message_type, .. } = *contract;
+        let mut queues = self.unknown_members.lock();
+        let logged = queues.entry(queue).or_default();
+        if logged.len() >= UNKNOWN_MEMBERS_MAX || logged.contains(&number) {
+            return;
+        }
+        logged.push(number);
+        drop(queues);
+
+        let line = format!(
+            "queue {queue}: message {id} has unknown field {number} and no known member of oneof \
+             {message_type}.{oneof}; it may be a new member: regenerate and deploy this consumer"
+        );
+        self.write(&line, None);
     }
 
     /// Writes the counts that are due, and forgets the lines that were not repeated.

@@ -261,6 +261,14 @@ impl PublishOptions {
         self
     }
 
+    /// Validates this message against the contract version with this fingerprint instead of the
+    /// publisher's, so that one atomic publish can mix versions. Requires a broker of 0.1.2.
+    #[must_use]
+    pub fn contract(mut self, fingerprint: [u8; 32]) -> PublishOptions {
+        self.flow_mut().contract = Some(fingerprint);
+        self
+    }
+
     /// Returns the value set by [`PublishOptions::lane`], if any.
     #[must_use]
     pub fn get_lane(&self) -> Option<&str> {

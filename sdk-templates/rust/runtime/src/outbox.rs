@@ -5,6 +5,9 @@
 
 use std::fmt;
 use std::marker::PhantomData;
+use std::sync::LazyLock;
+
+use qwerq_proto::ErrorCode;
 
 use crate::contract::{Contract, ContractInfo};
 use crate::error::Error;
@@ -17,16 +20,39 @@ use crate::value_rules::payload_check;
 
 const INSERT: &str = "insert into qwerq_outbox (queue, message_id, payload, contract, options) select m ->> 'queue', coalesce(cast(m ->> 'id' as uuid), gen_random_uuid()), decode(m ->> 'payload', 'base64'), decode(m ->> 'contract', 'hex'), m -> 'options' from json_array_elements(cast(cast($1 as text) as json)) with ordinality as messages (m, n) order by n";
 
+/// The insert for the schema in `QWERQ_DATABASE_SCHEMA`, if that is set.
+static STATEMENT: LazyLock<String> = LazyLock::new(|| {
+    let schema = std::env::var("QWERQ_DATABASE_SCHEMA").unwrap_or_default().replace('"', "\"\"");
+    if schema.is_empty() {
+        return INSERT.to_owned();
+    }
+    INSERT.replace("qwerq_outbox", &format!("\"{schema}\".qwerq_outbox"))
+});
+
+/// Inserts only if an earlier statement has given the transaction an id, which is never so in
+/// autocommit mode. Otherwise it assigns an id, so that a second attempt succeeds.
+static CHECKED_STATEMENT: LazyLock<String> = LazyLock::new(|| {
+    format!(
+        "{}where (select case when pg_current_xact_id_if_assigned() is not null then true else \
+         pg_current_xact_id() is null end) order by n",
+        STATEMENT.trim_end_matches("order by n")
+    )
+});
+
 /// The outbox of the queue of contract `C`. Generated code has one for each queue:
 /// `queues::outbox().orders()`.
 ///
-/// It builds an SQL statement for you to execute in your transaction. It never sees the connection,
-/// so it cannot detect if you run the statement on a pool by mistake.
+/// It builds an SQL statement for you to execute in your transaction. [`OutboxInsert::checked`]
+/// also verifies that a transaction is open. If the tables are not on the search path, set
+/// `QWERQ_DATABASE_SCHEMA`.
 ///
 /// ```text
 /// let row = queues::outbox().orders().row(&order)?;
-/// transaction.execute(row.statement(), &[&row.parameter()]).await?;                 // tokio-postgres
-/// sqlx::query(row.statement()).bind(row.parameter()).execute(&mut *transaction).await?;
+/// let mut insert = row.checked();
+/// while let Some(sql) = insert.pending() {
+///     // With sqlx: query(sql).bind(row.parameter()).execute(&mut *tx).await?.rows_affected()
+///     insert.record(tx.execute(sql, &[&row.parameter()]).await?)?;
+/// }
 /// ```
 pub struct QueueOutbox<C>(PhantomData<fn() -> C>);
 
@@ -37,6 +63,17 @@ pub struct OutboxInsert {
     statement: &'static str,
     parameter: String,
     ids: Vec<MessageId>,
+}
+
+/// An outbox insert that takes effect only within a transaction.
+///
+/// Its statement runs once, or twice if the transaction has not written anything yet.
+// The caller drives the loop, because a future that holds a borrowing async closure is not `Send`.
+#[derive(Debug)]
+#[must_use = "nothing is published until the pending statement is executed"]
+pub struct CheckedInsert {
+    pending_rows: u64,
+    is_retry: bool,
 }
 
 impl<C: Contract> QueueOutbox<C> {
@@ -100,12 +137,19 @@ impl<C: Contract> QueueOutbox<C> {
         let rows =
             encoded.iter().zip(&ids).map(|(message, id)| outbox_row::row(&contract, *id, message));
         let parameter = format!("[{}]", rows.collect::<Result<Vec<_>, _>>()?.join(","));
-        Ok(OutboxInsert { statement: INSERT, parameter, ids })
+        Ok(OutboxInsert { statement: &STATEMENT, parameter, ids })
     }
 }
 
 impl OutboxInsert {
-    /// Returns the SQL statement, which is the same for all messages.
+    /// Starts an insert that verifies its transaction and its row count. [`QueueOutbox`] has an
+    /// example.
+    pub fn checked(&self) -> CheckedInsert {
+        CheckedInsert { pending_rows: self.ids.len() as u64, is_retry: false }
+    }
+
+    /// Returns the SQL statement, which is the same for all messages. Unlike
+    /// [`OutboxInsert::checked`], it does not verify the transaction.
     #[must_use]
     pub fn statement(&self) -> &'static str {
         self.statement
@@ -121,6 +165,41 @@ impl OutboxInsert {
     #[must_use]
     pub fn ids(&self) -> &[MessageId] {
         &self.ids
+    }
+}
+
+impl CheckedInsert {
+    /// Returns the statement to execute with [`OutboxInsert::parameter`], or `None` once the
+    /// messages are inserted. Pass its row count to [`CheckedInsert::record`].
+    #[must_use]
+    pub fn pending(&self) -> Option<&'static str> {
+        (self.pending_rows > 0).then(|| CHECKED_STATEMENT.as_str())
+    }
+
+    /// Records how many rows the pending statement has inserted.
+    ///
+    /// # Errors
+    /// Fails with `invalid-argument` if rows are missing, or if no transaction is open, in which
+    /// case nothing was inserted.
+    pub fn record(&mut self, inserted: u64) -> Result<(), Error> {
+        let expected = self.pending_rows;
+        if inserted == 0 && !self.is_retry {
+            self.is_retry = true;
+            return Ok(());
+        }
+
+        self.pending_rows = 0;
+        let text = match inserted {
+            _ if inserted >= expected => return Ok(()),
+            0 => "the outbox got a pool or a connection without a transaction, which would commit \
+                  the message by itself; run the statement in a transaction"
+                .to_owned(),
+            _ => format!(
+                "the outbox inserted {inserted} of {expected} rows; roll back, and check the \
+                 driver and the triggers of qwerq_outbox"
+            ),
+        };
+        Err(Error::local(ErrorCode::InvalidArgument, text))
     }
 }
 

@@ -38,8 +38,10 @@ pub(crate) fn row(
         format!("\"id\":\"{}\"", hex(id.as_bytes())),
     ];
     members.extend(
-        contract
-            .known_fingerprint()
+        options
+            .flow()
+            .and_then(|flow| flow.contract)
+            .or(contract.known_fingerprint())
             .map(|fingerprint| format!("\"contract\":\"{}\"", hex(&fingerprint))),
     );
     members.push(format!("\"options\":{}", stored_options(options)?));

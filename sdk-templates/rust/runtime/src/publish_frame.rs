@@ -42,6 +42,7 @@ mod item {
     pub(super) const UNIQUE_KEY: u32 = 14;
     pub(super) const PARTS: u32 = 15;
     pub(super) const PART: u32 = 16;
+    pub(super) const CONTRACT: u32 = 17;
 }
 
 /// A message with its precomputed encoded size.
@@ -130,6 +131,7 @@ impl<'m> Item<'m> {
                     + bytes_len(item::ATTACHMENT, &flow.attachment)
                     + number(item::MAX_DELAY_MS, flow.max_delay.map(millis))
                     + bytes_len(item::UNIQUE_KEY, text(&flow.unique_key))
+                    + flow.contract.map_or(0, |contract| bytes_len(item::CONTRACT, &contract))
                     + flow
                         .parts
                         .as_ref()
@@ -183,6 +185,9 @@ impl<'m> Item<'m> {
             }
             if let Some(part) = &flow.part {
                 encoding::message::encode(item::PART, part, out);
+            }
+            if let Some(contract) = &flow.contract {
+                encode_bytes(item::CONTRACT, contract, out);
             }
         }
         debug_assert_eq!(out.len() - begin, self.encoded_len());
@@ -367,6 +372,7 @@ mod tests {
                         attachment: lane.clone().unwrap_or_default().into(),
                         max_delay: ttl.map(Duration::from_millis),
                         unique_key: lane.clone(),
+                        contract: priority.map(|byte| [byte; 32]),
                         parts: priority.map(|count| wire::Parts {
                             count: count.into(),
                             ..wire::Parts::default()
@@ -403,6 +409,7 @@ mod tests {
             unique_key: options.get_unique_key().unwrap_or_default().to_owned(),
             parts: options.get_parts().cloned().map(Box::new),
             part: options.get_part().cloned().map(Box::new),
+            contract: options.flow().and_then(|flow| flow.contract).into_iter().flatten().collect(),
         }
     }
 

@@ -10,7 +10,9 @@ use crate::client::{Client, FetchOptions};
 use crate::contract::{Contract, ContractInfo};
 use crate::delivery::{Delivery, Settlement};
 use crate::error::{DecodeError, Error};
+use crate::log::Log;
 use crate::message::{Message, PublishOptions, Published};
+use crate::oneofs::{self, Oneofs};
 use crate::publish_all::{self, BatchError, Outgoing};
 use crate::publisher::{Publisher, Receipt};
 use crate::subscription::{ConsumeOptions, Subscription};
@@ -36,6 +38,7 @@ pub struct Queue<M> {
     publisher: Publisher,
     contract: ContractInfo,
     omitted: OmittedField<M>,
+    oneofs: Oneofs,
 }
 
 impl<M: prost::Message + Default> Queue<M> {
@@ -44,7 +47,7 @@ impl<M: prost::Message + Default> Queue<M> {
         let publisher = client
             .publisher_under(contract.queue, contract.known_fingerprint())
             .with_value_rules(payload_check::<C>());
-        Queue { publisher, contract, omitted: C::OMITTED_FROM_MESSAGE }
+        Queue { publisher, contract, omitted: C::OMITTED_FROM_MESSAGE, oneofs: C::ONEOFS }
     }
 
     /// Returns the contract that this handle was made for.
@@ -207,7 +210,8 @@ impl<M: prost::Message + Default> Queue<M> {
             self.publisher.client().consume_reading(queue, options, self.contract.reads).await?;
         Ok(TypedSubscription {
             inner,
-            message_type: self.contract.message_type,
+            contract: self.contract,
+            oneofs: self.oneofs,
             message: PhantomData,
         })
     }
@@ -227,9 +231,10 @@ impl<M: prost::Message + Default> Queue<M> {
             .client()
             .fetch_reading(self.contract.queue, options, self.contract.reads)
             .await?;
+        let log = &self.publisher.client().shared().log;
         Ok(deliveries
             .into_iter()
-            .map(|delivery| Typed::decode(delivery, self.contract.message_type))
+            .map(|delivery| Typed::decode(delivery, &self.contract, self.oneofs, log))
             .collect())
     }
 
@@ -269,7 +274,7 @@ impl<M: prost::Message + Default> Queue<M> {
 
 impl<M> Clone for Queue<M> {
     fn clone(&self) -> Queue<M> {
-        Queue { publisher: self.publisher.clone(), contract: self.contract, omitted: self.omitted }
+        Queue { publisher: self.publisher.clone(), ..*self }
     }
 }
 
@@ -283,7 +288,8 @@ impl<M> fmt::Debug for Queue<M> {
 #[derive(Debug)]
 pub struct TypedSubscription<M> {
     inner: Subscription,
-    message_type: &'static str,
+    contract: ContractInfo,
+    oneofs: Oneofs,
     message: PhantomData<fn() -> M>,
 }
 
@@ -294,7 +300,8 @@ impl<M: prost::Message + Default> TypedSubscription<M> {
             Ok(delivery) => delivery,
             Err(error) => return Some(Err(ReceiveError::Client(error))),
         };
-        Some(Typed::decode(delivery, self.message_type).map_err(ReceiveError::Undecodable))
+        let decoded = Typed::decode(delivery, &self.contract, self.oneofs, self.inner.log());
+        Some(decoded.map_err(ReceiveError::Undecodable))
     }
 
     /// Returns the untyped subscription, for batches or raw payloads.
@@ -331,13 +338,25 @@ pub struct Typed<M> {
 }
 
 impl<M: prost::Message + Default> Typed<M> {
-    fn decode(delivery: Delivery, message_type: &str) -> Result<Typed<M>, Box<Undecodable>> {
+    fn decode(
+        delivery: Delivery,
+        contract: &ContractInfo,
+        fields: Oneofs,
+        log: &Log,
+    ) -> Result<Typed<M>, Box<Undecodable>> {
         match M::decode(delivery.payload.clone()) {
-            Ok(body) => Ok(Typed { body, delivery }),
+            Ok(body) => {
+                oneofs::check(log, contract, fields, delivery.id, &delivery.payload);
+                Ok(Typed { body, delivery })
+            }
             Err(source) => {
                 let (queue, seq) = (delivery.queue().to_owned(), delivery.seq);
-                let error =
-                    DecodeError { queue, seq, message_type: message_type.to_owned(), source };
+                let error = DecodeError {
+                    queue,
+                    seq,
+                    message_type: contract.message_type.to_owned(),
+                    source,
+                };
                 Err(Box::new(Undecodable { delivery, error }))
             }
         }

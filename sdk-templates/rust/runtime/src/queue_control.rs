@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use qwerq_proto::{ErrorCode, queue_option};
 
+use crate::client::Client;
 use crate::controls::Target;
 use crate::dead_letter::QUEUE_SUFFIX;
 use crate::error::Error;
@@ -14,7 +15,7 @@ use crate::queue::Queue;
 pub struct PauseOptions {
     group: String,
     lane: Option<String>,
-    duration: Option<Duration>,
+    pub(crate) duration: Option<Duration>,
 }
 
 impl PauseOptions {
@@ -45,7 +46,7 @@ impl PauseOptions {
         self
     }
 
-    fn target(&self, queue: &str) -> Target {
+    pub(crate) fn target(&self, queue: &str) -> Target {
         let target = Target::queue(queue).group(&self.group);
         match &self.lane {
             Some(lane) => target.lane(lane),
@@ -76,7 +77,7 @@ impl<M: prost::Message + Default> Queue<M> {
     /// Pauses deliveries until [`Queue::resume`]. Publishes and running handlers are unaffected.
     ///
     /// # Errors
-    /// See [`Client::pause`](crate::Client::pause).
+    /// See [`Client::pause`].
     pub async fn pause(&self) -> Result<(), Error> {
         self.pause_with(PauseOptions::new()).await
     }
@@ -84,7 +85,7 @@ impl<M: prost::Message + Default> Queue<M> {
     /// Like [`Queue::pause`], for one group or lane, or for a limited time.
     ///
     /// # Errors
-    /// See [`Client::pause`](crate::Client::pause).
+    /// See [`Client::pause`].
     pub async fn pause_with(&self, options: PauseOptions) -> Result<(), Error> {
         let target = options.target(self.contract().queue);
         self.publisher().client().pause(&target, options.duration).await.map(drop)
@@ -93,7 +94,7 @@ impl<M: prost::Message + Default> Queue<M> {
     /// Ends the pause of the whole queue. Pauses of single groups and lanes remain.
     ///
     /// # Errors
-    /// See [`Client::resume`](crate::Client::resume).
+    /// See [`Client::resume`].
     pub async fn resume(&self) -> Result<(), Error> {
         self.resume_with(PauseOptions::new()).await
     }
@@ -101,7 +102,7 @@ impl<M: prost::Message + Default> Queue<M> {
     /// Ends the pause of the group or lane in `options`. Their duration is ignored.
     ///
     /// # Errors
-    /// See [`Client::resume`](crate::Client::resume).
+    /// See [`Client::resume`].
     pub async fn resume_with(&self, options: PauseOptions) -> Result<(), Error> {
         self.publisher().client().resume(&options.target(self.contract().queue)).await.map(drop)
     }
@@ -112,30 +113,42 @@ impl<M: prost::Message + Default> Queue<M> {
     /// # Errors
     /// Fails with `queue-not-found`; see [`Error`].
     pub async fn counts(&self) -> Result<QueueCounts, Error> {
-        let client = self.publisher().client();
-        let name = self.contract().queue;
-        let info = client.queue_info(name).await?;
-        let paused = client.controls(name).await?.pause.is_some();
-
-        let dead = match info.options.as_ref().and_then(queue_option::dead_letter_queue) {
-            Some(named) => self.depth_of(named).await?,
-            None if name.ends_with(QUEUE_SUFFIX) => 0,
-            None => self.depth_of(&format!("{name}{QUEUE_SUFFIX}")).await?,
-        };
-        Ok(QueueCounts {
-            ready: info.ready,
-            delayed: info.delayed,
-            in_flight: info.in_flight,
-            backing_off: info.backing_off,
-            dead,
-            paused,
-        })
+        let (counts, _) = count(self.publisher().client(), self.contract().queue).await?;
+        Ok(counts)
     }
+}
 
-    async fn depth_of(&self, queue: &str) -> Result<u64, Error> {
-        match self.publisher().client().queue_info(queue).await {
-            Err(error) if error.code() == Some(ErrorCode::QueueNotFound) => Ok(0),
-            info => Ok(info?.depth),
-        }
+/// Returns a queue's counts and the name of its dead letter queue.
+pub(crate) async fn count(
+    client: &Client,
+    queue: &str,
+) -> Result<(QueueCounts, Option<String>), Error> {
+    let info = client.queue_info(queue).await?;
+    let paused = client.controls(queue).await?.pause.is_some();
+
+    let dead_letter_queue = match info.options.as_ref().and_then(queue_option::dead_letter_queue) {
+        Some(named) => Some(named.to_owned()),
+        None if queue.ends_with(QUEUE_SUFFIX) => None,
+        None => Some(format!("{queue}{QUEUE_SUFFIX}")),
+    };
+    let dead = match &dead_letter_queue {
+        Some(name) => depth_of(client, name).await?,
+        None => 0,
+    };
+    let counts = QueueCounts {
+        ready: info.ready,
+        delayed: info.delayed,
+        in_flight: info.in_flight,
+        backing_off: info.backing_off,
+        dead,
+        paused,
+    };
+    Ok((counts, dead_letter_queue))
+}
+
+async fn depth_of(client: &Client, queue: &str) -> Result<u64, Error> {
+    match client.queue_info(queue).await {
+        Err(error) if error.code() == Some(ErrorCode::QueueNotFound) => Ok(0),
+        info => Ok(info?.depth),
     }
 }

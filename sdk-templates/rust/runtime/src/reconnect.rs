@@ -10,6 +10,8 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::error::Error;
+use crate::lease::Leases;
+use crate::lease::carry::Carried;
 use crate::message::Published;
 use crate::publish_batch::{Batch, Entry, Key, PublishQueue};
 use crate::request::Request;
@@ -36,6 +38,8 @@ pub(crate) struct Resumable {
     pub(crate) watch: Option<Arc<Watch>>,
     /// When to log that publishes wait, unless a broker answers one before.
     pub(crate) publish_slow_at: Option<Instant>,
+    /// Set while disconnected from a broker that supports claims.
+    pub(crate) carried: Option<Carried>,
 }
 
 #[derive(Debug)]
@@ -79,6 +83,25 @@ impl Resumable {
     pub(crate) fn has_unsent_work(&self) -> bool {
         self.has_unsent_publishes()
             || self.commands.iter().any(|command| matches!(command, Command::Settle(_)))
+            || self.carried.as_ref().is_some_and(|carried| {
+                carried.awaits_confirmation || carried.leases.has_settlements()
+            })
+    }
+
+    /// Returns whether the next broker may be reserving messages for this client.
+    pub(crate) fn has_claims(&self) -> bool {
+        self.carried.as_ref().is_some_and(|Carried { leases, repeats, .. }| {
+            leases.held() > 0 || leases.has_settlements() || !repeats.is_empty()
+        })
+    }
+
+    /// Gives up the carried leases and settlements.
+    pub(crate) fn abandon_claims(&mut self, shared: &Shared) {
+        let Some(carried) = self.carried.take() else { return };
+        lose_leases(shared, &carried.leases);
+        if carried.awaits_confirmation {
+            self.shutdown.iter_mut().for_each(Shutdown::lose);
+        }
     }
 
     /// Starts or joins a shutdown. Returns `true` for the first close request.
@@ -154,6 +177,7 @@ impl Resumable {
         self.commands.extend(commands);
         self.publish_queues.extend(publish_queues);
         let unsent = self.has_unsent();
+        self.abandon_claims(shared);
         for command in std::mem::take(&mut self.commands) {
             match command {
                 Command::Request(request) => drop(request.reply.send(Err(error.clone()))),
@@ -308,6 +332,18 @@ pub(crate) fn put_back(
         if publish_queue.push_front(std::iter::once(batch)) {
             listed.push_back(publish_queue);
         }
+    }
+}
+
+/// Ends all leases of a lost connection, and fails their unsent settlements.
+pub(crate) fn lose_leases(shared: &Shared, leases: &Leases) {
+    if leases.held() > 0 {
+        shared.log.warn(format_args!(
+            "leases were lost with the connection; their messages are delivered again"
+        ));
+    }
+    for note in leases.close() {
+        fail_note(note, &Error::stale_lease());
     }
 }
 

@@ -109,8 +109,9 @@ pub(crate) struct Note {
 }
 
 impl Note {
-    /// Appends this note's frame without allocating per lease.
-    pub(crate) fn encode(&self, out: &mut BytesMut, id: Option<u32>) {
+    /// Appends this note's frame without allocating per lease. `claim` is set for leases of an
+    /// earlier connection.
+    pub(crate) fn encode(&self, out: &mut BytesMut, id: Option<u32>, claim: Option<u32>) {
         match &self.say {
             Say::Progress(Progress { percent, text }) => {
                 self.encode_with(
@@ -123,7 +124,7 @@ impl Note {
                     },
                 );
             }
-            _ => self.encode_with(out, id, &self.without_leases()),
+            _ => self.encode_with(out, id, &wire::Settle { claim, ..self.without_leases() }),
         }
     }
 

@@ -53,6 +53,10 @@ pub(crate) struct Shared {
     cluster: AtomicBool,
     /// The most recent broker's version.
     pub(crate) broker_version: Unpoisoned<String>,
+    /// The number of connections that have ended.
+    pub(crate) disconnects: AtomicUsize,
+    /// The id of the most recently connected broker. Empty if it has none.
+    pub(crate) broker_id: Unpoisoned<String>,
     pub(crate) connection: watch::Sender<ConnectionState>,
     /// The result of the completed shutdown.
     closed_with: OnceLock<Result<(), Error>>,
@@ -136,7 +140,9 @@ impl Shared {
             calls_held: AtomicUsize::new(0),
             frame_room: AtomicUsize::new((MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES) as usize),
             cluster: AtomicBool::new(false),
+            disconnects: AtomicUsize::new(0),
             broker_version: Unpoisoned::new(String::new()),
+            broker_id: Unpoisoned::new(String::new()),
             connection: watch::Sender::new(ConnectionState::Connected),
             closed_with: OnceLock::new(),
             retry_keys: RetryKeys::new(),

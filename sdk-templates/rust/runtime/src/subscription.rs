@@ -1,5 +1,4 @@
-//! Consuming a queue: options, and the subscription that yields deliveries. It survives reconnects;
-//! its leases do not.
+//! Consuming a queue: options, and the subscription that yields deliveries. It survives reconnects.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -157,6 +156,7 @@ impl ConsumeOptions {
             returns_results: false,
             shared_limit_id: 0,
             shared_limit: 0,
+            claims: false,
         }
     }
 }
@@ -213,6 +213,10 @@ pub struct Subscription {
 }
 
 impl Subscription {
+    pub(crate) fn log(&self) -> &crate::log::Log {
+        &self.client.shared().log
+    }
+
     /// The subscription exists before the broker has agreed, so that a dropped future unsubscribes.
     pub(crate) async fn open(
         client: &Client,
@@ -312,6 +316,11 @@ impl Subscription {
     pub(crate) fn try_next_waiting(&mut self) -> Option<Delivery> {
         self.sort_in();
         (!self.ready.is_empty() && !self.is_next_suspect()).then(|| self.pop())
+    }
+
+    /// Makes a waiting message the next one again.
+    pub(crate) fn put_back(&mut self, delivery: Delivery) {
+        self.ready.push_front(delivery);
     }
 
     /// Discards leading messages whose leases have ended. Returns whether another one is ready.

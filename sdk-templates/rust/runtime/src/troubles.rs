@@ -19,7 +19,23 @@ impl Client {
         queue: Option<&str>,
         limit: u32,
     ) -> Result<wire::StatusResponse, Error> {
-        let request = wire::Status { queue: queue.unwrap_or_default().to_owned(), limit };
+        let request =
+            wire::Status { queue: queue.unwrap_or_default().to_owned(), limit, merge: false };
+        self.ask(op::Status, &request).await
+    }
+
+    /// Like [`Client::status`], but reports problems with a common cause as one, such as all queues
+    /// of a consumer that has stopped. Brokers before 0.1.2 do not merge problems.
+    ///
+    /// # Errors
+    /// The same as [`Client::status`].
+    pub async fn merged_status(
+        &self,
+        queue: Option<&str>,
+        limit: u32,
+    ) -> Result<wire::StatusResponse, Error> {
+        let request =
+            wire::Status { queue: queue.unwrap_or_default().to_owned(), limit, merge: true };
         self.ask(op::Status, &request).await
     }
 }

@@ -221,3 +221,62 @@ async fn a_runtime_that_is_blocked_for_a_heartbeat_is_logged_while_it_is_blocked
         thread::sleep(Duration::from_millis(10));
     }
 }
+
+#[qwerq::queue("events", subset, schema = "tests/photos")]
+struct EventUser {
+    user: Option<String>,
+}
+
+#[qwerq::consumer("events", schema = "tests/photos")]
+async fn on_event(_: crate::photos::photos::v1::Event) -> Result<(), std::io::Error> {
+    Ok(())
+}
+
+#[qwerq::consumer("events", schema = "tests/photos")]
+async fn on_user(_: EventUser) -> Result<(), std::io::Error> {
+    Ok(())
+}
+
+/// Delivers events to a consumer, and returns the new warnings about their oneof.
+async fn oneof_warnings<F>(consume: impl FnOnce(Client) -> F) -> Vec<String>
+where
+    F: Future<Output: Send> + Send + 'static,
+{
+    const TEXT: &str = "no known member of oneof photos.v1.Event.kind";
+    let earlier = lines(TEXT).len();
+    let (client, mut peer, _broker) = connected().await;
+    tokio::spawn(consume(client));
+    let subscription = peer.consume_ack().await.subscription;
+
+    // No field at all, field 6 beside a known member, and twice field 7 alone.
+    for (seq, payload) in (1..).zip(["", "\x12\0\x32\0", "\x3a\0", "\x3a\0"]) {
+        let messages =
+            vec![wire::Delivered { payload: payload.into(), ..crate::support::delivered(seq) }];
+        peer.send(
+            Opcode::Message,
+            None,
+            &wire::Deliver { subscription, messages, ..Default::default() },
+        )
+        .await;
+        peer.expect::<wire::Settle>(Opcode::Ack).await;
+    }
+    lines(TEXT).split_off(earlier)
+}
+
+#[tokio::test]
+async fn an_unknown_oneof_member_is_logged_once_by_consumers_that_read_the_oneof() {
+    let of_worker = oneof_warnings(|client| App::new(client).worker(on_event).run_until(pending()));
+    let of_loop = oneof_warnings(|client| async move {
+        let events = crate::photos::Queues::new(client).events();
+        let mut events = events.consume(ConsumeOptions::new()).await.unwrap();
+        while let Some(Ok(event)) = events.next().await {
+            event.ack().unwrap();
+        }
+    });
+    for warnings in [of_worker.await, of_loop.await] {
+        assert!(warnings.len() == 1 && warnings[0].contains("unknown field 7"), "{warnings:?}");
+    }
+
+    let of_subset = oneof_warnings(|client| App::new(client).worker(on_user).run_until(pending()));
+    assert_eq!(of_subset.await, [""; 0]);
+}

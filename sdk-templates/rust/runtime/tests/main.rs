@@ -24,9 +24,12 @@ mod parts;
 mod publish;
 mod results;
 mod reuse;
+mod router;
 mod start_check;
 mod subsets;
 mod testing;
 
+#[path = "photos/queues/mod.rs"]
+mod photos;
 mod shop;
 mod support;

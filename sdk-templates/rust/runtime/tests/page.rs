@@ -482,3 +482,51 @@ mod results {
         ask(client, ReportRequest { month: "may".to_owned() }, Vec::new()).await
     }
 }
+
+mod routers {
+    use std::time::Duration;
+
+    use qwerq::{App, Ctx, Failure, JobOptions};
+
+    use crate::photos as queues;
+    use queues::photos::v1::{Photo, Thumbnail};
+    use queues::routers::{PhotosHandlers, PhotosRouter};
+
+    struct Studio;
+
+    impl PhotosHandlers for Studio {
+        async fn resize(&self, photo: Photo, ctx: Ctx) -> Result<Thumbnail, Failure> {
+            ctx.progress(50, "scaling")?;
+            Ok(Thumbnail { url: format!("/small/{}", photo.id) })
+        }
+
+        async fn erase(&self, photo: Photo, _: Ctx) -> Result<(), Failure> {
+            println!("erased {}", photo.id);
+            Ok(())
+        }
+    }
+
+    async fn run(photo: Photo) -> Result<(), Box<dyn std::error::Error>> {
+        // The worker runs four jobs at once, of which at most one is a resize.
+        let slow = JobOptions::new().concurrency(1).timeout(Duration::from_secs(60));
+        let jobs = PhotosRouter::implement(Studio).concurrency(4).job(PhotosRouter::RESIZE, slow);
+        App::connect("localhost:9876").await?.jobs(jobs).run().await?;
+
+        // The publisher.
+        let photos = queues::connect("localhost:9876").await?.photos();
+        let id = photos.resize().publish(&photo).await?.id;
+        let thumbnail = photos.resize().wait(id, Duration::from_secs(60), None).await?;
+        println!("{thumbnail:?}, {} jobs waiting", photos.counts().await?.total.ready);
+        Ok(())
+    }
+
+    mod by_macro {
+        use super::{Ctx, Failure, Photo, Thumbnail};
+
+        #[qwerq::jobs("photos", schema = "tests/photos")]
+        trait Photos {
+            async fn resize(&self, photo: Photo, ctx: Ctx) -> Result<Thumbnail, Failure>;
+            async fn erase(&self, photo: Photo) -> Result<(), std::io::Error>;
+        }
+    }
+}

@@ -22,7 +22,7 @@ fn new_hello_ack() -> wire::HelloAck {
     wire::HelloAck { features: vec![V0_1_1.to_owned()], ..hello_ack() }
 }
 
-async fn connected_to_a_new_broker() -> (Client, Peer, Broker) {
+pub(crate) async fn connected_to_a_new_broker() -> (Client, Peer, Broker) {
     let (dial, mut broker) = broker();
     let (client, peer) = tokio::join!(
         Client::builder("test").dial(dial).connect(),

@@ -554,7 +554,7 @@ impl Gates {
                 std::thread::sleep(Duration::from_millis(1));
             }
         }
-        if payload.starts_with("hold") {
+        if payload.starts_with("hold") || payload.starts_with("stubborn") {
             self.pass("finish", payload).await;
         }
         Ok(())

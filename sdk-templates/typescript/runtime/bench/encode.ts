@@ -4,27 +4,13 @@
 import assert from "node:assert/strict";
 
 import { create, toBinary } from "@bufbuild/protobuf";
-import { TypeSchema } from "@bufbuild/protobuf/wkt";
 
 import { encoder } from "../src/message_encoder.js";
+import { ORDER, OrderSchema } from "./order.js";
 
 const ROUNDS = 5;
 const MESSAGES_PER_ROUND = 2_000;
 const RATIO_MAX = 1.1;
-
-// This well-known type is shaped like an order: a few scalars, and a list of nested messages.
-const message = {
-  name: "shop.v1.Order",
-  sourceContext: { fileName: "shop/v1/order.proto" },
-  fields: Array.from({ length: 14 }, (_, index) => ({
-    kind: 9,
-    number: 1000 + index,
-    name: `article_${index}`,
-    typeUrl: "type.example.com/shop.v1.Article",
-    packed: true,
-    options: [{ name: "gift_wrapped" }],
-  })),
-};
 
 /** Returns the CPU time per message in the fastest round, in microseconds. */
 function measure(run: () => Uint8Array): number {
@@ -39,11 +25,11 @@ function measure(run: () => Uint8Array): number {
   return Math.min(...rounds);
 }
 
-const encode = encoder(TypeSchema, true);
-const unchecked = measure(() => toBinary(TypeSchema, create(TypeSchema, message)));
-const checked = measure(() => encode(message));
+const encode = encoder(OrderSchema, true);
+const unchecked = measure(() => toBinary(OrderSchema, create(OrderSchema, ORDER)));
+const checked = measure(() => encode(ORDER));
 
-console.log(`message: ${encode(message).length} bytes`);
+console.log(`message: ${encode(ORDER).length} bytes`);
 console.log(`protobuf-es, unchecked: ${unchecked.toFixed(1)} µs`);
 console.log(`client, checked: ${checked.toFixed(1)} µs, ratio ${(checked / unchecked).toFixed(2)}`);
 assert.ok(checked <= unchecked * RATIO_MAX, "the checks cost more than 10%");

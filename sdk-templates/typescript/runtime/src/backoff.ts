@@ -3,6 +3,16 @@
 /** A connection that lasted so long was a good one; the waits start small again after it. */
 const GOOD_CONNECTION_MS = 5_000;
 
+/** A connection that was made without delay must last this long before the next one is. */
+const HANDOVER_GAP_MS = 1_000;
+
+/** For this long after a cluster's leader is lost, attempts are at most `FAILOVER_PAUSE_MS` apart. */
+const FAILOVER_MS = 3_000;
+const FAILOVER_PAUSE_MS = 100;
+
+/** The longest wait while there are leases to claim, which the broker reserves only briefly. */
+const CLAIM_PAUSE_MS = 1_000;
+
 /** What a client does when its connection is lost. */
 export interface ReconnectOptions {
   /** The first wait is between 0 and this. Default: 100 ms. */
@@ -20,6 +30,9 @@ export class Backoff {
   readonly #attempts: number;
   #doublings = 0;
   #failures = 0;
+  #hasHurried = false;
+  #isImmediate = false;
+  #failoverUntil = 0;
 
   constructor(options: ReconnectOptions = {}) {
     this.#firstMs = options.firstMs ?? 100;
@@ -27,13 +40,23 @@ export class Backoff {
     this.#attempts = options.attempts ?? Infinity;
   }
 
+  /** The wait before an extra attempt after `hurry`, if one is due. These do not count toward `attempts`. */
+  extra(): number | undefined {
+    if (this.#isImmediate) {
+      this.#isImmediate = false;
+      return 0;
+    }
+    return performance.now() < this.#failoverUntil ? Math.random() * FAILOVER_PAUSE_MS : undefined;
+  }
+
   /** The wait before the next attempt; `undefined` when there have been enough. */
-  next(): number | undefined {
+  next(hasClaims = false): number | undefined {
     if (this.#failures >= this.#attempts) {
       return undefined;
     }
     this.#failures += 1;
-    const longest = this.longestMs;
+    // Shorter waits would make a client with limited attempts give up sooner.
+    const longest = Math.min(this.longestMs, hasClaims && this.#attempts === Infinity ? CLAIM_PAUSE_MS : Infinity);
     this.#doublings += 1;
     return Math.random() * longest;
   }
@@ -45,8 +68,19 @@ export class Backoff {
 
   /** A connection ended after so long. */
   lasted(ms: number): void {
+    this.#hasHurried &&= ms < HANDOVER_GAP_MS;
+    this.#failoverUntil = 0;
     if (ms >= GOOD_CONNECTION_MS) {
       this.#doublings = 0;
+    }
+  }
+
+  /** Adds an attempt without delay, and frequent ones during a failover, unless that has just led to a short-lived connection. */
+  hurry(isFailover: boolean): void {
+    if (!this.#hasHurried && this.#attempts > 0) {
+      this.#hasHurried = true;
+      this.#isImmediate = true;
+      this.#failoverUntil = isFailover ? performance.now() + FAILOVER_MS : 0;
     }
   }
 

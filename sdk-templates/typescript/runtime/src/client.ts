@@ -1,6 +1,5 @@
 // The client: a handle to one connection that comes back by itself. Payloads are bytes here; `queue` and `service` put types on them.
 
-import { fromBinary } from "@bufbuild/protobuf";
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 
 import { onAbort } from "./abort.js";
@@ -37,6 +36,7 @@ import { type Limit, type Status, type StatusOptions, finished, statusOf } from 
 import { type ConsumeOptions, type StartAt, Subscription, wireStartAt } from "./subscription.js";
 import { type Dial, dial } from "./transport.js";
 import { Window } from "./publish_window.js";
+import { fromWireBytes } from "./wire_codec.js";
 import {
   CallResponseSchema,
   CallSchema,
@@ -316,7 +316,7 @@ export class Client implements AsyncDisposable {
     const question = encodeExactly(MessageStatusSchema, { queue, id: parseId(id), group, waits: wait !== undefined });
     const options: AskOptions = { safe: true, needs: [V0_1_1, "the status of a message"], signal, timeout: wait };
     const { payload } = await this.#ask(Opcode.MessageStatus, question, Opcode.MessageStatusResponse, options);
-    return statusOf(fromBinary(MessageStatusResponseSchema, payload), decode);
+    return statusOf(fromWireBytes(MessageStatusResponseSchema, payload), decode);
   }
 
   /**
@@ -363,7 +363,7 @@ export class Client implements AsyncDisposable {
     // It is not safe to repeat: a second request would answer `false` for a message that the first one has removed.
     const options: AskOptions = { needs: [FLOW_CONTROL, "cancelling a delayed message"] };
     const { payload } = await this.#ask(Opcode.CancelDelayed, encodeExactly(CancelDelayedSchema, cancel), Opcode.DelayedCancelled, options);
-    return fromBinary(DelayedCancelledSchema, payload).removed;
+    return fromWireBytes(DelayedCancelledSchema, payload).removed;
   }
 
   /** The dead letters of a queue, oldest first: `for await (const letter of client.deadLetters("orders"))`. */
@@ -438,7 +438,11 @@ export class Client implements AsyncDisposable {
       this.#connection.session?.leases.settledById(leaseIds);
     }
     const reply = await asked;
-    return fromBinary(SettledSchema, reply.payload);
+    if (say.opcode !== Opcode.ExtendVisibility) {
+      // Without a connection the leases were kept, so that the next one claimed them before this request.
+      reply.leases.settledById(leaseIds);
+    }
+    return fromWireBytes(SettledSchema, reply.payload);
   }
 
   /**
@@ -456,7 +460,7 @@ export class Client implements AsyncDisposable {
         error: () => new UnavailableError("timeout", `nobody on queue ${queue} replied within ${timeoutMs} ms`, { number: 2003 }),
       },
     });
-    const response = fromBinary(CallResponseSchema, reply.payload);
+    const response = fromWireBytes(CallResponseSchema, reply.payload);
     if (response.error !== undefined) {
       throw fromWire(response.error);
     }
@@ -484,7 +488,7 @@ export class Client implements AsyncDisposable {
     needs?: Need,
   ): Promise<MessageShape<O>> {
     const { payload } = await this.#ask(opcode, encodeExactly(schema, message), expect, { safe, needs });
-    return fromBinary(reply, payload);
+    return fromWireBytes(reply, payload);
   }
 
   /**

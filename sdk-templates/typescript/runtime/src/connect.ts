@@ -1,7 +1,5 @@
 // From an address to a session's makings: dials, says HELLO, hears HELLO_ACK. Goes where nodes say that the leader is.
 
-import { fromBinary } from "@bufbuild/protobuf";
-
 import { encode } from "./encode.js";
 import { ConnectError, FaultError, ProtocolError, QwerqError, UnavailableError, fromWire } from "./errors.js";
 import { V0_1_1 } from "./features.js";
@@ -13,6 +11,7 @@ import { Route, leaderAddress, shown } from "./addresses.js";
 import type { Agreed } from "./exchange.js";
 import { TIMER_MS_MAX } from "./shutdown.js";
 import type { Dial, Transport, TransportEvents } from "./transport.js";
+import { fromWireBytes } from "./wire_codec.js";
 import { ErrorSchema, HelloAckSchema, HelloSchema } from "./wire_pb.js";
 
 /** The only version that this client speaks. */
@@ -199,12 +198,12 @@ async function sayHello(address: string, options: HelloOptions, signal: AbortSig
 
 function agree(frame: Frame, wantedHeartbeatMs: number | undefined): Agreed {
   if (frame.opcode === Opcode.Error) {
-    throw fromWire(fromBinary(ErrorSchema, frame.payload));
+    throw fromWire(fromWireBytes(ErrorSchema, frame.payload));
   }
   if (frame.opcode !== Opcode.HelloAck) {
     throw notABroker(`opcode ${frame.opcode} instead of HELLO_ACK`);
   }
-  const ack = fromBinary(HelloAckSchema, frame.payload);
+  const ack = fromWireBytes(HelloAckSchema, frame.payload);
   if (ack.protocol !== PROTOCOL_VERSION) {
     throw new ProtocolError("version-unsupported", `the broker chose protocol ${ack.protocol}, this client speaks ${PROTOCOL_VERSION}`);
   }
@@ -220,6 +219,7 @@ function agree(frame: Frame, wantedHeartbeatMs: number | undefined): Agreed {
     cluster: ack.features.includes(CLUSTER),
     features: ack.features,
     snooze: ack.features.includes(V0_1_1),
+    claims: ack.claims,
   };
 }
 

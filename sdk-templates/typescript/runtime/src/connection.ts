@@ -8,14 +8,17 @@ import { ClosedError, ConnectError, DisconnectedError, ProtocolError, QwerqError
 import type { Agreed } from "./exchange.js";
 import { reasonOf } from "./failure.js";
 import { KeepAlive } from "./keep_alive.js";
+import { Leases } from "./lease.js";
 import { Log, type Warner } from "./log.js";
 import * as Opcode from "./opcode.js";
+import { RecentSettlements } from "./recent_settlements.js";
 import type { Receiver, Request, Work } from "./request.js";
 import { RetryKeys } from "./retry_key.js";
 import { leaderAddress } from "./addresses.js";
 import { Running, background } from "./shutdown.js";
 import { type Exit, Session } from "./session.js";
 import { atExit } from "./signals.js";
+import { Survivors } from "./survivors.js";
 import { Turns } from "./turns.js";
 
 /** How long the first connection waits for a cluster that has no leader. */
@@ -78,15 +81,19 @@ export class Connection {
   #closeDone: ((error: QwerqError | undefined) => void) | undefined;
 
   constructor(options: ConnectionOptions, onClosed: (error: QwerqError) => void) {
+    const log = new Log(options.logger);
     this.work = {
       requests: new Set(),
       batchers: [],
       receivers: new Map(),
+      leases: new Leases(options.maxLeaseMs, log, () => this.#session?.wake(), () => this.#session?.sayNow()),
+      settlements: new RecentSettlements(),
+      survivors: new Survivors(() => this.work.receivers.forEach((receiver) => receiver.prune?.())),
       running: new Running(),
       calls: new Set(),
       closing: false,
       retryKeys: new RetryKeys(),
-      log: new Log(options.logger),
+      log,
       keepAlive: new KeepAlive(() => this.#isBusy),
     };
     onAbort(this.stop.signal, () => this.work.keepAlive.end());
@@ -292,7 +299,7 @@ export class Connection {
         }
       };
       watch(performance.now());
-      void Promise.all([publishes, this.#session?.confirm()]).then(() => {
+      void Promise.all([publishes, this.#session?.confirm() ?? this.work.leases.confirmUnsent()]).then(() => {
         clearTimeout(timer);
         resolve();
       });
@@ -332,7 +339,7 @@ export class Connection {
   #leave(since: number = performance.now()): void {
     this.work.closing = true;
     this.work.calls.forEach((call) => call.abort(new ClosedError()));
-    if (this.#session === undefined && !this.#hasWork) {
+    if (this.#session === undefined && !this.#hasUnsent) {
       this.#end(new ClosedError());
       return;
     }
@@ -342,6 +349,11 @@ export class Connection {
 
   get #isBusy(): boolean {
     return this.work.receivers.size > 0 || this.#hasWork || this.#session?.isBusy === true;
+  }
+
+  /** Unlike other work, unsent settlements do not keep the process alive after its worker has given up on them. */
+  get #hasUnsent(): boolean {
+    return this.#hasWork || this.work.leases.hasUnsent;
   }
 
   get #hasWork(): boolean {
@@ -365,7 +377,7 @@ export class Connection {
 
   #begin(link: Link): void {
     const began = performance.now();
-    const session = new Session(this.work, link.transport, link.decoder, link.agreed, this.#options.maxLeaseMs, (exit) => {
+    const session = new Session(this.work, link.transport, link.decoder, link.agreed, (exit) => {
       this.#session = undefined;
       this.#backoff.lasted(performance.now() - began);
       // Whoever led last is the likeliest to lead again.
@@ -421,7 +433,7 @@ export class Connection {
     if (this.stop.signal.aborted) {
       return;
     }
-    if (exit.how === "closed" || (this.work.closing && !this.#hasWork)) {
+    if (exit.how === "closed" || (this.work.closing && !this.#hasUnsent)) {
       this.#end(new ClosedError());
       return;
     }
@@ -432,6 +444,10 @@ export class Connection {
     const why = exit.how === "lost" ? exit.why : new Error("the broker is going away");
     this.work.log.warn("the connection to the broker is lost", { why: reasonOf(why) });
     this.#tell({ state: "lost", why });
+    const { claims, cluster } = this.#agreed as Agreed;
+    if (claims || exit.how === "goaway") {
+      this.#backoff.hurry(claims && cluster);
+    }
     void this.#reconnect(leader);
   }
 
@@ -443,9 +459,9 @@ export class Connection {
   /** Comes back, or says why not. */
   async #reconnect(leader: string, firstPauseMs?: number): Promise<void> {
     let last: QwerqError = new DisconnectedError(false);
-    for (let pause = firstPauseMs ?? this.#backoff.next(); pause !== undefined; pause = this.#backoff.next()) {
+    for (let pause = firstPauseMs ?? this.#nextPause(last); pause !== undefined; pause = this.#nextPause(last)) {
       try {
-        await sleep(last instanceof Electing ? electionPause(pause, last) : pause, this.stop.signal);
+        await sleep(pause, this.stop.signal);
         const link = await connectAny(leader, this.#options.addresses, this.#options, this.stop.signal);
         this.#backoff.connected();
         this.#begin(link);
@@ -466,6 +482,17 @@ export class Connection {
     this.#end(last);
   }
 
+  /** The wait before the next attempt; `undefined` when there have been enough. */
+  #nextPause(last: QwerqError): number | undefined {
+    const extra = this.#backoff.extra();
+    if (extra !== undefined) {
+      return extra;
+    }
+    const { held, hasUnsent } = this.work.leases;
+    const pause = this.#backoff.next(held > 0 || hasUnsent);
+    return pause !== undefined && last instanceof Electing ? electionPause(pause, last) : pause;
+  }
+
   /** There will be no further connection: tells everybody why. */
   #end(error: QwerqError, isUnconfirmed = false): void {
     if (this.#closed !== undefined) {
@@ -474,7 +501,8 @@ export class Connection {
     this.#closed = error;
     clearTimeout(this.#closeTimer);
     this.stop.abort(error);
-    let unsent = this.work.batchers.some(({ empty }) => !empty);
+    let unsent = this.work.leases.hasUnsent || this.work.batchers.some(({ empty }) => !empty);
+    this.work.leases.close();
     for (const batcher of this.work.batchers.splice(0)) {
       for (let batch = batcher.take(); batch !== undefined; batch = batcher.take()) {
         // What had been sent on an earlier connection may be stored, whatever became of the later ones.

@@ -13,7 +13,7 @@ import { type PartCounts, partCounts } from "./parts.js";
 import type { Loop } from "./shutdown.js";
 
 /** Turns a payload into what the holder sees. */
-export type Decode<T> = (payload: Uint8Array, what: string) => T;
+export type Decode<T> = (payload: Uint8Array, what: string, message?: { readonly queue: string; readonly id: string }) => T;
 
 /** Where there is no contract, that is the payload. */
 export function raw(payload: Uint8Array): Uint8Array {
@@ -37,7 +37,7 @@ export class StoredMessage<T> {
 
   /** The message. Throws a DecodeError when the payload is not what the contract says. */
   get body(): T {
-    this.#body ??= { value: this.#decode(this.payload, `the payload (queue ${this.queue}, seq ${this.seq})`) };
+    this.#body ??= { value: this.#decode(this.payload, `the payload (queue ${this.queue}, seq ${this.seq})`, this) };
     return this.#body.value;
   }
 
@@ -112,7 +112,7 @@ export class StoredMessage<T> {
  * A message that this consumer holds a lease on. Settle it: `ack`, `nack`, `snooze`, `reject` or `release`. The client renews the lease
  * until then, or until nothing refers to the delivery any more.
  *
- * When the lease has ended, with a lost connection for instance, they do nothing, and the message is delivered
+ * A subscription's lease survives a broker restart or failover. When the lease has ended, they do nothing, and the message is delivered
  * again. `ackConfirmed` and the like say so: they reject with `stale-lease`. A reader without leases (a stream without a group, or `tail`)
  * may settle too; nothing happens.
  */

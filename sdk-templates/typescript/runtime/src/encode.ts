@@ -1,9 +1,10 @@
 // What this side says, as bytes. Fields that are `undefined` are left out, so that options can be passed on as they are.
 
-import { create, toBinary } from "@bufbuild/protobuf";
+import { create } from "@bufbuild/protobuf";
 import type { DescMessage, MessageInitShape } from "@bufbuild/protobuf";
 
 import { invalid } from "./errors.js";
+import { toWireBytes } from "./wire_codec.js";
 
 type OrUndefined<T> = { [P in keyof T]?: T[P] | undefined };
 
@@ -12,7 +13,7 @@ export type Fields<D extends DescMessage> = MessageInitShape<D> | OrUndefined<Me
 
 /** The bytes of a message. */
 export function encode<D extends DescMessage>(schema: D, fields: Fields<D>): Uint8Array {
-  return toBinary(schema, create(schema, fields as MessageInitShape<D>));
+  return toWireBytes(schema, create(schema, fields as MessageInitShape<D>));
 }
 
 /** As `encode`, for requests that contain the program's text. Refuses text that the encoder would change. */

@@ -1,7 +1,6 @@
 // The frames of one connection: those that wait for the next write, those that wait for an answer, and what is tried again after a pause.
 // Knows nothing of their meaning. `session` and its parts share one.
 
-import { fromBinary } from "@bufbuild/protobuf";
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 
 import { ProtocolError, type QwerqError, RefusedError } from "./errors.js";
@@ -10,6 +9,7 @@ import type { Note } from "./lease.js";
 import type { Batch, Batcher } from "./publish_batch.js";
 import type { Receiver, Request } from "./request.js";
 import type { Transport } from "./transport.js";
+import { fromWireBytes } from "./wire_codec.js";
 
 /** Bytes that may wait for the transport before publishes are left in their batchers. */
 const OUT_BYTES_MAX = 1024 * 1024;
@@ -40,6 +40,8 @@ export interface Agreed {
   readonly features: readonly string[];
   /** The broker counts no attempt for a snooze. */
   readonly snooze: boolean;
+  /** The broker lets a new connection claim the leases of an earlier one. */
+  readonly claims: boolean;
 }
 
 /** What a frame has asked for. */
@@ -173,7 +175,8 @@ export function tooLarge(bytes: number): QwerqError {
   return new RefusedError("message-too-large", message, { number: 1008 });
 }
 
-function joined(parts: readonly Uint8Array[], size: number): Uint8Array {
+/** Concatenates parts whose lengths add up to `size`. */
+export function joined(parts: readonly Uint8Array[], size: number): Uint8Array {
   const bytes = new Uint8Array(size);
   let at = 0;
   for (const part of parts) {
@@ -193,7 +196,7 @@ export function expect(frame: Frame, opcode: number): void {
 /** The message of a frame. */
 export function decode<D extends DescMessage>(schema: D, frame: Frame): MessageShape<D> {
   try {
-    return fromBinary(schema, frame.payload);
+    return fromWireBytes(schema, frame.payload);
   } catch (cause) {
     throw new ProtocolError("malformed-message", `a frame with opcode ${frame.opcode} does not decode`, { cause });
   }

@@ -45,6 +45,7 @@ export class Handlers {
   /** The access to a shared limit, if the handler has one. */
   gate: Gate | undefined;
   readonly queue: string;
+  readonly #queueAndGroup: string;
   readonly #connection: Connection;
   readonly #concurrency: number;
   readonly #timeoutMs: number;
@@ -54,9 +55,10 @@ export class Handlers {
   #running = 0;
   #abandoned = 0;
 
-  constructor(connection: Connection, queue: string, concurrency: number, timeoutMs: number | undefined) {
+  constructor(connection: Connection, queue: string, group: string, concurrency: number, timeoutMs: number | undefined) {
     this.#connection = connection;
     this.queue = queue;
+    this.#queueAndGroup = `${queue} ${group}`;
     this.#concurrency = concurrency;
     this.#timeoutMs = timeoutMs ?? Infinity;
   }
@@ -74,6 +76,17 @@ export class Handlers {
   /** So many cancelled calls still run that no message is taken. */
   get isPaused(): boolean {
     return this.#abandoned >= ABANDONED_MAX + this.#concurrency;
+  }
+
+  /** Records that a call has outlived its connection. */
+  survive(run: Run): void {
+    this.#connection.work.survivors.add(this.#queueAndGroup, run);
+  }
+
+  /** Whether the message must wait for such a call. */
+  mustWait(message: Delivery<unknown>): boolean {
+    const { survivors } = this.#connection.work;
+    return !survivors.isEmpty && survivors.blocks(this.#queueAndGroup, message);
   }
 
   /** Cancels the calls that run. */
@@ -172,7 +185,8 @@ export class Handlers {
 export class Run implements Cancellation {
   /** @internal */
   readonly outbox: Outbox = new Outbox();
-  readonly #messages: Messages<unknown>;
+  /** @internal */
+  readonly messages: Messages<unknown>;
   readonly #closed: AbortSignal;
   readonly #abandon: (reason: string) => void;
   #controller: AbortController | undefined;
@@ -181,7 +195,7 @@ export class Run implements Cancellation {
   #isOver = false;
 
   constructor(messages: Messages<unknown>, closed: AbortSignal, abandon: (reason: string) => void) {
-    this.#messages = messages;
+    this.messages = messages;
     this.#closed = closed;
     this.#abandon = abandon;
   }
@@ -192,7 +206,7 @@ export class Run implements Cancellation {
       if (this.#cancelled !== undefined || this.#closed.aborted) {
         controller.abort(this.#cancelled ?? this.#closed.reason);
       } else if (!this.#isOver) {
-        (this.#cleanUps ??= []).push(onAbort(this.#closed, () => controller.abort(this.#closed.reason)));
+        this.onEnd(onAbort(this.#closed, () => controller.abort(this.#closed.reason)));
       }
     }
     return this.#controller.signal;
@@ -205,7 +219,7 @@ export class Run implements Cancellation {
 
   /** @internal Whether all of its other messages have ended. */
   holdsOnly(leaseId: Uint8Array): boolean {
-    return this.#messages.every((message) => !message.held || message.leaseId === leaseId);
+    return this.messages.every((message) => !message.held || message.leaseId === leaseId);
   }
 
   /** @internal Fails the attempt, and aborts the signal. */
@@ -226,7 +240,12 @@ export class Run implements Cancellation {
   /** @internal Acts if the handler still runs after so long. */
   unlessEnded(ms: number, act: () => void): void {
     const timer = background(act, ms);
-    (this.#cleanUps ??= []).push(() => clearTimeout(timer));
+    this.onEnd(() => clearTimeout(timer));
+  }
+
+  /** @internal Calls back when the handler returns. */
+  onEnd(act: () => void): void {
+    (this.#cleanUps ??= []).push(act);
   }
 
   /** @internal */

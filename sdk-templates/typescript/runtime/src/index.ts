@@ -48,6 +48,8 @@ export type { PauseOptions, QueueCounts, ResumeOptions } from "./queue_controls.
 export { type QueueOutbox, makeOutbox } from "./queue_outbox.js";
 export { type CallContext, CallError, Responder, type ServeOptions } from "./responder.js";
 export type { Processed } from "./results.js";
+export { type JobRouter, type RouterCounts, makeRouter } from "./router.js";
+export type { HandlersOf, ImplementOptions } from "./router_handlers.js";
 export type { Schedule, ScheduleOptions } from "./schedules.js";
 export { type Service, makeService } from "./service.js";
 export type { Status, StatusOptions } from "./status.js";

@@ -1,11 +1,12 @@
-// The leases that one connection holds: who still has them, when they must be renewed, and what is to be said about them.
+// The leases that one client holds: who still has them, when they must be renewed, and what is to be said about them.
 //
-// A lease ends with its connection, so every connection has its own `Leases`. A settlement is noted there; `session` turns the notes into
-// frames, many leases each.
+// A settlement is noted here; `session` turns the notes into frames, many leases each. If the broker supports claims, a subscription's begun
+// messages keep their leases when the connection ends, and the next connection claims them. All other leases end with their connection.
 
 import type { Arrival } from "./delivery_decoder.js";
 import { encode } from "./encode.js";
 import { DisconnectedError, invalid, staleLease } from "./errors.js";
+import type { Agreed } from "./exchange.js";
 import { type Need, V0_1_1, lacks, unsupported } from "./features.js";
 import type { Handlers, Run } from "./handlers.js";
 import { type Log, seconds } from "./log.js";
@@ -36,6 +37,8 @@ export const RAN_OUT = "the lease ran out after max_lease";
 /** Why an attempt fails that has outlasted the grace period. */
 export const CONSUMER_ENDED = "the consumer ended before it had settled the message";
 
+const CONNECTION_ENDED = "its connection has ended";
+
 /** `Settle.lease_ids`: the field's number times eight, plus 2. */
 const LEASE_IDS_FIELD_TAG = 0x0a;
 
@@ -54,6 +57,8 @@ export interface Say {
   /** Of an ACK: what the handler has returned, and the fingerprint of its contract. */
   readonly result?: Uint8Array;
   readonly contract?: Uint8Array;
+  /** Set for the leases of an earlier connection: their subscription in a renewal, and 0 in a settlement. */
+  readonly claim?: number;
 }
 
 /** A hold on a message. */
@@ -106,7 +111,7 @@ const UNSETTLED: Say = { opcode: Opcode.Nack, reason: CONSUMER_ENDED };
 /** Stops the renewal of leases whose deliveries nobody can settle any more. */
 const forgotten = new FinalizationRegistry<Lease>((lease) => lease.leases.drop(lease));
 
-/** The leases of one connection. */
+/** The leases of one client. */
 export class Leases {
   readonly #held = new Set<Lease>();
   /** Those that are held by their ids, from the first time on that some are settled so. */
@@ -114,16 +119,18 @@ export class Leases {
   readonly #maxLeaseMs: number;
   readonly #log: Log;
   readonly #changed: () => void;
-  readonly #features: readonly string[];
   readonly #sayNow: () => void;
   #notes: Note[] = [];
   #sweepDue: number | undefined;
+  #features: readonly string[] = [];
+  /** Whether the latest broker supports claims. */
+  #claims = false;
+  /** There is no connection. */
   #closed = false;
   #hasWithdrawn = false;
 
-  /** `changed` is called whenever there is something to say or to renew. `sayNow` writes it at once, to a broker with those features. */
-  constructor(maxLeaseMs: number, log: Log, changed: () => void, features: readonly string[] = [], sayNow: () => void = changed) {
-    this.#features = features;
+  /** `changed` is called whenever there is something to say or to renew. `sayNow` writes it at once. */
+  constructor(maxLeaseMs: number, log: Log, changed: () => void, sayNow: () => void = changed) {
     this.#sayNow = sayNow;
     this.#log = log;
     this.#maxLeaseMs = maxLeaseMs;
@@ -180,6 +187,16 @@ export class Leases {
     return this.#notes.length > 0;
   }
 
+  /** Whether a settlement by the program waits for a connection. A lost RELEASE does no harm. */
+  get hasUnsent(): boolean {
+    return this.#closed && this.#notes.some(({ say }) => settles(say) && say.opcode !== Opcode.Release);
+  }
+
+  /** Whether the next connection could claim all leases. */
+  get areClaimable(): boolean {
+    return [...this.#held].every((lease) => this.#isClaimable(lease));
+  }
+
   /** Whether waiting messages have gone back to the broker since the last time. */
   takeWithdrawn(): boolean {
     const has = this.#hasWithdrawn;
@@ -225,7 +242,7 @@ export class Leases {
       throw unsupported(PROGRESS);
     }
     lease.throttle ??= throttled((progress) => {
-      if (lease.state === "held") {
+      if (lease.state === "held" && !this.#closed) {
         // PROGRESS has the fields of SETTLE: `percent` has the number of `delay_ms`, and `text` that of `reason`.
         this.#write({ opcode: Opcode.Progress, delayMs: BigInt(progress.percent), reason: progress.text }, lease.id, undefined);
         // The handler may block the event loop next.
@@ -276,6 +293,17 @@ export class Leases {
   /** A confirmation of nothing: it comes when all that was said before has been heard. */
   confirmAll(): Note {
     return { say: { opcode: Opcode.Ack }, leases: [], waiters: [] };
+  }
+
+  /** Resolves when the next connection has had the unsent settlements confirmed, or has failed to. */
+  confirmUnsent(): Promise<void> {
+    return new Promise((resolve) => {
+      if (this.hasUnsent) {
+        this.#notes.push({ ...this.confirmAll(), waiters: [{ resolve, reject: () => resolve() }] });
+      } else {
+        resolve();
+      }
+    });
   }
 
   /** What has been written down since the last time. */
@@ -361,7 +389,7 @@ export class Leases {
   /** Says so if the client had no turn in which to renew the lease. */
   #checkRenewed(lease: Lease, now: number): void {
     const { renewedAt, lengthMs, queue } = lease;
-    if (lease.renew && now - renewedAt > lengthMs) {
+    if (lease.renew && !this.#closed && now - renewedAt > lengthMs) {
       const blocked = `the event loop was blocked for up to ${seconds(now - renewedAt)}, and a lease of the queue ${queue} lasts ${seconds(lengthMs)}`;
       const why = `${blocked}. Move long computations to a worker thread, or set a longer visibility timeout.`;
       this.warn(lease, renewedAt - lease.grantedAt + lengthMs / 3 >= this.#maxLeaseMs ? RAN_OUT : why);
@@ -370,11 +398,16 @@ export class Leases {
 
   /** The broker has ended the lease. A handler goes on, but no longer than the lease could have lasted. */
   #lose(lease: Lease, why: string): void {
-    lease.run?.cancelIn(lease.grantedAt + this.#maxLeaseMs + lease.lengthMs - performance.now());
+    this.#outlive(lease);
     if (!lease.detached && (lease.run !== undefined || lease.holder === "program")) {
       this.warn(lease, why);
     }
     this.#remove(lease, "lost");
+  }
+
+  /** The handler goes on without renewals, so `sweep` cannot cancel it. */
+  #outlive(lease: Lease): void {
+    lease.run?.cancelIn(lease.grantedAt + this.#maxLeaseMs + lease.lengthMs - performance.now());
   }
 
   /** Logs a line about a message. */
@@ -409,21 +442,78 @@ export class Leases {
     }
   }
 
-  /** Gives everything back uncounted that is not detached. */
+  /** Gives everything back uncounted that is neither detached nor claimable, because the connection is about to end. */
   release(): void {
+    this.#noteSurvivors();
     for (const lease of this.#held) {
-      if (!lease.detached) {
+      if (!lease.detached && !this.#isClaimable(lease)) {
         this.#lose(lease, "the broker is going away");
         this.#write({ opcode: Opcode.Release }, lease.id, undefined);
       }
     }
   }
 
-  /** The connection is gone, and all leases with it. */
+  /** A connection begins. Writes down the claims, or gives up the earlier leases if this broker does not support that. */
+  connected({ features, claims }: Agreed): void {
+    if (!claims) {
+      this.close();
+    }
+    this.#features = features;
+    this.#claims = claims;
+    this.#closed = false;
+
+    const queued = this.takeNotes();
+    this.#notes = queued.filter(({ say }) => settles(say)).map((note) => ({ ...note, say: { ...note.say, claim: 0 } }));
+    for (const lease of this.#held) {
+      lease.renewedAt = performance.now();
+      this.#write({ opcode: Opcode.ExtendVisibility, visibilityTimeoutMs: BigInt(lease.lengthMs), claim: lease.source as number }, lease.id, undefined);
+    }
+    // Of the other notes only `extend` is still needed, and it has to follow its lease's claim.
+    this.#notes.push(...queued.filter(({ say, waiters }) => !settles(say) && waiters !== undefined));
+  }
+
+  /** The connection is gone. Keeps the leases and notes that the next one can claim. */
+  disconnected(): void {
+    this.#noteSurvivors();
+    if (!this.#claims) {
+      this.close();
+    }
+    for (const lease of this.#held) {
+      if (!this.#isClaimable(lease)) {
+        this.#lose(lease, CONNECTION_ENDED);
+      } else if (lease.run === undefined && lease.holder !== "program") {
+        this.#withdraw(lease);
+      } else {
+        this.#checkRenewed(lease, performance.now());
+        this.#outlive(lease);
+        beginWatching(lease);
+      }
+    }
+    this.#closed = true;
+  }
+
+  /** The connection has ended before the answer to a note. An `extend` waits for the next one, if that can claim leases. */
+  unanswered(note: Note, error: unknown): void {
+    if (this.#claims && !settles(note.say)) {
+      this.#notes.push(note);
+    } else {
+      failNote(note, error);
+    }
+  }
+
+  #isClaimable({ source, renew }: Lease): boolean {
+    return this.#claims && renew && typeof source === "number";
+  }
+
+  #noteSurvivors(): void {
+    this.#held.forEach(({ handlers, run }) => run && handlers?.survive(run));
+  }
+
+  /** Gives up all leases and notes. */
   close(): void {
     this.#closed = true;
     for (const lease of this.#held) {
-      this.#lose(lease, "its connection has ended");
+      this.#lose(lease, CONNECTION_ENDED);
     }
     this.#byId = undefined;
     for (const note of this.takeNotes()) {
@@ -498,13 +588,18 @@ export function leaveLoop(lease: Lease): void {
   lease.loop = undefined;
 }
 
+/** Whether it ends its leases. */
+export function settles({ opcode }: Say): boolean {
+  return opcode !== Opcode.ExtendVisibility && opcode !== Opcode.Progress;
+}
+
 /** Whether one frame can say both. A result and a report are about one lease each. */
 function sameSay(a: Say, b: Say): boolean {
   if (a.result !== undefined || b.result !== undefined || a.opcode === Opcode.Progress) {
     return false;
   }
   const sameFailure = a.delayMs === b.delayMs && a.reason === b.reason && a.snooze === b.snooze && a.stack === b.stack;
-  return a.opcode === b.opcode && sameFailure && a.visibilityTimeoutMs === b.visibilityTimeoutMs && a.waiting === b.waiting;
+  return a.opcode === b.opcode && sameFailure && a.visibilityTimeoutMs === b.visibilityTimeoutMs && a.waiting === b.waiting && a.claim === b.claim;
 }
 
 /** An older broker takes a snooze for a retry. Logs that once, and gives the reason for the NACK. */

@@ -1,8 +1,6 @@
 // What a publisher says and what it gets back, and how both are written: items are encoded where they are made, a frame is put together
 // from items. Knows no socket; read on in `publish_batch`.
 
-import { fromBinary } from "@bufbuild/protobuf";
-
 import { encode, encodeExactly, millis, wholeNumber } from "./encode.js";
 import { type QwerqError, fromWire } from "./errors.js";
 import { type Need, neededByMessage } from "./features.js";
@@ -10,6 +8,7 @@ import { formatId, parseId } from "./message_id.js";
 import type { Part, Parts } from "./parts.js";
 import { Reader } from "./reader.js";
 import type { RetryKey } from "./retry_key.js";
+import { fromWireBytes } from "./wire_codec.js";
 import { ErrorSchema, PublishItemSchema, PublishSchema } from "./wire_pb.js";
 
 /** String headers, by name. */
@@ -219,7 +218,7 @@ function readResult(reader: Reader): Result {
         result.duplicate = reader.number() !== 0;
         break;
       case 0x2a:
-        result.error = fromWire(fromBinary(ErrorSchema, reader.bytes()));
+        result.error = fromWire(fromWireBytes(ErrorSchema, reader.bytes()));
         break;
       case 0x30:
         result.deadLettered = reader.number() !== 0;

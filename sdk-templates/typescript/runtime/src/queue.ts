@@ -15,12 +15,13 @@ import { watched } from "./outbox.js";
 import { type PartsOptions, type PublishedParts, publishSet } from "./parts.js";
 import type { Published, PublishOptions } from "./publish.js";
 import { type OutMessage, type Receipt, refusalOf, withPlaces } from "./publisher.js";
-import { type PauseOptions, type QueueCounts, type ResumeOptions, countMessages, setPaused } from "./queue_controls.js";
+import { type PauseOptions, type QueueCounts, type ResumeOptions, inspectQueue, setPaused } from "./queue_controls.js";
 import { decodeSubset, partsOf } from "./reads.js";
 import { type Processed, RESULTS, type ResultWriter, returning } from "./results.js";
 import { type Schedule, type ScheduleOptions, Schedules } from "./schedules.js";
 import type { Status, StatusOptions } from "./status.js";
 import type { ConsumeOptions, Subscription } from "./subscription.js";
+import { UnknownMembers } from "./unknown_members.js";
 
 /** What generated code says about a queue. */
 export interface ContractInfo {
@@ -48,6 +49,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
   readonly #encode: Encode;
   readonly #fingerprint: Uint8Array;
   readonly #decodeResult: Decode<Result>;
+  readonly #unknownMembers: UnknownMembers;
 
   /** @internal Use `makeQueue`. */
   constructor(client: Client, schema: D, contract: ContractInfo, decodeResult: Decode<unknown> = raw) {
@@ -57,6 +59,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
     this.#schema = schema;
     this.#encode = encoder(schema, contract.strict, client.logger);
     this.#fingerprint = fingerprintBytes(contract);
+    this.#unknownMembers = new UnknownMembers(schema, client.logger);
   }
 
   /** Publishes one message and resolves when it is durable. Waits for room in the client's window. */
@@ -131,13 +134,13 @@ export class Queue<D extends DescMessage, Result = unknown> {
   consume(options: ConsumeOptions = {}): Subscription<MessageShape<D>> {
     const all = { ...this.#reads(), ...options };
     const client = all.needs === undefined ? this.#client : this.#clientWith("wait");
-    return client.consume(this.contract.queue, all, this.#fingerprint, decoder(this.#schema, all.reads, this.contract.strict));
+    return client.consume(this.contract.queue, all, this.#fingerprint, this.#deliveryDecoder(all.reads));
   }
 
   /** Pulls up to `max` messages, waiting up to `waitMs` for the first one. */
   fetch(options: FetchOptions = {}): Promise<Delivery<MessageShape<D>>[]> {
     const all = { ...this.#reads(), ...options };
-    return this.#client.fetch(this.contract.queue, all, this.#fingerprint, decoder(this.#schema, all.reads, this.contract.strict));
+    return this.#client.fetch(this.contract.queue, all, this.#fingerprint, this.#deliveryDecoder(all.reads));
   }
 
   /** The queue's dead letters, oldest first: `for await (const letter of queue.deadLetters({ group: "billing" }))`. */
@@ -156,8 +159,8 @@ export class Queue<D extends DescMessage, Result = unknown> {
   }
 
   /** Counts the queue's messages by state. */
-  counts(): Promise<QueueCounts> {
-    return countMessages(this.#client, this.contract.queue);
+  async counts(): Promise<QueueCounts> {
+    return (await inspectQueue(this.#client, this.contract.queue)).counts;
   }
 
   /** Creates or replaces a schedule that publishes `body`. The next run moves only if the times change, so this is safe at every startup. */
@@ -194,6 +197,10 @@ export class Queue<D extends DescMessage, Result = unknown> {
       throw new TypeError("the client is of an older output than this queue; generate both with the same version of qwer-q");
     }
     return this.#client;
+  }
+
+  #deliveryDecoder(reads: readonly string[] | undefined): Decode<MessageShape<D>> {
+    return this.#unknownMembers.watch(decoder(this.#schema, reads, this.contract.strict), partsOf(this.#schema, reads));
   }
 
   #reads(): { reads?: readonly string[] } {

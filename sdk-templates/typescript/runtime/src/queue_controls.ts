@@ -76,7 +76,10 @@ export async function setPaused(
 }
 
 /** Counts the messages of a queue and of its dead letter queue. */
-export async function countMessages(client: Client, name: string): Promise<QueueCounts> {
+export async function inspectQueue(
+  client: Client,
+  name: string,
+): Promise<{ name: string; deadLetterQueue: string; counts: QueueCounts }> {
   const info = await queueInfo(client, name);
   const controls = await client
     .request(
@@ -96,7 +99,7 @@ export async function countMessages(client: Client, name: string): Promise<Queue
     ? undefined
     : await queueInfo(client, deadLetterQueue).catch(ignoreCode("queue-not-found"));
 
-  return {
+  const counts = {
     ready: Number(info.ready),
     delayed: Number(info.delayed),
     inFlight: Number(info.inFlight),
@@ -104,6 +107,7 @@ export async function countMessages(client: Client, name: string): Promise<Queue
     dead: Number(dead?.depth ?? 0),
     paused: controls?.pause !== undefined,
   };
+  return { name, deadLetterQueue, counts };
 }
 
 function queueInfo(client: Client, name: string): Promise<QueueInfo> {

@@ -6,11 +6,10 @@ import type { DescMessage } from "@bufbuild/protobuf";
 import { QwerqError } from "./errors.js";
 import { encoder } from "./message_encoder.js";
 import type { MessageInput } from "./message_input.js";
+import { insertRows } from "./outbox_insert.js";
 import { type OutboxOptions, rowOf } from "./outbox_row.js";
 import { withPlaces } from "./publisher.js";
-import { type Transaction, executor } from "./transaction.js";
-
-const INSERT = "insert into qwerq_outbox (queue, message_id, payload, contract, options) select m ->> 'queue', coalesce(cast(m ->> 'id' as uuid), gen_random_uuid()), decode(m ->> 'payload', 'base64'), decode(m ->> 'contract', 'hex'), m -> 'options' from json_array_elements(cast(cast($1 as text) as json)) with ordinality as messages (m, n) order by n";
+import { type Transaction, driverOf } from "./transaction.js";
 
 /** A message of a batch: by itself, or together with its options, which come before those of the batch. */
 export type OutboxItem<D extends DescMessage> = MessageInput<D> | readonly [message: MessageInput<D>, options: OutboxOptions];
@@ -30,7 +29,7 @@ export interface QueueOutbox<D extends DescMessage> {
 export function makeOutbox<D extends DescMessage>(schema: D, queue: string, fingerprint: string, { strict }: { strict?: boolean } = {}): QueueOutbox<D> {
   const encode = encoder(schema, strict);
   const publishAll: QueueOutbox<D>["publishAll"] = async (transaction, messages, shared = {}) => {
-    const execute = executor(transaction);
+    const driver = driverOf(transaction);
     const rows = Array.from(withPlaces(messages, shared), (item) => {
       if (item instanceof QwerqError) {
         throw item;
@@ -40,7 +39,7 @@ export function makeOutbox<D extends DescMessage>(schema: D, queue: string, fing
       return rowOf(queue, fingerprint, encode(message), { ...item.options, ...own });
     });
     if (rows.length > 0) {
-      await execute(INSERT, JSON.stringify(rows.map(({ row }) => row)));
+      await insertRows(driver, JSON.stringify(rows.map(({ row }) => row)), rows.length);
     }
     return rows.map(({ id }) => id);
   };

@@ -1,4 +1,4 @@
-// Protobuf's wire format, read without descriptors: for the messages that come by the thousand. Everything else is read by @bufbuild/protobuf.
+// Protobuf's wire format, read without descriptors: for the messages that come by the thousand. Everything else is read by `wire_codec`.
 
 import { ProtocolError } from "./errors.js";
 

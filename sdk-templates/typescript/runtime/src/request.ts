@@ -8,8 +8,10 @@ import type { Batcher } from "./publish_batch.js";
 import type { KeepAlive } from "./keep_alive.js";
 import type { Leases } from "./lease.js";
 import type { Log } from "./log.js";
+import type { RecentSettlements } from "./recent_settlements.js";
 import type { RetryKeys } from "./retry_key.js";
 import type { Running } from "./shutdown.js";
+import type { Survivors } from "./survivors.js";
 import type { Call, CallResponseSchema, ConsumeAck } from "./wire_pb.js";
 
 /** A correlated frame and who waits for its reply. */
@@ -34,7 +36,7 @@ export interface Request {
   reject(error: unknown): void;
 }
 
-/** The payload that answered, and the leases of the connection that it came by. */
+/** The payload that answered, and the client's leases. */
 export interface Reply {
   readonly payload: Uint8Array;
   readonly leases: Leases;
@@ -56,9 +58,9 @@ export interface Receiver {
   delivered(messages: readonly Arrival[], leases: Leases): void;
   /** A call has arrived. */
   called(call: Call, answer: (response: Answer) => void): void;
-  /** The connection is gone, and with it all leases. */
+  /** The connection is gone, and with it the leases of waiting messages. */
   lost(): void;
-  /** Some messages that nobody had taken have gone back to the broker. */
+  /** Some messages that nobody had taken have gone back to the broker, or no longer wait for a survivor. */
   prune?(): void;
   /** It is over: with an error, or because it was closed. */
   ended(error: QwerqError | undefined): void;
@@ -75,6 +77,9 @@ export interface Work {
   requests: Set<Request>;
   batchers: Batcher[];
   readonly receivers: Map<number, Receiver>;
+  readonly leases: Leases;
+  readonly settlements: RecentSettlements;
+  readonly survivors: Survivors;
   /** What `close` waits for. */
   readonly running: Running;
   /** The calls that are being answered; each is aborted when its answer can reach nobody any more. */

@@ -1,6 +1,6 @@
 // One connection, from HELLO_ACK to its end: turns work into frames and frames into results.
 //
-// What outlives a connection (open subscriptions, work that was never sent) is in `Work`, which the next session takes over.
+// What outlives a connection (open subscriptions, leases, work that was never sent) is in `Work`, which the next session takes over.
 // Frames collect until the event loop has run what is ready, and leave in one write.
 // The parts: `exchange` has the frames, `heartbeat` the times, `session_publishes` and `session_receivers` their subjects.
 
@@ -11,7 +11,7 @@ import { type Agreed, Exchange, FORGOTTEN, OVERLOADED_PAUSE_MS, OVERLOADED_RETRI
 import { lacks, unsupported } from "./features.js";
 import { type Frame, type FrameDecoder, encodeFrame } from "./frame.js";
 import { Heartbeat } from "./heartbeat.js";
-import { Leases, type Note, encodeNote, failNote, oldSnooze } from "./lease.js";
+import { type Leases, type Note, encodeNote, failNote, oldSnooze, settles } from "./lease.js";
 import * as Opcode from "./opcode.js";
 import type { Batch, Batcher } from "./publish_batch.js";
 import type { Request, Work } from "./request.js";
@@ -55,13 +55,13 @@ export class Session {
   #gaveBack = false;
   #done = false;
 
-  constructor(work: Work, transport: Transport, decoder: FrameDecoder, agreed: Agreed, maxLeaseMs: number, exit: (exit: Exit) => void) {
+  constructor(work: Work, transport: Transport, decoder: FrameDecoder, agreed: Agreed, exit: (exit: Exit) => void) {
     this.#work = work;
     this.#transport = transport;
     this.#decoder = decoder;
     this.#exit = exit;
     this.agreed = agreed;
-    this.leases = new Leases(maxLeaseMs, work.log, () => this.wake(), agreed.features, () => this.sayNow());
+    this.leases = work.leases;
     decoder.limit = agreed.maxFrameBytes;
     this.#exchange = new Exchange(transport, agreed, () => this.wake());
     this.#publishes = new Publishes(work, this.#exchange);
@@ -101,8 +101,13 @@ export class Session {
     }
   }
 
-  /** Opens the subscriptions again, takes in what has been read already, and sends what waits. */
+  /** Claims the earlier leases, opens the subscriptions again, takes in what has been read already, and sends what waits. */
   start(): void {
+    if (this.agreed.claims) {
+      this.#work.settlements.frames().forEach((frame) => this.#exchange.put(frame));
+    }
+    this.leases.connected(this.agreed);
+    this.#sayNotes();
     for (const receiver of this.#work.receivers.values()) {
       this.receivers.sendConsume(receiver);
     }
@@ -240,6 +245,10 @@ export class Session {
   }
 
   #sayNotes(): void {
+    if (this.#exchange.isOver) {
+      // The notes are for the next connection.
+      return;
+    }
     for (const note of this.leases.takeNotes()) {
       this.#say(note);
     }
@@ -248,6 +257,9 @@ export class Session {
   #say(note: Note): void {
     const counts = note.say.snooze === true && !this.agreed.snooze;
     const payload = encodeNote(counts ? { ...note, say: { ...note.say, reason: oldSnooze(this.#work.log) } } : note);
+    if (this.agreed.claims && settles(note.say) && note.leases.length > 0) {
+      this.#work.settlements.add(note.say.opcode, payload, note.leases.length);
+    }
     if (note.waiters === undefined) {
       this.#exchange.put(encodeFrame(note.say.opcode, undefined, payload));
       this.#exchange.unconfirmed ||= note.say.opcode !== Opcode.ExtendVisibility;
@@ -315,7 +327,7 @@ export class Session {
   #leaveWhenDone(): void {
     const quiet = this.#exchange.sent.size === 0 && !this.#exchange.hasFrames;
     if (this.#draining !== undefined) {
-      if ((quiet && this.leases.held === 0 && this.#work.calls.size === 0) || performance.now() >= this.#draining.until) {
+      if ((quiet && this.leases.areClaimable && this.#work.calls.size === 0) || performance.now() >= this.#draining.until) {
         const { leader } = this.#draining;
         // A broker that leaves is no failure of whoever works on a message.
         this.leases.release();
@@ -523,7 +535,8 @@ export class Session {
       this.#heartbeat.said();
     }
     close();
-    this.leases.close();
+    this.leases.disconnected();
+    this.#work.settlements.expire();
     this.#carryOver();
     this.#exchange.doDue(Infinity);
     this.receivers.checkEnded();
@@ -562,7 +575,7 @@ export class Session {
           what.done();
           break;
         case "note":
-          failNote(what.note, error);
+          this.leases.unanswered(what.note, error);
           break;
         case "consume":
         case "cancelled":

@@ -13,6 +13,8 @@ export class SharedLimit {
   readonly size: number;
   /** @internal Identifies the limit to the broker. */
   readonly id: number;
+  /** @internal The number of jobs that have started. */
+  started = 0;
   readonly #line = new Set<() => void>();
   #free: number;
 
@@ -71,6 +73,11 @@ export class Gate {
     return this.#state === "waiting";
   }
 
+  /** The number of jobs that all handlers of the limit have started. */
+  get started(): number {
+    return this.#limit.started;
+  }
+
   /** Returns whether a slot is reserved. If none is, `retry` is called once that changes. */
   reserve(retry: () => void): boolean {
     this.#retry = retry;
@@ -83,6 +90,7 @@ export class Gate {
   /** Uses the reserved slot for a call. The returned function frees it and calls `done`. */
   enter(done: () => void): () => void {
     this.#state = "idle";
+    this.#limit.started += 1;
     return () => {
       this.#limit.release();
       done();

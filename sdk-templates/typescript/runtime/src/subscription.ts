@@ -1,4 +1,4 @@
-// Consuming a queue: options, and the subscription that yields deliveries. It survives reconnects; its leases do not.
+// Consuming a queue: options, and the subscription that yields deliveries. It survives reconnects.
 
 import type { Arrival } from "./delivery_decoder.js";
 import { type Decode, Delivery, optional } from "./delivery.js";
@@ -22,7 +22,7 @@ const PREFETCH_BYTES_DEFAULT = 16 * 1024 * 1024;
 
 /**
  * So many messages wait for the settlements before them to be written, at the start of a subscription and from a redelivered message on. One of
- * them may be what ended the program the last time.
+ * them may be what ended the program the last time. The handlers of a shared limit count their first messages together.
  */
 const SUSPECTS = 32;
 
@@ -83,7 +83,7 @@ interface Taker<T> {
 
 /**
  * An open subscription: `for await (const message of subscription)`. It is opened again after every reconnect; deliveries of the lost
- * connection that nobody has taken yet vanish from it, since their leases have ended. Leaving the loop ends it as `drain` does.
+ * connection that nobody has taken yet go back to the broker. Leaving the loop ends it as `drain` does.
  */
 export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, AsyncDisposable {
   /** The queue that it consumes. */
@@ -102,10 +102,12 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   /** What nobody has taken begins at `#next`. */
   #items: (Delivery<T> | undefined)[] = [];
   #next = 0;
-  #suspects = SUSPECTS;
+  #suspects = 0;
+  #started = 0;
   #waitsForTurn = false;
   /** Handlers take its messages, and nobody has chosen a prefetch. */
   #isAdaptive = false;
+  #handlers: Handlers | undefined;
   #takers: Taker<T>[] = [];
   #over = false;
   #error: QwerqError | undefined;
@@ -210,7 +212,8 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
 
   #needsTurn(message: Delivery<T>): boolean {
     const { turns, session } = this.#connection;
-    return !this.#over && (turns.due || ((this.#suspects > 0 || message.attempt > 1) && session?.leases.hasNotes === true));
+    const isStarting = (this.#options.gate?.started ?? this.#started) < SUSPECTS;
+    return !this.#over && (turns.due || ((isStarting || this.#suspects > 0 || message.attempt > 1) && session?.leases.hasNotes === true));
   }
 
   /** Ends the loop: as `drain`. A client that closes waits for what the program has taken, but not for the message at which the loop ended. */
@@ -240,7 +243,8 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   /** @internal What calls a handler of this subscription, so many times at once. */
   handlers(concurrency: number = this.#concurrency || 1): Handlers {
     this.#isAdaptive = this.#options.prefetch === undefined;
-    return new Handlers(this.#connection, this.queue, concurrency, this.#options.timeoutMs);
+    this.#handlers = new Handlers(this.#connection, this.queue, this.#options.group || "default", concurrency, this.#options.timeoutMs);
+    return this.#handlers;
   }
 
   /** @internal Hands `concurrency` messages at once to `work`, which has the handlers settle them and then calls `done`. */
@@ -311,24 +315,34 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     work.receivers.delete(this.#number);
     const unread = this.#items.slice(this.#next);
     this.#end(undefined);
-    if (session === undefined || receiver === undefined) {
+    if (receiver === undefined) {
       return Promise.resolve();
     }
     // First, so that nothing of what is given back comes again.
-    const ended = session.receivers.unsubscribe(receiver);
+    const ended = session?.receivers.unsubscribe(receiver) ?? Promise.resolve();
     unread.forEach((delivery) => delivery?.release());
     if (!keepLeases) {
-      session.leases.giveBack(this.#number);
+      work.leases.giveBack(this.#number);
     }
     return ended;
   }
 
-  /** The oldest message whose lease has not ended. */
+  /** The oldest message whose lease has not ended. It moves ahead of those that wait for a survivor. */
   #first(): Delivery<T> | undefined {
     while (this.#items[this.#next]?.stale === true) {
       this.#shift();
     }
-    return this.#items[this.#next];
+    const items = this.#items;
+    for (let at = this.#next; at < items.length; at += 1) {
+      const message = items[at] as Delivery<T>;
+      if (!message.stale && !this.#handlers?.mustWait(message)) {
+        if (at > this.#next) {
+          items.copyWithin(this.#next + 1, this.#next, at)[this.#next] = message;
+        }
+        return message;
+      }
+    }
+    return undefined;
   }
 
   /** A backlog never lets the list become empty, so a message leaves its place at once. */
@@ -343,6 +357,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
 
   #take(first: Delivery<T>, by: By): Delivery<T> {
     this.#shift();
+    this.#started += 1;
     this.#suspects = first.attempt > 1 ? SUSPECTS : Math.max(0, this.#suspects - 1);
     if (by === "program") {
       this.#inLoop = first.taken(this.#loop);
@@ -405,6 +420,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
       ...this.#options.shared,
       adaptive: this.#isAdaptive,
       followsControls: tail !== true,
+      claims: tail !== true && this.#connection.agreed?.claims,
       // Only a handler that returns results needs a feature.
       returnsResults: this.#options.needs !== undefined,
       visibilityTimeoutMs: millis("visibilityTimeoutMs", visibilityTimeoutMs),
@@ -459,9 +475,10 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   #prune(): void {
     this.#items = this.#items.filter((item) => item?.stale === false);
     this.#next = 0;
+    queueMicrotask(() => this.#serve(false));
   }
 
-  /** Leases have ended; what a reader without leases has is still its own. */
+  /** Waiting messages go back; what a reader without leases has is still its own. */
   #lost(): void {
     if (!this.#leaseless) {
       this.#items = [];

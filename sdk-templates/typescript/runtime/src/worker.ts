@@ -16,11 +16,13 @@ import type { MessageInput } from "./message_input.js";
 import type { Queue, ResultQueue } from "./queue.js";
 import type { CallContext, ServeOptions } from "./responder.js";
 import { type Processed, RAW_RESULTS, RESULTS, type ResultWriter, returning } from "./results.js";
+import type { RouterControls } from "./router.js";
+import { type AnyJobs, type CheckHandlers, type HandlersOf, type ImplementOptions, routes } from "./router_handlers.js";
 import type { Service } from "./service.js";
 import { Gate, SharedLimit } from "./shared_limit.js";
 import { TIMER_MS_MAX } from "./shutdown.js";
 import { closeOnSignals } from "./signals.js";
-import type { CheckResult, InGroup, Reply, StrictQueue, StrictResultQueue, StrictService, StrictTypes } from "./strict.js";
+import type { CheckResult, InGroup, Reply, StrictQueue, StrictResultQueue, StrictService, StrictTypes, Typed } from "./strict.js";
 import type { Input } from "./strict_fields.js";
 import type { ConsumeOptions, Subscription } from "./subscription.js";
 import { checkReturned } from "./verdicts.js";
@@ -162,6 +164,27 @@ export class Worker {
       throw new TypeError(OLDER_OUTPUT);
     }
     return this.handle(queue as string, returning(handler, writer) as (message: Delivery<unknown>, context: HandlerContext) => Returned, { ...options, needs: RESULTS });
+  }
+
+  /**
+   * Handles every job type of a router. `handlers` is an object or a class instance, and a missing handler is a compile error.
+   * All types share `concurrency`, which defaults to the worker's limit, or else to 1.
+   */
+  implement<Jobs, Group extends string, H extends HandlersOf<Jobs>, Chosen extends Group = Group>(
+    this: CheckHandlers<H, Jobs>,
+    router: RouterControls<Jobs, Group>,
+    handlers: Jobs[keyof Jobs] extends Typed<unknown> ? H : HandlersOf<Jobs>,
+    options?: ImplementOptions<Jobs, Chosen>,
+  ): this;
+  implement(router: RouterControls<AnyJobs>, handlers: object, given: ImplementOptions<AnyJobs> = {}): this {
+    for (const { queue, handler, options } of routes(router.$jobs, handlers, given, this.#limit)) {
+      if ("results" in queue) {
+        this.process(queue as ResultQueue<DescMessage, DescMessage>, handler, options);
+      } else {
+        this.handle(queue, handler, options);
+      }
+    }
+    return this;
   }
 
   /**

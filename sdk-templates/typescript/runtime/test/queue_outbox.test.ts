@@ -77,7 +77,7 @@ test("a_bundle_has_no_outbox_that_it_does_not_use", async () => {
     await connectClient("ws://localhost:9877");`;
   const stdin = { contents, resolveDir: new URL("../..", import.meta.url).pathname };
   // A copy of the runtime has no package.json that says `sideEffects`, so this must not rest on it.
-  const filter = /^\.\/(queue_outbox|outbox_row|transaction|value_rules)\.js$/;
+  const filter = /^\.\/(queue_outbox|outbox_insert|outbox_row|transaction|value_rules)\.js$/;
   const copy: Plugin = {
     name: "copy",
     setup: (bundler) => bundler.onResolve({ filter }, ({ path, resolveDir }) => ({ path: `${resolveDir}/${path.slice(2, -3)}.ts` })),

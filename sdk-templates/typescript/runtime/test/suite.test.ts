@@ -374,6 +374,9 @@ class Player {
       const cancelled = new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason), { once: true }));
       await Promise.race([gate(this.#finish, payload).opened, cancelled]);
     }
+    if (payload.startsWith("stubborn")) {
+      await gate(this.#finish, payload).opened;
+    }
     if (payload.startsWith("busy")) {
       block(20);
     }

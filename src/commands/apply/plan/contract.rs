@@ -5,14 +5,17 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use qwerq::{SchemaFinding, SchemaVersion};
+use qwerq::{SchemaFinding, SchemaVersion, SourceFile};
 use qwerq_contracts::compatibility::{
     Candidate, Verdict, allow_rollback, is_break, is_stricter_rule,
 };
-use qwerq_contracts::{Answer, Contract};
+use qwerq_contracts::{Answer, Contract, proto_text};
 use qwerq_core::options::{Against, Level, Rules};
 use qwerq_proto::wire::SchemaRegister;
-use qwerq_proto::{DEAD_LETTER_RULE, ErrorCode, FILTER_RULE, FIND_RULE, LANE_RULE, SCHEDULE_RULE};
+use qwerq_proto::{
+    DEAD_LETTER_RULE, ErrorCode, FILTER_RULE, FIND_RULE, LANE_RULE, ONEOF_MEMBER_RULE,
+    SCHEDULE_RULE,
+};
 use toml::Value;
 
 use super::{Change, Kind, Planner, Run, differences};
@@ -47,6 +50,8 @@ impl Typed {
 pub(in crate::commands::apply) struct Compiled {
     contracts: RefCell<BTreeMap<Identity, Rc<Typed>>>,
     predefined: Predefined,
+    /// The .proto text of each stored descriptor set. All job types of a router have the same one.
+    printed: RefCell<BTreeMap<Bytes, Rc<[SourceFile]>>>,
 }
 
 /// A fingerprint, and the predefined rules that it lacks.
@@ -69,6 +74,12 @@ impl Compiled {
         let typed = Rc::new(Typed { contract, descriptor_set: set.clone(), json: OnceCell::new() });
         self.contracts.borrow_mut().insert(identity, Rc::clone(&typed));
         Ok(typed)
+    }
+
+    /// Prints a descriptor set as .proto files. Returns none if that fails.
+    pub(super) fn printed(&self, set: &Bytes) -> Rc<[SourceFile]> {
+        let print = || proto_text::print(set).unwrap_or_default().into();
+        Rc::clone(self.printed.borrow_mut().entry(set.clone()).or_insert_with(print))
     }
 
     fn of_broker(&self, stored: &Stored) -> Result<Rc<Typed>, String> {
@@ -235,11 +246,18 @@ impl Planner<'_> {
             }
             // The broker also names the clients that a change breaks, but it judges by the rule
             // that the queue has now.
-            change.findings = match checked
-                .filter(|_| self.options.compatibility == self.options_before.compatibility)
-            {
-                Some(checked) => checked.findings,
-                None => self.compare(run, &versions, known).await?,
+            change.findings = match checked {
+                Some(checked)
+                    if self.options.compatibility == self.options_before.compatibility =>
+                {
+                    checked.findings
+                }
+                checked => {
+                    let mut findings = self.compare(run, &versions, known).await?;
+                    let of_broker = checked.into_iter().flat_map(|checked| checked.findings);
+                    findings.extend(of_broker.filter(|finding| finding.rule == ONEOF_MEMBER_RULE));
+                    findings
+                }
             };
             // The other parts of the plan clear these out of the way.
             change.findings.retain(|finding| {

@@ -8,6 +8,8 @@ mod contract;
 mod filters;
 mod groups;
 mod options;
+pub(super) mod removed_jobs;
+mod router;
 mod schedules;
 mod sources;
 mod sqs;
@@ -131,6 +133,10 @@ pub(super) struct Plan {
     pub(super) steps: Vec<(Phase, Step)>,
     /// Settings that are not in the file and are left unchanged.
     pub(super) undeclared: Vec<Undeclared>,
+    /// The work that is left in the queue, if its rpc was removed from a router.
+    pub(super) leftover: Option<removed_jobs::Leftover>,
+    /// Whether the queue is a job type, and its contract keeps its version but gets new files.
+    pub(super) refreshes_job: bool,
     /// The queue's final state, for validating dead letter queues.
     pub(super) link: Link,
     /// How many bytes the messages of its schedules have afterwards.
@@ -142,6 +148,16 @@ pub(super) struct Plan {
     /// The queue's final options.
     pub(super) options: QueueOptions,
     pub(super) mistakes: Mistakes,
+}
+
+impl Plan {
+    /// Adds `values` to the change of the queue itself, which is created if necessary.
+    fn change_queue(&mut self, place: &Place, values: Vec<Difference>) {
+        match self.changes.iter_mut().find(|change| change.kind == Kind::Queue) {
+            Some(change) => change.values.extend(values),
+            None => self.changes.push(Change::new(false, Kind::Queue, "", place, values)),
+        }
+    }
 }
 
 /// State shared by all queues in a run.
@@ -237,6 +253,7 @@ impl Run<'_> {
         planner.plan_contract(self).await?;
         planner.plan_options(given);
         planner.plan_sqs(broker.defaults.is_some());
+        planner.plan_router(broker.defaults.is_some());
         planner.plan_groups();
         if let Some(client) = self.broker.client() {
             planner.count_losses(client).await;

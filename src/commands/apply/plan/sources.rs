@@ -2,10 +2,10 @@
 //! types also reach the code that is generated from the broker.
 
 use qwerq::SourceFile;
-use qwerq_contracts::{Contract, proto_text};
+use qwerq_contracts::Contract;
 use qwerq_proto::{ErrorCode, wire::SchemaRegister};
 
-use super::{Change, Kind, Planner, Run};
+use super::{Change, Compiled, Kind, Planner, Run};
 use crate::commands::apply::registry::Stored;
 use crate::commands::apply::steps::{Phase, Step};
 use crate::commands::contract::file_diffs;
@@ -18,7 +18,8 @@ impl Planner<'_> {
         new: &SchemaRegister,
         stored: &Stored,
     ) -> Result<(), qwerq::Error> {
-        let Some(client) = run.broker.client().filter(|_| !is_current(stored, new)) else {
+        let Some(client) = run.broker.client().filter(|_| !is_current(stored, new, &run.compiled))
+        else {
             return Ok(());
         };
         // The contract itself is in place, so a refused refresh does not fail the run.
@@ -42,6 +43,7 @@ impl Planner<'_> {
             change.diff = file_diffs((&stored.sources, version), (&new.sources, version)).concat();
         }
         self.plan.changes.push(change);
+        self.plan.refreshes_job = self.wanted.router.is_some();
         self.step(Phase::Finish, Step::Register(new.clone()));
         Ok(())
     }
@@ -49,7 +51,7 @@ impl Planner<'_> {
 
 /// Whether the broker has these files already. Texts are compared where possible, because the
 /// descriptors of one text differ between compilers.
-fn is_current(stored: &Stored, new: &SchemaRegister) -> bool {
+fn is_current(stored: &Stored, new: &SchemaRegister, compiled: &Compiled) -> bool {
     if stored.descriptor_set == new.descriptor_set && stored.sources == new.sources {
         return true;
     }
@@ -63,8 +65,7 @@ fn is_current(stored: &Stored, new: &SchemaRegister) -> bool {
         new.sources.iter().all(|new| old.iter().any(|old| is_same_text(old, new)))
     };
     // `export` prints the descriptors if it cannot use the registered text.
-    has_all(&stored.sources)
-        || proto_text::print(&stored.descriptor_set).is_ok_and(|printed| has_all(&printed))
+    has_all(&stored.sources) || has_all(&compiled.printed(&stored.descriptor_set))
 }
 
 /// Ignores formatting and a different import root, as after `export`. A new root alone is no reason

@@ -2,11 +2,11 @@
 //! their rules.
 
 use qwerq_core::options::Labels;
-use qwerq_proto::wire;
+use qwerq_proto::{router, wire};
 use qwerq_sqs::declared::Declared;
 
 use super::options::on_wire;
-use super::{Change, Kind, Planner, differences};
+use super::{Planner, differences};
 use crate::commands::apply::steps::{Phase, Step};
 use crate::commands::apply::wanted::Given;
 use crate::output::keys;
@@ -44,18 +44,14 @@ impl Planner<'_> {
         if labels == labels_before {
             return;
         }
-        let removed = labels_before.into_keys().filter(|name| !labels.contains_key(name)).collect();
+        let stays = |name: &String| labels.contains_key(name) || name.starts_with(router::LABEL);
+        let removed = labels_before.into_keys().filter(|name| !stays(name)).collect();
         let values = differences(
             &keys::of_each_in_sqs(&before),
             &keys::of_each_in_sqs(&Declared::of(&labels, &options)),
         );
         let set = labels.into_iter().map(|(name, value)| wire::Header { name, value }).collect();
         self.step(Phase::Lanes, Step::UpdateLabels(set, removed));
-        match self.plan.changes.iter_mut().find(|change| change.kind == Kind::Queue) {
-            Some(change) => change.values.extend(values),
-            None => {
-                self.plan.changes.push(Change::new(false, Kind::Queue, "", &wanted.place, values))
-            }
-        }
+        self.plan.change_queue(&wanted.place, values);
     }
 }

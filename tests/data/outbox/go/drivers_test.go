@@ -12,9 +12,13 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 	_ "github.com/jackc/pgx/v5/stdlib"
+	"github.com/jmoiron/sqlx"
 	"google.golang.org/protobuf/proto"
+	"gorm.io/driver/postgres"
+	"gorm.io/gorm"
 
 	"example.com/drivers/queues"
 	"example.com/drivers/queues/qwerq"
@@ -83,6 +87,52 @@ func TestDatabaseSQL(t *testing.T) {
 		}
 		return tx.Commit()
 	}, qwerq.Tx(db.ExecContext), qwerq.Tx(must(db.Conn(ctx)).ExecContext))
+}
+
+func TestSqlx(t *testing.T) {
+	db := sqlx.MustOpen("pgx", url)
+	var pool sqlx.ExecerContext = db
+	use(t, "sqlx", func(work func(qwerq.Transaction) error) error {
+		tx := db.MustBegin()
+		defer tx.Rollback()
+		if err := work(qwerq.Tx(tx.ExecContext)); err != nil {
+			return err
+		}
+		return tx.Commit()
+	}, qwerq.Tx(db.ExecContext), qwerq.Tx(pool.ExecContext))
+}
+
+func TestGORM(t *testing.T) {
+	db := must(gorm.Open(postgres.Open(url)))
+	use(t, "gorm", func(work func(qwerq.Transaction) error) error {
+		return db.Transaction(func(tx *gorm.DB) error {
+			return work(qwerq.Tx(tx.Statement.ConnPool.ExecContext))
+		})
+	}, qwerq.Tx(db.Statement.ConnPool.ExecContext))
+}
+
+func TestAWrapperWithoutResults(t *testing.T) {
+	connection := must(pgx.Connect(ctx, url))
+	use(t, "pgx-batch", func(work func(qwerq.Transaction) error) error {
+		var batch pgx.Batch
+		enqueue := func(_ context.Context, statement string, arguments ...any) (pgconn.CommandTag, error) {
+			batch.Queue(statement, arguments...)
+			return pgconn.CommandTag{}, nil
+		}
+		if err := work(qwerq.Tx(enqueue)); err != nil {
+			return err
+		}
+		return connection.SendBatch(ctx, &batch).Close()
+	})
+}
+
+func TestAMissingRowIsAnError(t *testing.T) {
+	db := must(sql.Open("pgx", url))
+	tx := qwerq.Tx(func(context.Context, string, ...any) (sql.Result, error) { return db.Exec("select 1") })
+	_, err := queues.Outbox.Outbox.PublishAll(ctx, tx, []*shop.Outbox{{}, {}})
+	if err == nil || !strings.Contains(err.Error(), "inserted 1 of 2 rows") {
+		t.Fatal(err)
+	}
 }
 
 func TestPgx(t *testing.T) {

@@ -13,6 +13,7 @@ from contextlib import (
     suppress,
 )
 from datetime import datetime, timedelta, timezone
+from types import SimpleNamespace
 from typing import Any
 
 import asyncpg
@@ -62,7 +63,9 @@ def refused(*words: str) -> Iterator[None]:
 
 
 def breaks_rules() -> AbstractContextManager[None]:
-    return refused("[('total_cents', 'int64.gt'), ('lines[1].article', 'string.article')]")
+    return refused(
+        "[('total_cents', 'int64.gt'), ('lines[1].article', 'string.article')]"
+    )
 
 
 def options(driver: str) -> qwerq.PublishOptions:
@@ -76,7 +79,9 @@ def options(driver: str) -> qwerq.PublishOptions:
 
 
 def use(
-    driver: str, transact: Callable[[], AbstractContextManager[Any]], *commit_alone: object
+    driver: str,
+    transact: Callable[[], AbstractContextManager[Any]],
+    *commit_alone: object,
 ) -> None:
     with transact() as transaction:
         with breaks_rules():
@@ -99,7 +104,9 @@ def use(
 
 
 async def use_async(
-    driver: str, transact: Callable[[], AbstractAsyncContextManager[Any]], *commit_alone: object
+    driver: str,
+    transact: Callable[[], AbstractAsyncContextManager[Any]],
+    *commit_alone: object,
 ) -> None:
     async with transact() as transaction:
         with breaks_rules():
@@ -115,7 +122,9 @@ async def use_async(
         )
     with suppress(RollBack):
         async with transact() as transaction:
-            await queues.outbox.orders.publish(transaction, Order(id="rolled back", total_cents=1))
+            await queues.outbox.orders.publish(
+                transaction, Order(id="rolled back", total_cents=1)
+            )
             raise RollBack
     for other in commit_alone:
         with refused("would commit the message by itself"):
@@ -129,13 +138,32 @@ def inside(transaction: AbstractContextManager[Any], given: object) -> Iterator[
 
 
 @asynccontextmanager
-async def inside_async(transaction: AbstractAsyncContextManager[Any], given: object) -> Any:
+async def inside_async(
+    transaction: AbstractAsyncContextManager[Any], given: object
+) -> Any:
     async with transaction:
         yield given
 
 
 def url_for(driver: str) -> sqlalchemy.URL:
     return sqlalchemy.make_url(URL).set(drivername=f"postgresql+{driver}")
+
+
+def in_flush_events(engine: sqlalchemy.Engine) -> None:
+    count = sqlalchemy.text('select count(*) from "My queues".qwerq_outbox')
+    other = sqlalchemy.create_engine(url_for("psycopg"))
+    binds = {Base: engine, sqlalchemy.Table("other", sqlalchemy.MetaData()): other}
+    with orm.Session(binds=binds) as session, engine.connect() as outside:
+        with refused("which database"):
+            sync.outbox.outbox.publish(session, Outbox())
+        connection = session.connection(bind_arguments={"mapper": Saved})
+        for event in ("before_flush", "after_flush", "after_flush_postexec"):
+            sqlalchemy.event.listen(
+                session, event, lambda *_: sync.outbox.outbox.publish(session, Outbox())
+            )
+        session.add(Saved())
+        session.flush()
+        assert connection.scalar(count) == outside.scalar(count) + 3
 
 
 def blocking() -> None:
@@ -145,6 +173,12 @@ def blocking() -> None:
     ):
         use("psycopg", lambda: psycopg.connect(URL), alone, alone.cursor(), pool)
         use("psycopg-block", alone.transaction)
+        wrapper = SimpleNamespace(cursor=alone.cursor)
+        use("wrapper", lambda: inside(alone.transaction(), wrapper), wrapper)
+        with refused("inserted 0 of 1 rows"):
+            sync.outbox.outbox.publish(
+                lambda *_: alone.execute("select where false"), Outbox()
+            )
     old = psycopg2.connect(URL)
     use("psycopg2", lambda: inside(old, old.cursor()))
 
@@ -153,6 +187,8 @@ def blocking() -> None:
     autocommit = engine.execution_options(isolation_level="AUTOCOMMIT")
     use("sqlalchemy-connection", engine.begin, engine, autocommit.connect())
     use("sqlalchemy-session", orm.sessionmaker(engine).begin, orm.Session(autocommit))
+    use("sqlalchemy-binds", orm.sessionmaker(binds={Base: engine}).begin)
+    in_flush_events(engine)
 
     url = sqlalchemy.make_url(URL)
     database = {
@@ -186,22 +222,38 @@ def blocking() -> None:
 
 
 async def with_asyncio() -> None:
-    async with asyncpg.create_pool(URL, min_size=1) as pool, pool.acquire() as connection:
+    async with (
+        asyncpg.create_pool(URL, min_size=1) as pool,
+        pool.acquire() as connection,
+    ):
         await use_async(
-            "asyncpg", lambda: inside_async(connection.transaction(), connection), pool, connection
+            "asyncpg",
+            lambda: inside_async(connection.transaction(), connection),
+            pool,
+            connection,
         )
     async with await psycopg.AsyncConnection.connect(URL, autocommit=True) as alone:
         await use_async(
-            "psycopg-async", lambda: inside_async(alone.transaction(), alone), alone, alone.cursor()
+            "psycopg-async",
+            lambda: inside_async(alone.transaction(), alone),
+            alone,
+            alone.cursor(),
         )
 
     engine = create_async_engine(url_for("asyncpg"))
-    async with engine.execution_options(isolation_level="AUTOCOMMIT").connect() as autocommit:
+    async with engine.execution_options(
+        isolation_level="AUTOCOMMIT"
+    ).connect() as autocommit:
         await use_async("sqlalchemy-async-connection", engine.begin, engine, autocommit)
     await use_async("sqlalchemy-async-session", async_sessionmaker(engine).begin)
+    await use_async(
+        "sqlalchemy-async-binds", async_sessionmaker(binds={Base: engine}).begin
+    )
     async with async_sessionmaker(engine)() as session:
         session.add(Saved())
-        await queues.outbox.orders.publish(session, Order(id="rolled back", total_cents=1))
+        await queues.outbox.orders.publish(
+            session, Order(id="rolled back", total_cents=1)
+        )
         assert not session.new, "the session is flushed first"
     await engine.dispose()
 

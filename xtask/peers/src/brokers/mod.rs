@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
@@ -37,6 +37,9 @@ pub trait Broker: Sized {
     /// Messages in the largest batch that the server takes.
     const BATCH_MAX: u32 = u32::MAX;
 
+    /// Whether [`Broker::publish_keyed`] is implemented.
+    const DEDUPLICATES: bool = false;
+
     /// A server that listens on loopback only, has clients on the first port, stores in `folder`,
     /// and syncs before it acknowledges.
     fn server(program: &Path, folder: &Path, ports: [u16; 3]) -> Result<Command>;
@@ -46,6 +49,11 @@ pub trait Broker: Sized {
     async fn create_queue(&self) -> Result<()>;
 
     async fn publish(&self, payload: &Bytes, count: u32) -> Result<Receipt>;
+
+    /// Publishes one message for each idempotency key.
+    async fn publish_keyed(&self, _payload: &Bytes, _keys: Vec<String>) -> Result<Receipt> {
+        bail!("deduplication is not measured for this broker")
+    }
 
     /// Acknowledges whatever comes, and tells `settled` the size of each batch when it arrives.
     /// Returns only if the subscription ends.

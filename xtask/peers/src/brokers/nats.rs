@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use async_nats::header::{
-    NATS_BATCH_COMMIT, NATS_BATCH_COMMIT_FINAL, NATS_BATCH_ID, NATS_BATCH_SEQUENCE,
+    NATS_BATCH_COMMIT, NATS_BATCH_COMMIT_FINAL, NATS_BATCH_ID, NATS_BATCH_SEQUENCE, NATS_MESSAGE_ID,
 };
 use async_nats::jetstream::consumer::{AckPolicy, PullConsumer, pull};
 use async_nats::jetstream::stream::{Config, StorageType};
@@ -32,6 +32,8 @@ impl Broker for Nats {
     const READY: &str = "Server is ready";
 
     const BATCH_MAX: u32 = 1_000;
+
+    const DEDUPLICATES: bool = true;
 
     fn server(program: &Path, folder: &Path, [port, ..]: [u16; 3]) -> Result<Command> {
         let mut server = isolated(program, folder);
@@ -63,24 +65,16 @@ impl Broker for Nats {
     }
 
     async fn publish(&self, payload: &Bytes, count: u32) -> Result<Receipt> {
-        let acknowledgement = if count == 1 {
-            self.jetstream.publish(QUEUE, payload.clone()).await?
-        } else {
-            let id = self.batches.replace(self.batches.get() + 1).to_string();
-            let headers = |number: u32| {
-                let mut headers = HeaderMap::new();
-                headers.insert(NATS_BATCH_ID, id.as_str());
-                headers.insert(NATS_BATCH_SEQUENCE, number.to_string());
-                headers
-            };
-            for number in 1..count {
-                self.client.publish_with_headers(QUEUE, headers(number), payload.clone()).await?;
-            }
-            let mut last = headers(count);
-            last.insert(NATS_BATCH_COMMIT, NATS_BATCH_COMMIT_FINAL);
-            self.jetstream.publish_with_headers(QUEUE, last, payload.clone()).await?
+        self.publish_batch(payload, vec![HeaderMap::new(); count as usize]).await
+    }
+
+    async fn publish_keyed(&self, payload: &Bytes, keys: Vec<String>) -> Result<Receipt> {
+        let headers = |key: String| {
+            let mut headers = HeaderMap::new();
+            headers.insert(NATS_MESSAGE_ID, key);
+            headers
         };
-        Ok(Box::pin(async { Ok(acknowledgement.await.map(drop)?) }))
+        self.publish_batch(payload, keys.into_iter().map(headers).collect()).await
     }
 
     async fn consume(&self, settled: impl Fn(usize, Receipt)) -> Result<()> {
@@ -114,6 +108,26 @@ impl Broker for Nats {
 }
 
 impl Nats {
+    /// Publishes one message for each set of headers. Several form an atomic batch.
+    async fn publish_batch(&self, payload: &Bytes, mut batch: Vec<HeaderMap>) -> Result<Receipt> {
+        if let [_, .., last] = &mut batch[..] {
+            last.insert(NATS_BATCH_COMMIT, NATS_BATCH_COMMIT_FINAL);
+            let id = self.batches.replace(self.batches.get() + 1).to_string();
+            for (headers, number) in batch.iter_mut().zip(1_u32..) {
+                headers.insert(NATS_BATCH_ID, id.as_str());
+                headers.insert(NATS_BATCH_SEQUENCE, number.to_string());
+            }
+        }
+
+        let last = batch.pop().expect("a batch is not empty");
+        for headers in batch {
+            self.client.publish_with_headers(QUEUE, headers, payload.clone()).await?;
+        }
+        let acknowledgement =
+            self.jetstream.publish_with_headers(QUEUE, last, payload.clone()).await?;
+        Ok(Box::pin(async { Ok(acknowledgement.await.map(drop)?) }))
+    }
+
     /// Creates the consumer unless it is there. An ack settles all messages up to its own.
     async fn consumer(&self) -> Result<PullConsumer> {
         let config = pull::Config {

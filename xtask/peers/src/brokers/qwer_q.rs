@@ -23,6 +23,8 @@ pub struct QwerQ {
 impl Broker for QwerQ {
     const READY: &str = "is ready: broker";
 
+    const DEDUPLICATES: bool = true;
+
     fn server(program: &Path, folder: &Path, [port, ..]: [u16; 3]) -> Result<Command> {
         let mut server = isolated(program, folder);
         server.args([
@@ -65,11 +67,12 @@ impl Broker for QwerQ {
     }
 
     async fn publish(&self, payload: &Bytes, count: u32) -> Result<Receipt> {
-        let receipt =
-            self.publisher.submit_many((0..count).map(|_| Message::new(payload.clone()))).await;
-        Ok(Box::pin(async {
-            Ok(receipt.await.into_iter().try_for_each(|result| result.map(drop))?)
-        }))
+        Ok(self.submit((0..count).map(|_| Message::new(payload.clone()))).await)
+    }
+
+    async fn publish_keyed(&self, payload: &Bytes, keys: Vec<String>) -> Result<Receipt> {
+        let message = |key: String| Message::new(payload.clone()).idempotency_key(key);
+        Ok(self.submit(keys.into_iter().map(message)).await)
     }
 
     async fn consume(&self, settled: impl Fn(usize, Receipt)) -> Result<()> {
@@ -96,6 +99,13 @@ impl Broker for QwerQ {
 
     async fn close(self) -> Result<()> {
         Ok(self.client.close().await?)
+    }
+}
+
+impl QwerQ {
+    async fn submit(&self, messages: impl Iterator<Item = Message>) -> Receipt {
+        let receipt = self.publisher.submit_many(messages).await;
+        Box::pin(async { Ok(receipt.await.into_iter().try_for_each(|result| result.map(drop))?) })
     }
 }
 

@@ -52,7 +52,7 @@ impl Leases {
     #[inline]
     pub(crate) fn notify(&mut self, counter: u64, lease: &Lease, kind: NoticeKind) {
         if lease.follows_controls && !lease.settling {
-            let lease_id = LeaseId { epoch: self.ids.epoch, counter, secret: lease.secret };
+            let lease_id = self.id_of(counter, lease);
             self.notices.push(Notice { session: lease.subscription.session, kind, lease_id });
         }
     }
@@ -159,8 +159,8 @@ impl Dispatch {
         }
     }
 
-    /// Recalls all that waits in the consumers of a group, so that its new filter evaluates it.
-    pub(crate) fn recall_for_filter(&mut self, group: GroupKey) {
+    /// Recalls all that waits in the consumers of a group, for a new filter or a drain.
+    pub(crate) fn recall_prefetched(&mut self, group: GroupKey) {
         for key in self.followers_of(group) {
             self.recallable(key).iter().for_each(|(counter, lease)| self.want(*counter, lease));
         }

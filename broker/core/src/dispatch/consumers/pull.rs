@@ -52,6 +52,10 @@ impl Dispatch {
     pub fn pull(&mut self, state: &State, now: Millis, key: SubscriptionKey) -> Option<Delivery> {
         let subscription =
             self.subscriptions.get(&key).filter(|subscription| subscription.has_credit())?;
+        // A lease with a receipt is stored, so it outlasts a drain.
+        if self.is_draining && !subscription.has_receipts() {
+            return None;
+        }
         let (group, may_isolate) =
             (subscription.group, subscription.in_flight == 0 && !subscription.has_receipts());
         let context = Context::of(state, group, now)?;

@@ -92,6 +92,10 @@ pub(crate) struct Subscription {
     pub(crate) is_pooled: bool,
     /// It gets no message until its pool gives it a turn.
     pub(crate) awaits_slot: bool,
+    /// Its client claims its leases after a reconnect.
+    pub(crate) claims: bool,
+    /// It only holds claimed leases, until a subscription with its key is opened.
+    pub(crate) is_placeholder: bool,
 }
 
 impl Subscription {
@@ -120,6 +124,8 @@ impl Subscription {
             shared_limit: None,
             is_pooled: false,
             awaits_slot: false,
+            claims: false,
+            is_placeholder: false,
         }
     }
 
@@ -279,7 +285,8 @@ impl Dispatch {
 
     /// Ends all subscriptions of a connection. The oldest `concurrency` leases of each, closed ones
     /// included, count as attempts, unless the close was `graceful` or they may have waited for a
-    /// shared slot. The other leases are released without counting. Detached leases stay.
+    /// shared slot. The other leases are released without counting. Detached leases stay. During a
+    /// drain, so do those that can be claimed.
     pub fn disconnect(
         &mut self,
         state: &State,
@@ -302,6 +309,10 @@ impl Dispatch {
             let mut counted = if graceful { 0 } else { subscription.concurrency };
             for counter in self.leases.of(subscription.leases).collect::<Vec<_>>() {
                 if self.leases.get(counter).is_none_or(|lease| lease.settling) {
+                    continue;
+                }
+                if self.is_draining && subscription.claims {
+                    self.await_claim(now, counter);
                     continue;
                 }
                 let counts = counted > 0 && !excused.contains(&counter);

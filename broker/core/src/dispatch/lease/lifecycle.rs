@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::dispatch::consumers::subscription::Subscription;
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
-use crate::dispatch::lease::record::{Holder, Lease, LeaseId};
+use crate::dispatch::lease::record::{Claiming, Holder, Lease, LeaseId};
 use crate::dispatch::lease::table::Leases;
 use crate::dispatch::select::choice::Picked;
 use crate::dispatch::{Delivery, Dispatch, Ending, GroupKey, Proposal};
@@ -35,6 +35,7 @@ impl Leases {
             subscription: to,
             serial: subscription.serial,
             holder: subscription.pull.map_or(Holder::Connection, |pull| pull.holder),
+            claiming: if subscription.claims { Claiming::Unstored } else { Claiming::Never },
             visibility_timeout_ms: subscription.visibility_timeout_ms,
             granted_at: now,
             deadline: now.saturating_add(subscription.visibility_timeout_ms),
@@ -53,12 +54,11 @@ impl Leases {
                 live.lowest_leased.map_or(picked.priority, |lowest| lowest.min(picked.priority)),
             );
         }
+        if subscription.claims {
+            self.claims.schedule_scan(now);
+        }
         live.withdraw(to, subscription);
-        subscription.lease(bytes);
-        subscription.last_lease = counter;
-        subscription.awaits_slot =
-            subscription.is_pooled && self.pools.occupy(subscription.serial, counter);
-        self.insert(counter, lease, &mut subscription.leases);
+        self.attach(subscription, counter, lease);
         live.offer(to, subscription);
         live.leased.insert(seq, counter);
         Delivery {
@@ -75,6 +75,16 @@ impl Leases {
         }
     }
 
+    /// Adds a lease to the table and to a subscription whose offer is withdrawn.
+    #[inline]
+    pub(super) fn attach(&mut self, subscription: &mut Subscription, counter: u64, lease: Lease) {
+        subscription.lease(lease.bytes);
+        subscription.last_lease = counter;
+        subscription.awaits_slot =
+            subscription.is_pooled && self.pools.occupy(subscription.serial, counter);
+        self.insert(counter, lease, &mut subscription.leases);
+    }
+
     /// Ends a lease and returns its credit. The caller makes its group runnable.
     pub(crate) fn end(
         &mut self,
@@ -83,12 +93,25 @@ impl Leases {
         closed: &mut BTreeMap<(SubscriptionKey, u64), Subscription>,
         counter: u64,
     ) -> Lease {
-        let (lease, link) = self.remove(counter).expect("a group names leases in force");
+        let lease = self.detach(live, open, closed, counter);
         live.lanes.lease_ended(lease.lane);
         live.unpark_next_copy(lease.seq);
-        if lease.settling {
+        if lease.settling && lease.holder != Holder::Unclaimed {
             live.settled.note(lease.granted_at, self.applied_at, lease.is_acked);
         }
+        lease
+    }
+
+    /// Removes a lease from the table and from its subscription. Its group still counts it.
+    #[inline]
+    pub(super) fn detach(
+        &mut self,
+        live: &mut GroupDispatch,
+        open: &mut BTreeMap<SubscriptionKey, Subscription>,
+        closed: &mut BTreeMap<(SubscriptionKey, u64), Subscription>,
+        counter: u64,
+    ) -> Lease {
+        let (lease, link) = self.remove(counter).expect("a group names leases in force");
         let was_alone = live.end_isolation(counter);
         let (key, serial) = (lease.subscription, lease.serial);
         if let Some(subscription) = open.get_mut(&key).filter(|open| open.serial == serial) {
@@ -203,24 +226,32 @@ impl Dispatch {
         Ok(())
     }
 
+    /// Returns the number of a lease that `session` may settle.
     pub(crate) fn check(&self, session: SessionId, id: LeaseId) -> Result<u64, Rejection> {
+        let (counter, lease) = self.running(id)?;
+        if lease.holder == Holder::Unclaimed || lease.owner().is_some_and(|owner| owner != session)
+        {
+            return Err(Rejection::StaleLease { why: "belongs to another connection" });
+        }
+        Ok(counter)
+    }
+
+    /// Returns a lease that is not settling, and its number.
+    #[inline]
+    pub(super) fn running(&self, id: LeaseId) -> Result<(u64, &Lease), Rejection> {
         let stale = |why| Err(Rejection::StaleLease { why });
-        if id.epoch != self.leases.ids.epoch {
+        let Some(counter) = self.leases.number_of(id) else {
             return stale(
                 "belongs to an earlier run of the broker; the message is delivered again",
             );
-        }
-        let Some(lease) = self.leases.get(id.counter).filter(|lease| lease.secret == id.secret)
-        else {
+        };
+        let Some(lease) = self.leases.get(counter).filter(|lease| lease.secret == id.secret) else {
             return stale("has expired or was settled before");
         };
         if lease.settling {
             return stale("is being settled already, or has expired");
         }
-        if lease.owner().is_some_and(|owner| owner != session) {
-            return stale("belongs to another connection");
-        }
-        Ok(id.counter)
+        Ok((counter, lease))
     }
 
     /// Marks a lease as settling until its proposal is applied.
@@ -228,11 +259,17 @@ impl Dispatch {
         self.leases.hold(counter).expect("only known leases are held")
     }
 
-    /// Ends a lease at once and makes its message ready.
+    /// Ends a lease without counting it. Its message is ready at once, unless the lease is stored.
     pub(crate) fn give_back(&mut self, counter: u64) {
-        if self.leases.get(counter).is_none_or(|lease| lease.settling) {
-            return;
+        match self.leases.get(counter).filter(|lease| !lease.settling) {
+            Some(lease) if lease.claiming == Claiming::Stored => self.release_stored(counter),
+            Some(_) => self.make_ready(counter),
+            None => {}
         }
+    }
+
+    /// Ends a lease and makes its message ready.
+    pub(super) fn make_ready(&mut self, counter: u64) {
         let lease = self.free(counter);
         if let Some(live) = self.groups.get_mut(&lease.group) {
             live.bring_back(lease.seq);

@@ -1,6 +1,8 @@
 //! Leases, from the grant to the ack, the nack or the timeout. Read `record.rs`, `lifecycle.rs`,
 //! then `failure.rs`.
 
+pub(super) mod claims;
+pub(super) mod drain;
 pub(super) mod failure;
 pub(super) mod intervention;
 pub(super) mod isolation;

@@ -54,6 +54,12 @@ impl Progress {
         (self.since != NEVER).then_some(self.since)
     }
 
+    /// Whether its handler may have begun at `time` or earlier. A client does not report when a
+    /// message gets the shared slot that it has waited for.
+    pub(crate) fn may_have_begun_by(self, time: Millis) -> bool {
+        self.since <= time || (self.is_in_front && self.since == NEVER)
+    }
+
     /// Whether the client has said that it has begun.
     pub(crate) fn is_certain(self) -> bool {
         self.report == Report::Begun
@@ -98,6 +104,13 @@ impl Subscription {
             is_unreported: starts.are_reported,
             ..Progress::WAITING
         }
+    }
+
+    /// Like [`Subscription::begin`], for a claimed lease whose handler began at `since`.
+    pub(crate) fn resume(&mut self, counter: u64, since: Millis) -> Progress {
+        let progress = self.begin(counter, since);
+        self.starts.unreported -= u32::from(progress.is_unreported);
+        Progress { since, report: Report::Begun, is_unreported: false, ..progress }
     }
 
     /// Whether it holds as many unreported messages as it may. An idle handler always gets one.

@@ -8,7 +8,7 @@ use crate::dispatch::select::lanes::Slot;
 use crate::ids::{Millis, Seq, SessionId, SubscriptionKey};
 use crate::properties::Priority;
 
-/// What an ack presents. Unguessable, and void once the epoch has changed.
+/// What an ack presents. It is unguessable. In a later epoch it is void unless it is claimed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct LeaseId {
     /// The epoch that granted it.
@@ -72,6 +72,19 @@ pub(crate) enum Holder {
     Anybody,
     /// Whoever is authorised and has its [receipt](crate::dispatch::Receipt).
     Receipt,
+    /// Nobody, until its client claims it.
+    Unclaimed,
+}
+
+/// Whether a lease can be claimed on another connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Claiming {
+    /// Its client does not claim leases.
+    Never,
+    /// Only from this leader.
+    Unstored,
+    /// Also from later leaders, once the proposed entry is committed.
+    Stored,
 }
 
 /// A granted lease.
@@ -87,6 +100,7 @@ pub(crate) struct Lease {
     /// The serial of that subscription, whose key may be used again.
     pub(crate) serial: u64,
     pub(crate) holder: Holder,
+    pub(crate) claiming: Claiming,
     /// Its length when it was granted.
     pub(crate) visibility_timeout_ms: u64,
     pub(crate) granted_at: Millis,
@@ -113,9 +127,9 @@ impl Lease {
         (!self.is_detached()).then_some(self.subscription.session)
     }
 
-    /// Whether it belongs to no connection.
+    /// Whether any connection may settle it.
     pub(crate) fn is_detached(&self) -> bool {
-        self.holder != Holder::Connection
+        matches!(self.holder, Holder::Anybody | Holder::Receipt)
     }
 }
 

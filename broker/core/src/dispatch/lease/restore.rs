@@ -1,20 +1,19 @@
-//! Persists and restores leases with receipts, so that their messages stay hidden after a restart
-//! or failover.
+//! Persists leases with receipts, and restores all stored leases after a restart or failover.
 //!
 //! A restored lease has no subscription and a new number. The state keeps the original number,
-//! which the receipt refers to.
+//! which the receipt or the claim refers to.
 
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
 use crate::dispatch::lease::progress::Progress;
 use crate::dispatch::lease::receipts::{Receipt, Redemption, Standing};
-use crate::dispatch::lease::record::{Holder, Lease};
+use crate::dispatch::lease::record::{Claiming, Holder, Lease};
 use crate::dispatch::lease::table::{Leases, List};
 use crate::dispatch::{Dispatch, GroupKey, Proposal};
 use crate::entry::Leased;
 use crate::ids::{Millis, Seq, SessionId, SubscriptionKey};
 use crate::state::State;
-use crate::stored_leases::StoredLease;
+use crate::stored_leases::{Claim, StoredLease};
 
 impl Dispatch {
     /// What to write before the client of a pull gets these receipts, which are of one group. Their
@@ -54,12 +53,12 @@ impl Dispatch {
     pub(super) fn stored_lease(&self, receipt: &Receipt, counter: u64) -> (Seq, StoredLease) {
         let Lease { seq, attempt, granted_at, deadline, .. } =
             *self.leases.get(counter).expect("it runs");
-        (seq, StoredLease { id: receipt.lease, attempt, granted_at, deadline })
+        (seq, StoredLease { id: receipt.lease, attempt, granted_at, deadline, claim: None })
     }
 }
 
 impl Leases {
-    /// Lets the stored leases of a rebuilt group run until their deadlines.
+    /// Lets the stored leases of a rebuilt group run until their deadlines, or wait for claims.
     pub(crate) fn restore(&mut self, context: Context<'_>, live: &mut GroupDispatch) {
         let Context { queue, group, now } = context;
         for (&seq, stored) in &group.leases.running {
@@ -76,6 +75,7 @@ impl Leases {
                 subscription: SubscriptionKey::pull(SessionId(0), 0),
                 serial: u64::MAX,
                 holder: Holder::Receipt,
+                claiming: Claiming::Never,
                 visibility_timeout_ms: left_ms,
                 granted_at: stored.granted_at,
                 deadline: now.saturating_add(left_ms),
@@ -89,7 +89,26 @@ impl Leases {
                 follows_controls: false,
                 is_wanted: false,
             };
-            self.insert(counter, lease, &mut List::default());
+            match stored.claim {
+                None => self.insert(counter, lease, &mut List::default()),
+                Some(Claim { secret, length_ms }) => {
+                    let lease = Lease {
+                        secret,
+                        visibility_timeout_ms: length_ms,
+                        claiming: Claiming::Stored,
+                        ..lease
+                    };
+                    self.insert_unclaimed(now, counter, lease);
+                    self.claims.add_alias(stored.id, counter);
+                    live.restored.insert(seq);
+
+                    // With a receipt key, `restore_keys` locks the ordering keys.
+                    let key = facts.properties.key;
+                    if queue.options.receipt_key.is_none() && live.keys.holder(key).is_none() {
+                        live.keys.lock(key, seq);
+                    }
+                }
+            }
             live.leased.insert(seq, counter);
             live.lanes.lease_restored(lane);
         }

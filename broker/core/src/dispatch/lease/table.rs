@@ -10,6 +10,7 @@ use rustc_hash::FxHashMap;
 
 use crate::dispatch::consumers::notices::Notice;
 use crate::dispatch::consumers::pools::Pools;
+use crate::dispatch::lease::claims::Claims;
 use crate::dispatch::lease::record::{Lease, LeaseIds};
 use crate::ids::Millis;
 
@@ -124,6 +125,7 @@ pub(crate) struct Leases {
     pub(crate) notices: Vec<Notice>,
     /// The handler slots that the leases occupy.
     pub(crate) pools: Pools,
+    pub(crate) claims: Claims,
     slots: LeaseSlots,
     count: usize,
     /// The number that was given last. They begin at 1.
@@ -141,6 +143,7 @@ impl Leases {
             applied_at: 0,
             notices: Vec::new(),
             pools: Pools::default(),
+            claims: Claims::default(),
             slots: LeaseSlots::default(),
             count: 0,
             newest: 0,
@@ -196,8 +199,8 @@ impl Leases {
         self.slots = slots;
     }
 
-    /// Puts a lease under the number that was just given, and at the end of what its subscription
-    /// holds.
+    /// Puts a lease under the number that was just given or removed, and at the end of what its
+    /// subscription holds.
     pub(crate) fn insert(&mut self, number: u64, lease: Lease, held: &mut List) {
         let (index, length_ms) = (self.slots.index(number), lease.visibility_timeout_ms);
         self.slots.0[index] =
@@ -361,6 +364,7 @@ mod tests {
             subscription: SubscriptionKey { session: SessionId(0), number: 0 },
             serial: 0,
             holder: crate::dispatch::lease::record::Holder::Connection,
+            claiming: crate::dispatch::lease::record::Claiming::Never,
             visibility_timeout_ms: length_ms,
             granted_at: now,
             deadline: now + length_ms,

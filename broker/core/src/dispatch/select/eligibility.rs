@@ -155,6 +155,7 @@ impl GroupDispatch {
             // themselves.
             let is_new = (group.attempts().is_empty() || !group.attempts().contains_key(&seq))
                 && !group.leases.has(seq)
+                && (self.restored.is_empty() || !self.restored.contains(&seq))
                 && !self.batches.has(seq);
             let is_wanted = is_new && !facts.is_expired(now);
             if is_wanted && self.keys.holder(facts.properties.key).is_none() {

@@ -301,6 +301,7 @@ impl Dispatch {
             .keys()
             .next_back()
             .max(group.leases.running.keys().next_back())
+            .max(live.restored.last())
             .max(filter.leaving.keys().next_back());
         filter.begun_below = last_begun.map_or(0, |seq| seq + 1).max(live.cursor);
         filter.unsorted_below = queue.messages().plain_from().min(queue.next_seq());

@@ -94,6 +94,7 @@ impl Model {
             }
             // It says nothing of messages.
             Body::ClientSeen { .. }
+            | Body::RowsPacked
             | Body::ClientsWatched
             | Body::Audited { .. }
             | Body::Skipped { .. } => Applied::Nothing,
@@ -110,7 +111,7 @@ impl Model {
             Body::ExpiryPostponed { .. } => {
                 unreachable!("no message of this model has a unique key")
             }
-            Body::Leased(_) | Body::TtlExtended { .. } => {
+            Body::Leased(_) | Body::Claimable(_) | Body::TtlExtended { .. } => {
                 unreachable!("`receipts/` simulates what front ends do")
             }
             Body::Cancelled { .. } => unreachable!("`delay_keys.rs` simulates cancels"),

@@ -135,6 +135,7 @@ impl World {
             (
                 Body::Epoch { .. }
                 | Body::KeysForgotten { .. }
+                | Body::RowsPacked
                 | Body::WallClock { .. }
                 | Body::ClientSeen { .. }
                 | Body::ClientsWatched

@@ -29,6 +29,8 @@ impl World {
     }
 
     pub(super) fn finish_checkpoint(&mut self) {
+        // Rows that are staged for the next checkpoint may be stale by then.
+        self.state.stage_rows(QueueId(0), self.journal.len() % 2);
         let Some((changes, at)) = self.checkpoint.take() else { return };
         say!(self, "the checkpoint is durable");
         crate::rows::write(&mut self.rows, changes);
@@ -106,6 +108,9 @@ impl World {
         };
         let before = std::mem::replace(&mut self.now, self.state.clock().max(wall));
         self.enter(Body::Epoch { epoch: self.state.epoch() + 1 });
+        if self.state.epoch() + 1 == self.packs_in_epoch {
+            self.enter(Body::RowsPacked);
+        }
         if self.dice.one_in(4) {
             let ahead_ms = i64::try_from(self.dice.below(9_000_000)).expect("few") - 4_500_000;
             self.enter(Body::WallClock { ahead_ms });

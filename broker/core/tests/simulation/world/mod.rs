@@ -47,6 +47,8 @@ pub(crate) struct World {
     dice: Random,
     trace: bool,
     large: bool,
+    /// The epoch that switches to packed rows. Some seeds never reach it.
+    packs_in_epoch: u64,
     flow: flow::Flow,
     now: Millis,
     state: State,
@@ -87,6 +89,7 @@ impl World {
             dice,
             trace,
             large,
+            packs_in_epoch: seed % 4,
             flow: flow::Flow::default(),
             now: 1_000_000,
             state,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use qwerq_proto::wire;
 
 use super::{WORLD, World, rpc, runtime, spawn_on};
+use crate::cluster::raft::transfer::{self, Notice};
 use crate::cluster::simulation::connection::Connection;
 use crate::limits::{LEADER_HEARTBEAT, LEADER_LEASE};
 use crate::session::Operation;
@@ -78,6 +79,18 @@ fn a_follower_keeps_its_promise_when_it_is_told_to_ask_for_votes() {
 fn a_follower_keeps_its_promise_when_it_is_told_so_after_a_restart() {
     while_the_lease_holds(|world, at| {
         restart(world, at);
+        tell_to_elect(world, at);
+    });
+}
+
+#[test]
+fn a_follower_keeps_its_promise_when_an_earlier_resignation_arrives_late() {
+    while_the_lease_holds(|world, at| {
+        let id = world.nodes[at].id;
+        let end = world.net.end(id).expect("the node runs");
+        let term = end.raft.metrics().borrow().current_term - 1;
+        let notice = Notice { term, successor: id, has_resigned: true };
+        runtime::on_node(id, || transfer::receive(&end.log, &end.flags, notice));
         tell_to_elect(world, at);
     });
 }

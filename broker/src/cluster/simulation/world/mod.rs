@@ -1,5 +1,7 @@
 //! One run: a cluster with clients, a phase of faults, a phase of recovery, and the final checks.
 
+mod claims;
+mod handover;
 mod lease;
 mod removal;
 
@@ -48,7 +50,7 @@ pub(super) struct World {
     next_node: u64,
     /// Scheduled ends of faults, by true time.
     returns: Vec<(Duration, Return)>,
-    /// A change of the members is under way.
+    /// A membership change or a leadership transfer is under way.
     changing: Arc<AtomicBool>,
     fails: bool,
 }
@@ -78,6 +80,9 @@ pub(super) fn run(seed: u64, prints: bool, fails: bool) -> (Covered, Vec<String>
     let mut world = World::new(prints, fails, seed % 4 == 3);
     if seed % 3 == 2 {
         world.ledger.enlarge();
+    }
+    if fails && seed % 4 == 1 {
+        spawn_on(WORLD, world.clients.clone().run_long_jobs());
     }
     world.inject_faults();
     if fails {
@@ -175,6 +180,7 @@ impl World {
     }
 
     fn look_after_nodes(&mut self) {
+        self.check_single_lease();
         for at in 0..self.nodes.len() {
             self.nodes[at].serve_disk();
             if let Some(why) = self.nodes[at].is_over() {
@@ -285,7 +291,7 @@ impl World {
         {
             return self.lose_what_is_not_synced(slow);
         }
-        match dice(|rng| rng.below(100)) {
+        match dice(|rng| rng.below(120)) {
             0..15 => self.cut(id),
             15..18 => {
                 self.ledger.note(id, "has a full disk");
@@ -345,7 +351,8 @@ impl World {
                     spawn_on(id, async move { drop(rpc::elect(&end.raft, &end.flags).await) });
                 }
             }
-            _ => self.change_members(),
+            88..100 => self.change_members(),
+            _ => self.disturb_a_transfer(),
         }
     }
 

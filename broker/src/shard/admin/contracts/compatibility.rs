@@ -12,7 +12,7 @@ use qwerq_contracts::compatibility::{
 };
 use qwerq_core::Queue;
 use qwerq_core::options::{Against, Level, Rules};
-use qwerq_proto::{ErrorCode, Excerpt, printable, wire};
+use qwerq_proto::{ErrorCode, Excerpt, ONEOF_MEMBER_RULE, printable, wire};
 
 use crate::shard::admin::Planner;
 use crate::shard::clients::seen::ClientName;
@@ -169,7 +169,9 @@ pub(in crate::shard::admin) fn refusal(
     clients: Option<String>,
 ) -> Option<wire::Error> {
     let for_clients = protected == Protected::KnownClients && checked.untrusted_because.is_empty();
-    let hits = |finding: &wire::SchemaFinding| finding.clients.iter().any(|client| client.breaks);
+    let hits = |finding: &wire::SchemaFinding| {
+        finding.rule != ONEOF_MEMBER_RULE && finding.clients.iter().any(|client| client.breaks)
+    };
     let counts = |finding: &&wire::SchemaFinding| {
         if for_clients && !is_stricter_rule(finding) { hits(finding) } else { is_break(finding) }
     };

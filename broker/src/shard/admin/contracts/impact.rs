@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use qwerq_contracts::compatibility::{Reader, Verdict, is_break};
 use qwerq_core::{Millis, Queue};
-use qwerq_proto::wire;
+use qwerq_proto::{ONEOF_MEMBER_RULE, wire};
 
 use super::compatibility::Checked;
 use crate::shard::Protected;
@@ -137,8 +137,13 @@ impl ReadingClients {
         let clients: Vec<usize> = self.0.iter().map(|(_, reader)| kind_of(reader)).collect();
         // For each finding: the kinds that it breaks, sorted.
         let mut hit: Vec<Vec<usize>> = vec![Vec::new(); findings.len()];
+        let mut broken_kinds = BTreeSet::new();
         for (kind, reader) in kinds.iter().enumerate() {
-            for broken in verdict.breaks(reader, queue.options.compatibility) {
+            let breaks = verdict.breaks(reader, queue.options.compatibility);
+            if !breaks.is_empty() {
+                broken_kinds.insert(kind);
+            }
+            for broken in breaks.into_iter().chain(verdict.unknown_members(reader)) {
                 let place = *places.entry(key(&broken)).or_insert_with(|| {
                     // The queue's rule does not refuse it.
                     let allowed = |finding| wire::SchemaFinding {
@@ -170,8 +175,7 @@ impl ReadingClients {
             finding.clients = named;
         }
         findings.sort_by_key(|finding| !is_break(finding));
-        let broken: BTreeSet<usize> = hit.into_iter().flatten().collect();
-        let broken = self.0.iter().zip(&clients).filter(|(_, kind)| broken.contains(kind));
+        let broken = self.0.iter().zip(&clients).filter(|(_, kind)| broken_kinds.contains(*kind));
         broken.map(|((seen, _), _)| seen.client.clone()).collect()
     }
 
@@ -212,7 +216,8 @@ fn on_wire(
     now: Millis,
 ) -> wire::FindingClient {
     // A type or a value is read through a field; what has changed is named by the finding then.
-    let is_field = finding.rule.starts_with("field-") || finding.rule.starts_with("oneof-");
+    let is_field = finding.rule.starts_with("field-")
+        || finding.rule.starts_with("oneof-") && finding.rule != ONEOF_MEMBER_RULE;
     let field = finding.path.rsplit('.').next().unwrap_or_default();
     wire::FindingClient {
         client: seen.client.name.to_string(),

@@ -399,6 +399,7 @@ impl<'a> Explainer<'a> {
 
     fn who(&self, session: SessionId) -> String {
         match (self.client)(session) {
+            "" if session.0 == 0 => "a client of the previous broker or leader".to_owned(),
             "" => format!("connection {}", session.0),
             client => format!("`{client}` on connection {}", session.0),
         }

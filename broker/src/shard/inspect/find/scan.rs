@@ -4,6 +4,8 @@
 //! and back by a redrive. Each move gives a new position. So after its first pass the job scans
 //! what has come meanwhile, until one step has done that for all places. Its reply is made in that
 //! step, so it misses no message on its way. The job keeps only places, so its memory is small.
+//!
+//! MESSAGE_STATUS looks only for an id, so it takes its candidates from the [`qwerq_core::IdCache`].
 
 use std::ops::Range;
 
@@ -87,6 +89,8 @@ enum Purpose {
 enum Stage {
     /// Behind this delayed message.
     Delayed(Option<DelayedKey>),
+    /// Below this number of a delayed message, in a search for this id.
+    DelayedById(MessageId, u64),
     /// At the end of the shelf with this index.
     Before(usize),
     /// At the end of these positions of that shelf.
@@ -146,13 +150,11 @@ impl FindJob {
         request: wire::MessageStatus,
         group: String,
     ) -> FindJob {
-        FindJob::new(
-            requester,
-            queue,
-            Purpose::Status { request, group },
-            Some(id),
-            Probe::for_id(id),
-        )
+        let purpose = Purpose::Status { request, group };
+        FindJob {
+            stage: Stage::DelayedById(id, u64::MAX),
+            ..FindJob::new(requester, queue, purpose, Some(id), Probe::for_id(id))
+        }
     }
 
     fn new(
@@ -266,6 +268,7 @@ impl Reader<'_> {
         loop {
             match job.stage.clone() {
                 Stage::Delayed(after) => self.scan_delayed(&mut job, after, meter)?,
+                Stage::DelayedById(id, end) => self.scan_delayed_block(&mut job, id, end, meter)?,
                 Stage::Before(shelf) if shelf < SHELVES.len() => {
                     let end = self.view.shelf(&job, SHELVES[shelf]).map_or(0, Queue::next_seq);
                     let start = std::mem::replace(&mut job.covered[shelf], end);
@@ -343,6 +346,36 @@ impl Reader<'_> {
         Ok(())
     }
 
+    /// Scans the newest block of delayed messages below the number `end`, as far as the step lasts.
+    fn scan_delayed_block(
+        &mut self,
+        job: &mut FindJob,
+        id: MessageId,
+        end: u64,
+        meter: &mut Meter,
+    ) -> Result<(), Fault> {
+        let queue = self.view.state.queue(job.queue).expect("the step has found it");
+        let Some(found) = self.id_cache.candidates(queue, Space::Delayed, 0..end, 0, id) else {
+            job.go_to(0);
+            return Ok(());
+        };
+
+        job.count(meter, 0);
+        for key in found.seqs.iter().rev().filter_map(|number| queue.delayed().key_of(*number)) {
+            self.examine(job, Place::Delayed(key), FindHashes::NONE, meter)?;
+            if job.has_enough() {
+                job.go_to(0);
+                return Ok(());
+            }
+            if job.should_yield(meter) {
+                job.stage = Stage::DelayedById(id, key.number);
+                return Ok(());
+            }
+        }
+        job.stage = Stage::DelayedById(id, found.from);
+        Ok(())
+    }
+
     /// Scans the newest chunk among `seqs`, as far as the step lasts.
     fn scan_chunk(
         &mut self,
@@ -359,7 +392,13 @@ impl Reader<'_> {
         let since = newest
             .map_or(0, |hit| self.view.clock.since(hit.published_at).saturating_sub(SLACK_MS));
         let found = self.view.shelf(job, shelf).and_then(|queue| {
-            Some((queue.id, queue.messages().candidates(seqs.clone(), since, &probe)?))
+            let candidates = match (&job.purpose, job.id) {
+                (Purpose::Status { .. }, Some(id)) => {
+                    self.id_cache.candidates(queue, Space::Live, seqs.clone(), since, id)
+                }
+                _ => queue.messages().candidates(seqs.clone(), since, &probe),
+            };
+            Some((queue.id, candidates?))
         });
         let Some((id, Candidates { from, seqs: candidates })) = found else {
             job.go_to(at + 1);
@@ -402,10 +441,18 @@ impl Reader<'_> {
                 matched,
                 bytes: stored.len(),
             };
-            (stored.len(), job.verify(place, hashes, stored).map(hit))
+            (stored.len(), Fields::of(stored).id(), job.verify(place, hashes, stored).map(hit))
         };
-        let (bytes, hit) = self.read_at(job.queue, place, read)?.unwrap_or_default();
+        let (bytes, id, hit) = self.read_at(job.queue, place, read)?.unwrap_or_default();
         job.count(meter, bytes);
+        if let Some(id) = id.map(MessageId) {
+            match place {
+                Place::Delayed(key) => {
+                    self.id_cache.learn((job.queue, Space::Delayed), key.number, id)
+                }
+                Place::Stored(_, queue, seq) => self.id_cache.learn((queue, Space::Live), seq, id),
+            }
+        }
         if let Some(hit) = hit {
             job.keep(hit);
         }

@@ -160,6 +160,14 @@ pub mod contracts {
         const FINGERPRINT: [u8; 32] = [0; 32];
         const VERSION: u32 = 0;
         type Message = super::super::nasty::a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it::ANameSoLongThatNoLineCanHoldItAndThenSomeMoreLettersBehindIt;
+        #[rustfmt::skip]
+        const ONEOFS: ::qwerq::__private::Oneofs = &[
+            (1, "a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it", ""),
+            (2, "a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it_map", ""),
+            (3, "a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it_kind", ""),
+            (4, "a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it_variant", "a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it_oneof"),
+            (5, "it", "a_name_so_long_that_no_line_can_hold_it_and_then_some_more_letters_behind_it_oneof"),
+        ];
     }
 
     impl ::qwerq::CallContract for AQueueWhoseNameIsSoLongThatItsMemberCannotStandInOneLine {

@@ -80,6 +80,18 @@ pub mod contracts {
         ];
         const VERSION: u32 = 0;
         type Message = super::super::shop::v1::Order;
+        #[rustfmt::skip]
+        const ONEOFS: ::qwerq::__private::Oneofs = &[
+            (1, "customer_id", ""),
+            (2, "lines", ""),
+            (3, "placed_at", ""),
+            (4, "kind", ""),
+            (5, "card", "payment"),
+            (6, "cash", "payment"),
+            (7, "discounts", ""),
+            (8, "express", ""),
+            (11, "old_note", ""),
+        ];
     }
 
     /// The contract of queue `pricing.get_quote`.

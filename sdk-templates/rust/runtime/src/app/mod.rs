@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use crate::call::ServeOptions;
 use crate::client::Client;
 use crate::error::Error;
+use crate::router::jobs::Jobs;
 use crate::serving::{self, Method, Serve};
 use crate::signals::Signals;
 use crate::subscription::ConsumeOptions;
@@ -163,6 +164,13 @@ impl App {
         let mut app = self.worker_with(function, change);
         app.workers.last_mut().expect("a worker was just added").limit = Some(limit.clone());
         app
+    }
+
+    /// Adds a worker for each job type of a router, as in
+    /// `app.jobs(PhotosRouter::implement(handlers))`.
+    pub fn jobs<R>(mut self, jobs: Jobs<R>) -> App {
+        self.workers.extend(jobs.into_workers());
+        self
     }
 
     /// Limits how many handlers run at once across all workers; see [`SharedLimit`]. Each worker's
@@ -326,7 +334,8 @@ impl App {
         let states = Arc::new(self.states);
         let mut parts: Vec<Part> = Vec::new();
         for mut worker in self.workers {
-            worker.limit = worker.limit.or_else(|| self.limit.clone());
+            worker.limit =
+                worker.limit.or_else(|| self.limit.clone()).or(worker.fallback_limit.take());
             if let Some(timeout) = worker.timeout.or(self.timeout) {
                 worker = worker.timeout_ms(millis(timeout));
             }

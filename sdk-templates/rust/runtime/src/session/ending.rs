@@ -10,9 +10,10 @@ use tokio::time::Instant;
 
 use super::{Later, Phase, Sent, Session, What};
 use crate::error::Error;
+use crate::lease::carry::Carried;
 use crate::outcome::Outcome;
 use crate::publish_batch::{Batch, PublishQueue};
-use crate::reconnect::{Resumable, answer, fail_note, put_back, survivors};
+use crate::reconnect::{Resumable, answer, fail_note, lose_leases, put_back, survivors};
 use crate::settlement::{Note, Say, Settlement};
 use crate::shared::{AnyBuffer, Command};
 use crate::shutdown::{Close, Shutdown};
@@ -43,9 +44,14 @@ impl Session {
         match &mut self.phase {
             Phase::Running => None,
             Phase::Draining { until, leader, given_back } => {
+                let needs_connection = if self.agreed.claims {
+                    self.leases.has_fetched() || self.leases.has_settlements()
+                } else {
+                    self.leases.held() > 0
+                };
                 let quiet = self.sent.is_empty()
                     && self.out.is_empty()
-                    && self.leases.held() == 0
+                    && !needs_connection
                     && self.shared.calls_held.load(Ordering::Relaxed) == 0;
                 (quiet || (*given_back && now >= *until))
                     .then(|| Exit::GoAway { leader: leader.take() })
@@ -56,19 +62,19 @@ impl Session {
     /// Handles a disconnect. Fails work that cannot be retried and returns the rest for the next
     /// session.
     pub(crate) fn lost(mut self, now: Instant) -> Resumable {
-        if self.leases.held() > 0 {
-            self.shared.log.warn(format_args!(
-                "leases were lost with the connection; their messages are delivered again"
-            ));
-        }
-        for note in self.leases.close() {
-            fail_note(note, &Error::stale_lease());
+        self.shared.disconnects.fetch_add(1, Ordering::AcqRel);
+        let claims = self.agreed.claims;
+        if !claims {
+            lose_leases(&self.shared, &self.leases);
         }
         let mut sent: Vec<Sent> = self.sent.into_values().collect();
         sent.sort_by_key(|sent| sent.end);
         // Either a caller receives an error below, or an acknowledged message may be redelivered.
-        let unconfirmed = self.unconfirmed_ack
-            || sent.iter().any(|sent| matches!(sent.what, What::Publish(..) | What::Note(_)));
+        let has_unconfirmed_notes =
+            self.unconfirmed_ack || sent.iter().any(|sent| matches!(sent.what, What::Note(_)));
+        let unconfirmed = (has_unconfirmed_notes && !claims)
+            || sent.iter().any(|sent| matches!(sent.what, What::Publish(..)));
+        let mut extensions = Vec::new();
         let mut batches: Vec<(Arc<PublishQueue>, Batch)> = Vec::new();
         for Sent { end, what } in sent {
             let maybe_stored = end <= self.written;
@@ -90,8 +96,18 @@ impl Session {
                 }
                 What::Consume(_) => {}
                 What::Unsubscribe(_, reply) => answer(reply, Ok(())),
+                What::Note(note) if claims && note.say.settlement().is_none() => {
+                    extensions.push(note)
+                }
                 What::Note(note) => fail_note(note, &Error::Disconnected { maybe_stored }),
             }
+        }
+        if claims {
+            let mut repeats = self.recent.into_repeats(now);
+            repeats.extend(self.leases.suspend(extensions));
+            let awaits_confirmation = has_unconfirmed_notes && self.resumable.shutdown.is_some();
+            self.resumable.carried =
+                Some(Carried { leases: self.leases, repeats, awaits_confirmation });
         }
         for (_, later) in self.later {
             match later {
@@ -115,6 +131,27 @@ impl Session {
             opened.open.buffer.disconnected();
         }
         self.resumable
+    }
+
+    /// Claims the leases of the previous connection, and repeats its last settlements.
+    pub(super) fn claim_leases(&mut self, now: Instant) {
+        let Some(carried) = self.resumable.carried.take_if(|_| self.agreed.claims) else {
+            return self.resumable.abandon_claims(&self.shared);
+        };
+        self.leases = carried.leases;
+        for note in carried.repeats {
+            self.say_claiming(note, Some(0));
+        }
+        for (note, claim) in self.leases.resume(now) {
+            self.say_claiming(note, claim);
+        }
+
+        // The client may have begun to close while it was disconnected.
+        match &self.resumable.shutdown {
+            Some(shutdown) if shutdown.has_ended_work() => self.leases.leave(),
+            Some(_) => self.leases.begin_leaving(),
+            None => {}
+        }
     }
 
     /// Ends a session that came to [`Exit::Closed`].

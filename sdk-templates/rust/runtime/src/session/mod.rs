@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use crate::error::Error;
 use crate::feature::{self, Feature, Features};
 use crate::lease::Leases;
+use crate::lease::recent::RecentSettlements;
 use crate::publish_batch::{Batch, PublishQueue};
 use crate::reconnect::{Opened, Resumable};
 use crate::request::Request;
@@ -65,6 +66,8 @@ pub(crate) struct Agreed {
     pub(crate) silence: Duration,
     /// The broker is a node of a cluster, so that another one may take over.
     pub(crate) cluster: bool,
+    /// Whether the broker lets a client claim its leases after a reconnect.
+    pub(crate) claims: bool,
     pub(crate) features: Features,
 }
 
@@ -72,7 +75,8 @@ pub(crate) struct Agreed {
 pub(crate) struct Session {
     shared: Arc<Shared>,
     leases: Arc<Leases>,
-    agreed: Agreed,
+    recent: RecentSettlements,
+    pub(crate) agreed: Agreed,
     resumable: Resumable,
     out: BytesMut,
     /// Bytes ever put into `out`, and bytes ever taken from it.
@@ -167,6 +171,7 @@ impl Session {
         let mut session = Session {
             shared,
             leases,
+            recent: RecentSettlements::default(),
             agreed,
             resumable,
             out: BytesMut::with_capacity(64 * 1024),
@@ -189,6 +194,7 @@ impl Session {
             confirmed: false,
             deposed: None,
         };
+        session.claim_leases(now);
         let numbers: Vec<u32> = session.resumable.open.keys().copied().collect();
         for number in numbers {
             session.send_consume(number);
@@ -301,7 +307,7 @@ impl Session {
         {
             (*until, *given_back) = (now + LAST_WORD_LIMIT, true);
             // Release explicitly, because a plain disconnect would count as a failed attempt.
-            self.leases.release_all();
+            self.leases.release_all(self.agreed.claims);
         }
         self.sweep_leases(now);
         self.time_publishes(now);
@@ -339,7 +345,11 @@ impl Session {
         }
     }
 
-    fn say(&mut self, mut note: Note) {
+    fn say(&mut self, note: Note) {
+        self.say_claiming(note, None);
+    }
+
+    fn say_claiming(&mut self, mut note: Note, claim: Option<u32>) {
         if let Say::Settle(Settlement::Snooze { delay }) = note.say
             && !self.agreed.features.has(Feature::V0_1_1)
         {
@@ -351,7 +361,7 @@ impl Session {
         }
         let id = note.outcome.is_some().then(|| self.shared.next_request());
         let before = self.out.len();
-        note.encode(&mut self.out, id);
+        note.encode(&mut self.out, id, claim);
         self.queued += (self.out.len() - before) as u64;
         if note.say.settlement().is_some() {
             self.settled = self.queued;
@@ -362,8 +372,18 @@ impl Session {
             self.unconfirmed |= note.say.settlement().is_some();
             self.unconfirmed_ack |= note.say == Say::Settle(Settlement::Ack);
         }
+
+        let may_repeat =
+            self.agreed.claims && note.say.settlement().is_some() && !note.leases.is_empty();
         if let Some(id) = id {
+            if may_repeat {
+                let copy =
+                    Note { say: note.say.clone(), leases: note.leases.clone(), outcome: None };
+                self.recent.push(copy, self.said_at);
+            }
             self.remember(id, What::Note(note));
+        } else if may_repeat {
+            self.recent.push(note, self.said_at);
         }
     }
 

@@ -50,7 +50,7 @@ impl Session {
             batch,
             Feature::V0_1_2,
             |entry| entry.needs_0_1_2,
-            "a set that requires success",
+            "a set that requires success, or a contract per message",
         )?;
         let batch = self.without(
             batch,

@@ -28,7 +28,8 @@ impl Session {
         let Some(opened) = self.resumable.open.get(&number) else {
             return;
         };
-        let consume = opened.open.to_wire();
+        let mut consume = opened.open.to_wire();
+        consume.claims = consume.follows_controls && self.agreed.claims;
         if let Some(needed) = filters::needed().filter(|needed| {
             !consume.filter.is_empty() && !self.agreed.features.has(needed.feature)
         }) {

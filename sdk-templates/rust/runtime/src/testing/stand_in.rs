@@ -22,6 +22,7 @@ use crate::flow_control::FlowOptions;
 use crate::id::MessageId;
 use crate::log::Log;
 use crate::message::{Headers, Message, PublishOptions};
+use crate::router::jobs::Jobs;
 use crate::serving::{Method, Serve};
 use crate::testing::kept::Kept;
 use crate::testing::{Fate, TestWorker};
@@ -104,6 +105,7 @@ impl Outgoing {
             priority,
             delay_key: text(item.delay_key),
             attachment: item.attachment,
+            contract: item.contract[..].try_into().ok(),
             max_delay: item.max_delay_ms.map(Duration::from_millis),
             unique_key: text(item.unique_key),
             parts: item.parts.map(|parts| *parts),
@@ -120,6 +122,11 @@ impl StandIn {
     /// Creates a stand-in that accepts publishes and has no services or workers.
     pub fn new() -> StandIn {
         StandIn::default()
+    }
+
+    /// Adds a [worker](StandIn::worker) for each job type of a router.
+    pub fn jobs<R>(self, jobs: Jobs<R>) -> StandIn {
+        jobs.into_workers().map(TestWorker::new).fold(self, StandIn::worker)
     }
 
     /// Adds a service that answers calls.

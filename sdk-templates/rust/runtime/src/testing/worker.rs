@@ -11,7 +11,7 @@ use crate::settlement::Settlement;
 use crate::testing::Parcel;
 use crate::worker::attempt::{self, End};
 use crate::worker::failure::Failure;
-use crate::worker::{Consumer, States, Worker};
+use crate::worker::{States, Worker};
 
 /// The broker's default `max_deliveries`.
 const MAX_DELIVERIES_DEFAULT: u32 = 5;
@@ -72,10 +72,10 @@ pub enum Fate {
 }
 
 impl TestWorker {
-    pub(crate) fn new<C: Consumer>() -> TestWorker {
+    pub(crate) fn new(worker: Worker) -> TestWorker {
         let (stopper, stop) = Stopper::new();
         TestWorker {
-            worker: C::worker(),
+            worker,
             states: Arc::default(),
             max_deliveries: MAX_DELIVERIES_DEFAULT,
             stopper,

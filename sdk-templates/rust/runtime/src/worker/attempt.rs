@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
 use crate::hooks::{HandlerFuture, HookList, Next};
+use crate::oneofs;
 use crate::result::AckResult;
 use crate::settlement::{Say, Settlement};
 use crate::shared::Shared;
@@ -126,6 +127,9 @@ pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
         return;
     }
     let unfinished = Unfinished(&ctx, &worker);
+    if let Some(contract) = &worker.contract {
+        oneofs::check(&shared.log, contract, worker.oneofs, ctx.id(), ctx.payload());
+    }
     let ended =
         run(&worker, &shared.settings.hooks, &ctx).await.1.map_err(Failure::with_error_type);
     let result = result_of(&worker, &ctx)

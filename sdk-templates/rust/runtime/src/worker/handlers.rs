@@ -9,12 +9,14 @@ use std::future::poll_fn;
 use std::hash::{BuildHasherDefault, Hasher};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
 use tokio::task::{AbortHandle, Id, JoinSet};
 use tokio::time::{Instant, Sleep};
 
+use crate::delivery::Delivery;
 use crate::shared::Shared;
 use crate::wake_up::WakeUp;
 use crate::wire_time::YEAR;
@@ -40,6 +42,10 @@ pub(crate) struct Handlers {
     timer: Pin<Box<Sleep>>,
     /// Signals that the broker cancelled one of this client's handlers.
     taken_back: Arc<WakeUp>,
+    /// The handlers that began before the last disconnect and have not returned.
+    survivors: HashMap<Id, Ctx>,
+    /// The client's number of disconnects when `survivors` was last filled.
+    disconnects: usize,
 }
 
 struct Handler {
@@ -80,6 +86,8 @@ impl Handlers {
             cancelled: HashMap::new(),
             timer,
             taken_back,
+            survivors: HashMap::new(),
+            disconnects: 0,
         }
     }
 
@@ -90,6 +98,24 @@ impl Handlers {
     /// Whether all handlers have ended or were cancelled.
     pub(crate) fn is_idle(&self) -> bool {
         self.running.is_empty()
+    }
+
+    /// Returns whether a handler from before a disconnect is still running the same message, or one
+    /// with its ordering key. The broker sends such a message if that handler has lost its lease.
+    pub(crate) fn conflicts_with(&mut self, delivery: &Delivery) -> bool {
+        let disconnects = self.shared.disconnects.load(Ordering::Acquire);
+        if std::mem::replace(&mut self.disconnects, disconnects) != disconnects {
+            let cancelled = self.cancelled.iter().map(|(id, (handler, _))| (id, handler));
+            let handlers = self.running.iter().chain(cancelled);
+            self.survivors.extend(handlers.map(|(id, handler)| (*id, handler.ctx.clone())));
+        }
+
+        let key = delivery.ordering_key.as_deref();
+        let conflicts = |ctx: &Ctx| {
+            (ctx.seq(), ctx.id()) == (delivery.seq, delivery.id)
+                || (key.is_some() && ctx.ordering_key() == key)
+        };
+        self.survivors.values().any(conflicts) && delivery.lease_id().is_some()
     }
 
     pub(crate) fn start(&mut self, ctx: Ctx, slot: Option<Slot>) {
@@ -115,6 +141,9 @@ impl Handlers {
                 for ended in std::iter::once(ended).chain(others) {
                     // The task has caught the handler's panic, and has settled its message.
                     let id = ended.map_or_else(|error| error.id(), |(id, ())| id);
+                    if !self.survivors.is_empty() {
+                        self.survivors.remove(&id);
+                    }
                     if self.running.remove(&id).is_none() {
                         self.cancelled.remove(&id);
                     }

@@ -10,6 +10,7 @@ use std::panic::Location;
 use std::time::Duration;
 
 use crate::contract::ContractInfo;
+use crate::oneofs::Oneofs;
 use crate::subscription::{ConsumeOptions, PREFETCH_MAX, StartAt};
 use crate::wire_time::YEAR;
 
@@ -51,15 +52,18 @@ pub struct Worker {
     pub(crate) place: &'static Location<'static>,
     pub(crate) queue: &'static str,
     pub(crate) contract: Option<ContractInfo>,
+    pub(crate) oneofs: Oneofs,
     pub(crate) options: ConsumeOptions,
     /// How long a handler may run: at least 1 ms, at most a year.
     pub(crate) timeout: Option<Duration>,
     pub(crate) limit: Option<SharedLimit>,
+    /// A router's limit, used if neither the worker nor the app has one.
+    pub(crate) fallback_limit: Option<SharedLimit>,
     pub(crate) on_undecodable: OnUndecodable,
     /// Whether acks carry the handler's return value.
     pub(crate) returns_results: bool,
     pub(crate) check: fn(&States) -> Result<(), MissingState>,
-    pub(crate) handle: fn(Ctx) -> Attempting,
+    pub(crate) handle: Box<dyn Fn(Ctx) -> Attempting + Send + Sync>,
 }
 
 impl Worker {
@@ -71,7 +75,7 @@ impl Worker {
         name: &'static str,
         queue: &'static str,
         check: fn(&States) -> Result<(), MissingState>,
-        handle: fn(Ctx) -> Attempting,
+        handle: impl Fn(Ctx) -> Attempting + Send + Sync + 'static,
     ) -> Worker {
         let (options, place) = (ConsumeOptions::default(), Location::caller());
         Worker {
@@ -79,13 +83,15 @@ impl Worker {
             place,
             queue,
             contract: None,
+            oneofs: &[],
             options,
             timeout: None,
             limit: None,
+            fallback_limit: None,
             on_undecodable: OnUndecodable::default(),
             returns_results: false,
             check,
-            handle,
+            handle: Box::new(handle),
         }
     }
 
@@ -94,6 +100,13 @@ impl Worker {
     pub fn contract(mut self, contract: ContractInfo) -> Worker {
         self.options.contract = contract.known_fingerprint();
         self.contract = Some(contract);
+        self
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn oneofs(mut self, oneofs: Oneofs) -> Worker {
+        self.oneofs = oneofs;
         self
     }
 

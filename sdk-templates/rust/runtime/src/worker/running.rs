@@ -62,7 +62,9 @@ impl Running {
     /// Consumes until `stop` or the end of the subscription, and returns any terminating error.
     pub(crate) async fn run(mut self, stop: Stop) -> Result<(), Error> {
         let mut handlers = Handlers::new(Arc::clone(&self.worker), Arc::clone(&self.shared));
-        let ended = self.take(&mut handlers, &stop).await;
+        // Dropping these releases them, which must not happen before the subscription has ended.
+        let mut held_back = Vec::new();
+        let ended = self.take(&mut handlers, &mut held_back, &stop).await;
         // `Subscription::drain` could hang on an unreachable broker. Closing the client waits with
         // a timeout instead.
         drop(self.subscription);
@@ -81,10 +83,22 @@ impl Running {
         ended
     }
 
-    async fn take(&mut self, handlers: &mut Handlers, stop: &Stop) -> Result<(), Error> {
+    /// Starts handlers. `held_back` keeps the messages that conflict with a running handler.
+    async fn take(
+        &mut self,
+        handlers: &mut Handlers,
+        held_back: &mut Vec<Delivery>,
+        stop: &Stop,
+    ) -> Result<(), Error> {
         let mut stopping = pin!(stop.stopping());
         let mut request = SlotRequest::default();
         loop {
+            held_back.retain(|delivery| !delivery.is_stale());
+            for delivery in held_back.extract_if(.., |delivery| !handlers.conflicts_with(delivery))
+            {
+                self.subscription.put_back(delivery);
+            }
+
             let has_room = handlers.has_room();
             let mut next = tokio::select! {
                 biased;
@@ -103,6 +117,10 @@ impl Running {
             while handlers.has_room()
                 && let Some((delivery, slot)) = next.take().or_else(|| self.try_next())
             {
+                if handlers.conflicts_with(&delivery) {
+                    held_back.push(delivery);
+                    continue;
+                }
                 let ctx = Ctx::new(
                     delivery,
                     Arc::clone(&self.group),

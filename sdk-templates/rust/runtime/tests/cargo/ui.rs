@@ -15,6 +15,7 @@ fn drift_does_not_compile() {
         Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("it lies in the target folder");
     copy_lock("contracts", &target.join("tests"));
     copy_lock("other-team", &target.join("tests/other-team"));
+    copy_lock("photos", &target.join("tests/photos"));
 
     let cases = trybuild::TestCases::new();
     cases.compile_fail("tests/ui/*.rs");

@@ -193,6 +193,23 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
+        #[rustfmt::skip]
+        const ONEOFS: ::qwerq::__private::Oneofs = &[
+            (1, "name", ""),
+            (2, "scalars", ""),
+            (3, "optionals", ""),
+            (4, "lists", ""),
+            (5, "maps", ""),
+            (6, "well_known", ""),
+            (7, "text", "choice"),
+            (8, "number", "choice"),
+            (9, "color", "choice"),
+            (10, "raw", "choice"),
+            (11, "nothing", "choice"),
+            (12, "real", "choice"),
+            (13, "inner", ""),
+            (14, "filling", ""),
+        ];
     }
 
     /// The contract of queue `again.python`.
@@ -209,6 +226,23 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
+        #[rustfmt::skip]
+        const ONEOFS: ::qwerq::__private::Oneofs = &[
+            (1, "name", ""),
+            (2, "scalars", ""),
+            (3, "optionals", ""),
+            (4, "lists", ""),
+            (5, "maps", ""),
+            (6, "well_known", ""),
+            (7, "text", "choice"),
+            (8, "number", "choice"),
+            (9, "color", "choice"),
+            (10, "raw", "choice"),
+            (11, "nothing", "choice"),
+            (12, "real", "choice"),
+            (13, "inner", ""),
+            (14, "filling", ""),
+        ];
     }
 
     /// The contract of queue `again.rust`.
@@ -225,6 +259,23 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
+        #[rustfmt::skip]
+        const ONEOFS: ::qwerq::__private::Oneofs = &[
+            (1, "name", ""),
+            (2, "scalars", ""),
+            (3, "optionals", ""),
+            (4, "lists", ""),
+            (5, "maps", ""),
+            (6, "well_known", ""),
+            (7, "text", "choice"),
+            (8, "number", "choice"),
+            (9, "color", "choice"),
+            (10, "raw", "choice"),
+            (11, "nothing", "choice"),
+            (12, "real", "choice"),
+            (13, "inner", ""),
+            (14, "filling", ""),
+        ];
     }
 
     /// The contract of queue `again.typescript`.
@@ -241,6 +292,23 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
+        #[rustfmt::skip]
+        const ONEOFS: ::qwerq::__private::Oneofs = &[
+            (1, "name", ""),
+            (2, "scalars", ""),
+            (3, "optionals", ""),
+            (4, "lists", ""),
+            (5, "maps", ""),
+            (6, "well_known", ""),
+            (7, "text", "choice"),
+            (8, "number", "choice"),
+            (9, "color", "choice"),
+            (10, "raw", "choice"),
+            (11, "nothing", "choice"),
+            (12, "real", "choice"),
+            (13, "inner", ""),
+            (14, "filling", ""),
+        ];
     }
 
     /// The contract of queue `ask.go`.
@@ -257,6 +325,23 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
+        #[rustfmt::skip]
+        const ONEOFS: ::qwerq::__private::Oneofs = &[
+            (1, "name", ""),
+            (2, "scalars", ""),
+            (3, "optionals", ""),
+            (4, "lists", ""),
+            (5, "maps", ""),
+            (6, "well_known", ""),
+            (7, "text", "choice"),
+            (8, "number", "choice"),
+            (9, "color", "choice"),
+            (10, "raw", "choice"),
+            (11, "nothing", "choice"),
+            (12, "real", "choice"),
+            (13, "inner", ""),
+            (14, "filling", ""),
+        ];
     }
 
     impl ::qwerq::CallContract for AskGo {
@@ -278,6 +363,23 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
+        #[rustfmt::skip]
+        const ONEOFS: ::qwerq::__private::Oneofs = &[
+            (1, "name", ""),
+            (2, "scalars", ""),
+            (3, "optionals", ""),
+            (4, "lists", ""),
+            (5, "maps", ""),
+            (6, "well_known", ""),
+            (7, "text", "choice"),
+            (8, "number", "choice"),
+            (9, "color", "choice"),
+            (10, "raw", "choice"),
+            (11, "nothing", "choice"),
+            (12, "real", "choice"),
+            (13, "inner", ""),
+            (14, "filling", ""),
+        ];
     }
 
     impl ::qwerq::CallContract for AskPython {
@@ -299,6 +401,23 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
+        #[rustfmt::skip]
+        const ONEOFS: ::qwerq::__private::Oneofs = &[
+            (1, "name", ""),
+            (2, "scalars", ""),
+            (3, "optionals", ""),
+            (4, "lists", ""),
+            (5, "maps", ""),
+            (6, "well_known", ""),
+            (7, "text", "choice"),
+            (8, "number", "choice"),
+            (9, "color", "choice"),
+            (10, "raw", "choice"),
+            (11, "nothing", "choice"),
+            (12, "real", "choice"),
+            (13, "inner", ""),
+            (14, "filling", ""),
+        ];
     }
 
     impl ::qwerq::CallContract for AskRust {
@@ -320,6 +439,23 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
+        #[rustfmt::skip]
+        const ONEOFS: ::qwerq::__private::Oneofs = &[
+            (1, "name", ""),
+            (2, "scalars", ""),
+            (3, "optionals", ""),
+            (4, "lists", ""),
+            (5, "maps", ""),
+            (6, "well_known", ""),
+            (7, "text", "choice"),
+            (8, "number", "choice"),
+            (9, "color", "choice"),
+            (10, "raw", "choice"),
+            (11, "nothing", "choice"),
+            (12, "real", "choice"),
+            (13, "inner", ""),
+            (14, "filling", ""),
+        ];
     }
 
     impl ::qwerq::CallContract for AskTypescript {
@@ -341,6 +477,23 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
+        #[rustfmt::skip]
+        const ONEOFS: ::qwerq::__private::Oneofs = &[
+            (1, "name", ""),
+            (2, "scalars", ""),
+            (3, "optionals", ""),
+            (4, "lists", ""),
+            (5, "maps", ""),
+            (6, "well_known", ""),
+            (7, "text", "choice"),
+            (8, "number", "choice"),
+            (9, "color", "choice"),
+            (10, "raw", "choice"),
+            (11, "nothing", "choice"),
+            (12, "real", "choice"),
+            (13, "inner", ""),
+            (14, "filling", ""),
+        ];
     }
 
     /// The contract of queue `from.go`.
@@ -357,6 +510,23 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
+        #[rustfmt::skip]
+        const ONEOFS: ::qwerq::__private::Oneofs = &[
+            (1, "name", ""),
+            (2, "scalars", ""),
+            (3, "optionals", ""),
+            (4, "lists", ""),
+            (5, "maps", ""),
+            (6, "well_known", ""),
+            (7, "text", "choice"),
+            (8, "number", "choice"),
+            (9, "color", "choice"),
+            (10, "raw", "choice"),
+            (11, "nothing", "choice"),
+            (12, "real", "choice"),
+            (13, "inner", ""),
+            (14, "filling", ""),
+        ];
     }
 
     /// The contract of queue `from.python`.
@@ -373,6 +543,23 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
+        #[rustfmt::skip]
+        const ONEOFS: ::qwerq::__private::Oneofs = &[
+            (1, "name", ""),
+            (2, "scalars", ""),
+            (3, "optionals", ""),
+            (4, "lists", ""),
+            (5, "maps", ""),
+            (6, "well_known", ""),
+            (7, "text", "choice"),
+            (8, "number", "choice"),
+            (9, "color", "choice"),
+            (10, "raw", "choice"),
+            (11, "nothing", "choice"),
+            (12, "real", "choice"),
+            (13, "inner", ""),
+            (14, "filling", ""),
+        ];
     }
 
     /// The contract of queue `from.rust`.
@@ -389,6 +576,23 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
+        #[rustfmt::skip]
+        const ONEOFS: ::qwerq::__private::Oneofs = &[
+            (1, "name", ""),
+            (2, "scalars", ""),
+            (3, "optionals", ""),
+            (4, "lists", ""),
+            (5, "maps", ""),
+            (6, "well_known", ""),
+            (7, "text", "choice"),
+            (8, "number", "choice"),
+            (9, "color", "choice"),
+            (10, "raw", "choice"),
+            (11, "nothing", "choice"),
+            (12, "real", "choice"),
+            (13, "inner", ""),
+            (14, "filling", ""),
+        ];
     }
 
     /// The contract of queue `from.typescript`.
@@ -405,5 +609,22 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::conversation::v1::Everything;
+        #[rustfmt::skip]
+        const ONEOFS: ::qwerq::__private::Oneofs = &[
+            (1, "name", ""),
+            (2, "scalars", ""),
+            (3, "optionals", ""),
+            (4, "lists", ""),
+            (5, "maps", ""),
+            (6, "well_known", ""),
+            (7, "text", "choice"),
+            (8, "number", "choice"),
+            (9, "color", "choice"),
+            (10, "raw", "choice"),
+            (11, "nothing", "choice"),
+            (12, "real", "choice"),
+            (13, "inner", ""),
+            (14, "filling", ""),
+        ];
     }
 }

@@ -2,10 +2,14 @@
 
 import assert from "node:assert/strict";
 
+import { neon, neonConfig } from "@neondatabase/serverless";
 import { drizzle as overPg } from "drizzle-orm/node-postgres";
 import { drizzle as overPostgres } from "drizzle-orm/postgres-js";
+import knex from "knex";
 import pg from "pg";
+import pgPromise from "pg-promise";
 import postgres from "postgres";
+import { DataSource } from "typeorm";
 
 import { type OutboxTransaction, RefusedError, connect, outbox } from "./queues/index.js";
 import { TestBroker } from "./queues/qwerq/testing.js";
@@ -55,12 +59,41 @@ const byHand: Transact = async (work) => {
 };
 
 await use("pg", byHand, pool, client);
-await use("postgres.js", (work) => sql.begin((tx) => work(tx)), sql);
+const reserved = await sql.reserve();
+await use("postgres.js", (work) => sql.begin((tx) => work(tx)), sql, reserved);
+reserved.release();
 // Drizzle lets a transaction run statements after its end.
 const ended = await overPg(pool).transaction(async (tx) => tx);
 await use("drizzle-pg", (work) => overPg(pool).transaction((tx) => work(tx)), overPg(pool), ended);
 await use("drizzle-postgres.js", (work) => overPostgres(sql).transaction((tx) => tx.transaction((inner) => work(inner))), overPostgres(sql));
 await use("function", (work) => byHand(() => work((statement, parameter) => client.query(statement, [parameter]))));
+
+const orm = await new DataSource({ type: "postgres", url }).initialize();
+await use("typeorm", (work) => orm.transaction((tx) => work(tx)), orm, orm.manager);
+const promised = pgPromise()(url);
+await use("pg-promise", (work) => promised.tx((tx) => work(tx)), promised);
+const builder = knex({ client: "pg", connection: url });
+await use("knex", (work) => builder.transaction((tx) => work(tx)), builder);
+await Promise.all([orm.destroy(), promised.$pool.end(), builder.destroy()]);
+
+// Neon's HTTP endpoint commits each statement. The local pool plays its part.
+neonConfig.fetchFunction = async (_url: string, { body }: { body: string }): Promise<Response> => {
+  const { query, params } = JSON.parse(body) as { query: string; params: string[] };
+  const { rows, fields, rowCount } = await pool.query({ text: query, values: params, rowMode: "array" });
+  return Response.json({ rows, fields, rowCount });
+};
+const wrap = (inner: pg.Pool | pg.PoolClient): OutboxTransaction => ({ query: (text, values) => inner.query(text, values) });
+await use("wrapper", (work) => byHand(() => work(wrap(client))), wrap(pool), neon(url));
+
+// A wrapper that hides its results inserts each row once, also when publishes overlap.
+const silent: OutboxTransaction = { query: async (text, values) => void (await client.query(text, values)) };
+const countRows = async (): Promise<number> => (await client.query('select from "My queues".qwerq_outbox')).rows.length;
+await client.query("begin");
+const before = await countRows();
+await Promise.all([silent, silent, wrap(client)].map((transaction) => outbox.outbox.publish(transaction, {})));
+assert.equal(await countRows(), before + 3);
+await assert.rejects(outbox.outbox.publish(() => client.query("select where false"), {}), /inserted 0 of 1 rows/);
+await client.query("rollback");
 
 await byHand(async (transaction) => {
   await outbox.outbox.publishAll(

@@ -110,6 +110,16 @@ impl Reader<'_> {
 }
 
 impl View<'_> {
+    /// Returns the name of the group's last consumer, and whether that client is still connected.
+    pub(super) fn last_consumer(&self, queue: &Queue, group: &Group) -> Option<(&str, bool)> {
+        let session = self.dispatch.last_consumer(GroupKey { queue: queue.id, group: group.id });
+        if let Some(name) = session.and_then(|session| self.client_name(session)) {
+            return Some((name, true));
+        }
+        let (name, _) = self.clients.last_gone(queue.id, &Role::Consume(group.name.clone()))?;
+        Some((name, false))
+    }
+
     fn no_consumer(
         &self,
         report: &mut Report,
@@ -127,24 +137,15 @@ impl View<'_> {
         if let Some(oldest) = oldest.filter(|oldest| waiting > 1 && *oldest != age(age_ms)) {
             report.text(format!(", the oldest for {oldest}"));
         }
-        let connected = self
-            .dispatch
-            .last_consumer(GroupKey { queue: queue.id, group: group.id })
-            .and_then(|last| self.client_name(last));
-        let gone = || {
-            self.clients
-                .last_gone(queue.id, &Role::Consume(group.name.clone()))
-                .map(|(name, _)| name)
-        };
-        match (connected, connected.or_else(gone)) {
-            (Some(_), Some(last)) => report
+        match self.last_consumer(queue, group) {
+            Some((last, true)) => report
                 .text(". The last consumer was ")
                 .client(last)
                 .text(", which is still connected."),
-            (None, Some(last)) => {
+            Some((last, false)) => {
                 report.text(". The last consumer was ").client(last).text("; start it again.")
             }
-            (_, None) => report.text(". The broker knows of none so far; start one."),
+            None => report.text(". The broker knows of none so far; start one."),
         };
         report
             .detail("waiting", waiting)

@@ -3,7 +3,9 @@
 //!
 //! The work per problem is bounded. `groups.rs` and `lateness.rs` cover groups, `filters.rs`
 //! filters, `sets.rs` fan-in sets, and `queues.rs` the rest. `next_step.rs` adds them to EXPLAIN.
+//! `common.rs` finds the causes by which problems are merged.
 
+mod common;
 mod filters;
 mod groups;
 mod lateness;
@@ -21,17 +23,18 @@ use crate::shard::inspect::{Reader, View};
 use crate::troubles::{Report, Trouble};
 
 impl Reader<'_> {
-    /// Describes troubles. It leaves out those whose queue or group was deleted since they were
-    /// found.
+    /// Describes troubles. It returns `None` for those whose queue or group was deleted since they
+    /// were found.
     pub(in crate::shard) fn causes(
         &mut self,
         troubles: &[(Arc<str>, Trouble)],
-    ) -> Result<Vec<wire::Trouble>, Fault> {
+    ) -> Result<Vec<Option<wire::Trouble>>, Fault> {
         let mut described = Vec::new();
         for (queue, trouble) in troubles {
-            if let Some(queue) = self.view.state.queue_named(queue) {
-                described.extend(self.cause(queue.id, *trouble)?);
-            }
+            described.push(match self.view.state.queue_named(queue) {
+                Some(queue) => self.cause(queue.id, *trouble)?,
+                None => None,
+            });
         }
         Ok(described)
     }

@@ -294,7 +294,10 @@ impl Reader<'_> {
     }
 
     /// The kinds of errors among the newest dead letters, the most frequent first.
-    fn newest_errors(&mut self, id: QueueId) -> Result<Vec<wire::DeadLetterKind>, Fault> {
+    pub(super) fn newest_errors(
+        &mut self,
+        id: QueueId,
+    ) -> Result<Vec<wire::DeadLetterKind>, Fault> {
         let dlq = self.view.troubled(id);
         let messages = dlq.messages();
         // If the newest ones were redriven or purged, the oldest ones stand for all.

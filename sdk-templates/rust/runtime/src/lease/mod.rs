@@ -1,7 +1,10 @@
-//! Tracks one connection's leases, renews them and cleans up those left unsettled.
+//! Tracks leases, renews them and cleans up those left unsettled.
 //!
-//! Leases end with their connection, which makes remaining deliveries stale. Settlements are queued
-//! here as notes, and `session` encodes each note as one frame.
+//! Settlements are queued here as notes, and `session` encodes each note as one frame. A lease ends
+//! with its connection, unless `carry` keeps it for the next one.
+
+pub(crate) mod carry;
+pub(crate) mod recent;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -544,10 +547,11 @@ impl Leases {
     }
 
     /// Releases messages in progress when the broker shuts down, since their handlers did not fail.
-    pub(crate) fn release_all(&self) {
+    /// With `claims`, those that can be claimed keep their leases.
+    pub(crate) fn release_all(&self, claims: bool) {
         let mut state = self.state.lock();
         state.give_back(|held| matches!(held.stage, Stage::Dropped(_)));
-        state.end_all(|_| true, |_| Settlement::Release);
+        state.end_all(|held| !(claims && held.is_claimable()), |_| Settlement::Release);
     }
 
     /// Releases a closing subscription's prefetched messages and nacks those dropped unsettled.

@@ -1,0 +1,182 @@
+//! A compact hash index from 32 bits of a key's hash, its tag, to the key's address.
+//!
+//! It uses linear probing and grows by half, so an entry takes 10 to 15 bytes. A large index is
+//! partitioned, so that growing never rehashes all entries at once.
+
+use super::Address;
+
+/// An index is a single table up to this many entries.
+const SINGLE_TABLE_MAX: usize = 16_384;
+
+/// The number of tables in a larger index. The low bits of a tag select the table.
+const PARTITIONS: usize = 256;
+
+/// A multimap from tags to addresses.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Index {
+    tables: Vec<Table>,
+    len: usize,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Table {
+    /// At least one bucket is vacant, which ends every probe.
+    buckets: Box<[Bucket]>,
+    len: usize,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Bucket {
+    tag: u32,
+    address: Address,
+}
+
+const VACANT: Bucket = Bucket { tag: u32::MAX, address: Address::MAX };
+
+impl Index {
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Returns the first address with this tag that `is_match` accepts.
+    #[inline]
+    pub(super) fn find(&self, tag: u32, is_match: impl Fn(Address) -> bool) -> Option<Address> {
+        let table = self.tables.get(self.partition(tag))?;
+        let at = table.probe(tag, |bucket| bucket.tag == tag && is_match(bucket.address));
+        (table.buckets[at] != VACANT).then(|| table.buckets[at].address)
+    }
+
+    pub(super) fn insert(&mut self, tag: u32, address: Address) {
+        if self.tables.is_empty() {
+            self.tables = vec![Table::with_room_for(0)];
+        } else if self.tables.len() == 1 && self.len == SINGLE_TABLE_MAX {
+            self.split();
+        }
+
+        let partition = self.partition(tag);
+        self.tables[partition].insert(Bucket { tag, address });
+        self.len += 1;
+    }
+
+    /// Removes an entry, which must exist.
+    pub(super) fn remove(&mut self, tag: u32, address: Address) {
+        let partition = self.partition(tag);
+        self.tables[partition].remove(Bucket { tag, address });
+        self.len -= 1;
+        if self.len == 0 {
+            self.tables = Vec::new();
+        }
+    }
+
+    fn partition(&self, tag: u32) -> usize {
+        if self.tables.len() == PARTITIONS { tag as usize % PARTITIONS } else { 0 }
+    }
+
+    #[cold]
+    fn split(&mut self) {
+        let partitions = vec![Table::with_room_for(self.len / PARTITIONS); PARTITIONS];
+        let single = std::mem::replace(&mut self.tables, partitions);
+        for bucket in single.iter().flat_map(Table::occupied) {
+            let partition = self.partition(bucket.tag);
+            self.tables[partition].insert(bucket);
+        }
+    }
+}
+
+impl Table {
+    fn with_room_for(entries: usize) -> Table {
+        Table { buckets: vec![VACANT; entries * 15 / 8 + 4].into(), len: 0 }
+    }
+
+    fn occupied(&self) -> impl Iterator<Item = Bucket> {
+        self.buckets.iter().copied().filter(|bucket| *bucket != VACANT)
+    }
+
+    /// Returns the bucket at which the probe for a tag starts.
+    fn home(&self, tag: u32) -> usize {
+        ((u64::from(tag) * self.buckets.len() as u64) >> 32) as usize
+    }
+
+    fn next(&self, at: usize) -> usize {
+        if at + 1 == self.buckets.len() { 0 } else { at + 1 }
+    }
+
+    /// Returns the first bucket from the tag's home on that is vacant or matches.
+    #[inline]
+    fn probe(&self, tag: u32, is_match: impl Fn(Bucket) -> bool) -> usize {
+        let mut at = self.home(tag);
+        while self.buckets[at] != VACANT && !is_match(self.buckets[at]) {
+            at = self.next(at);
+        }
+        at
+    }
+
+    fn insert(&mut self, bucket: Bucket) {
+        if (self.len + 1) * 5 > self.buckets.len() * 4 {
+            self.resize();
+        }
+        let at = self.probe(bucket.tag, |_| false);
+        self.buckets[at] = bucket;
+        self.len += 1;
+    }
+
+    fn remove(&mut self, bucket: Bucket) {
+        let mut hole = self.probe(bucket.tag, |other| other == bucket);
+        assert_eq!(self.buckets[hole], bucket, "every remembered key is indexed");
+
+        // Backward shift deletion: an entry fills the hole if its probe passes through it.
+        let mut at = self.next(hole);
+        while self.buckets[at] != VACANT {
+            let home = self.home(self.buckets[at].tag);
+            if at.wrapping_sub(home) >= at.wrapping_sub(hole) {
+                self.buckets[hole] = self.buckets[at];
+                hole = at;
+            }
+            at = self.next(at);
+        }
+        self.buckets[hole] = VACANT;
+
+        self.len -= 1;
+        if (self.len + 4) * 4 < self.buckets.len() {
+            self.resize();
+        }
+    }
+
+    #[cold]
+    fn resize(&mut self) {
+        let old = std::mem::replace(self, Table::with_room_for(self.len));
+        old.occupied().for_each(|bucket| self.insert(bucket));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn agrees_with_a_list_when_tags_collide_and_probes_wrap_around(
+            steps in prop::collection::vec(
+                (prop_oneof![0..3_u32, u32::MAX - 2.., any::<u32>()], any::<Option<usize>>()),
+                0..100,
+            ),
+        ) {
+            let mut index = Index::default();
+            let mut list = Vec::new();
+            for (address, (tag, removal)) in (0..).map(Address).zip(steps) {
+                index.insert(tag, address);
+                list.push((tag, address));
+                if let Some(at) = removal {
+                    let (tag, address) = list.swap_remove(at % list.len());
+                    index.remove(tag, address);
+                    prop_assert_eq!(index.find(tag, |found| found == address), None);
+                }
+                for (tag, address) in list.iter().copied() {
+                    prop_assert_eq!(index.find(tag, |found| found == address), Some(address));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,295 @@
+//! The idempotency keys that a queue remembers.
+//!
+//! Memory holds a keyed 128-bit hash of each key, in blocks in order of arrival (`block.rs`), and
+//! an index into those blocks (`index.rs`). The store holds the text (`rows.rs`). Hashes never
+//! leave the process, so each start uses a new secret. See docs/adr/storage/0080.
+
+pub(crate) mod block;
+mod index;
+mod rows;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use siphasher::sip128::SipHasher13;
+
+use crate::ids::{MessageId, Millis, Seq};
+use crate::packed_rows::BLOCK_SLOTS;
+use block::{Base, Block, Relative};
+use index::Index;
+
+/// The memory that a slot takes at most, including its index entry.
+const SLOT_BYTES: u64 = 56;
+
+/// The additional memory for the key of a delayed message, not counting its text.
+const DELAYED_BYTES: u64 = 96;
+
+/// The keyed hash that stands for an idempotency key.
+pub(crate) type KeyHash = [u8; 16];
+
+/// The first message of an idempotency key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Remembered {
+    /// Its id.
+    pub id: MessageId,
+    /// Its position; none while it is delayed.
+    pub seq: Option<Seq>,
+    /// When the key expires.
+    pub until: Millis,
+}
+
+/// A queue's share of the totals that the state keeps for all keys.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Usage {
+    pub keys: u64,
+    pub bytes: u64,
+    pub first_expiry: Option<Millis>,
+}
+
+/// An index into [`Dedup::blocks`], and a slot of that block.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Address(u32);
+
+impl Address {
+    const MAX: Address = Address(u32::MAX);
+
+    fn new(block: usize, slot: usize) -> Address {
+        Address(u32::try_from(block * BLOCK_SLOTS + slot).expect("that many keys take 200 GB"))
+    }
+
+    fn block(self) -> usize {
+        self.0 as usize / BLOCK_SLOTS
+    }
+
+    fn slot(self) -> usize {
+        self.0 as usize % BLOCK_SLOTS
+    }
+}
+
+/// The idempotency keys of one queue.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Dedup {
+    /// The key of the hash function.
+    pub(crate) secret: [u8; 16],
+    /// The usage that the state's totals include.
+    pub(crate) counted: Usage,
+    index: Index,
+    /// A slab. An empty block is reused after the checkpoint that deletes its rows.
+    blocks: Vec<Block>,
+    unused: Vec<usize>,
+    /// The block that takes new keys.
+    open: Option<usize>,
+    next_number: u64,
+    /// The blocks that have keys, by their first expiry.
+    expiries: BTreeSet<(Millis, usize)>,
+    /// The keys of delayed messages. The entry that makes such a message due repeats the text.
+    delayed: BTreeMap<(MessageId, Address), Box<str>>,
+    bytes: u64,
+    /// The blocks whose rows are out of date.
+    dirty: BTreeSet<usize>,
+    has_single_rows: bool,
+    /// Keys from single rows, until all of them are loaded.
+    unsorted: Vec<(Box<str>, Remembered)>,
+}
+
+impl Dedup {
+    pub(crate) fn hash(&self, key: &str) -> KeyHash {
+        SipHasher13::new_with_key(&self.secret).hash(key.as_bytes()).as_bytes()
+    }
+
+    pub(crate) fn get(&self, hash: KeyHash, now: Millis) -> Option<Remembered> {
+        self.at(self.find(hash)?).filter(|remembered| remembered.until > now)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.index.len() == 0
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        Usage {
+            keys: self.index.len() as u64,
+            bytes: self.bytes,
+            first_expiry: self.expiries.first().map(|(at, _)| *at),
+        }
+    }
+
+    /// Whether the unexpired keys and `more` others reach the limit `max`.
+    pub(crate) fn is_full(&self, now: Millis, more: u64, max: u64) -> bool {
+        let known = self.index.len() as u64 + more;
+        if known < max {
+            return false;
+        }
+
+        let blocks = self.expiries.range(..=(now, usize::MAX));
+        let expired = blocks.flat_map(|(_, block)| self.blocks[*block].expired(now));
+        // It is enough to find one more expired key than the excess.
+        let enough = usize::try_from(known - max).unwrap_or(usize::MAX).saturating_add(1);
+        expired.take(enough).count() < enough
+    }
+
+    /// Adds or replaces a key. `next_seq` is the queue's next position.
+    pub(crate) fn record(&mut self, key: &str, remembered: Remembered, next_seq: Seq) {
+        let hash = self.hash(key);
+        if let Some(former) = self.find(hash) {
+            self.forget(former);
+        }
+
+        let open = self.open.filter(|open| !self.blocks[*open].is_full());
+        let fitting =
+            open.and_then(|open| Some((open, self.blocks[open].base.relative(remembered)?)));
+        let (block, relative) = fitting.unwrap_or_else(|| {
+            let base = Base::around(remembered.seq.unwrap_or(next_seq), remembered.until);
+            let relative = base.relative(remembered).expect("the base was chosen for this key");
+            (self.open_block(self.next_number, base), relative)
+        });
+
+        // While rows are packed, a block with unsaved keys is dirty already.
+        if self.has_single_rows || self.blocks[block].unsaved.segment().is_empty() {
+            self.dirty.insert(block);
+        }
+        self.blocks[block].encode(key, relative);
+        self.insert(Address::new(block, self.blocks[block].len()), key, hash, relative);
+    }
+
+    /// Returns the key of a delayed message.
+    pub(crate) fn of_delayed(&self, id: MessageId) -> Option<&str> {
+        let (_, key) = self.delayed.range((id, Address(0))..=(id, Address::MAX)).next()?;
+        Some(key)
+    }
+
+    /// Stores the position of a delayed message that has fallen due, if it still owns its key.
+    pub(crate) fn fell_due(&mut self, key: &str, id: MessageId, seq: Seq) {
+        let known = self.get(self.hash(key), 0);
+        if let Some(known) = known.filter(|known| known.id == id && known.seq.is_none()) {
+            self.record(key, Remembered { seq: Some(seq), ..known }, seq);
+        }
+    }
+
+    /// Returns the position and id of each message in `seqs` whose key is remembered.
+    pub(crate) fn messages(&self, seqs: Range<Seq>) -> impl Iterator<Item = (Seq, MessageId)> {
+        self.within(seqs).map(|(_, seq, id)| (seq, id))
+    }
+
+    /// Deletes the keys of the purged messages in `seqs`, so that they can be published again.
+    pub(crate) fn forget_positions(&mut self, seqs: Range<Seq>, is_purged: impl Fn(Seq) -> bool) {
+        let purged = self.within(seqs).filter(|(_, seq, _)| is_purged(*seq));
+        let purged: Vec<_> = purged.map(|(address, ..)| address).collect();
+        for address in purged {
+            self.forget(address);
+        }
+    }
+
+    /// Deletes the keys of the delayed messages with this id, or of all delayed messages.
+    pub(crate) fn forget_delayed(&mut self, id: Option<MessageId>) {
+        let purged = match id {
+            Some(id) => self.delayed.range((id, Address(0))..=(id, Address::MAX)),
+            None => self.delayed.range(..),
+        };
+        let purged: Vec<_> = purged.map(|((_, address), _)| *address).collect();
+        for address in purged {
+            self.forget(address);
+        }
+    }
+
+    /// Evicts the expired keys of the block that expires first, and returns how many there were.
+    pub(crate) fn evict(&mut self, now: Millis) -> usize {
+        let Some(&(_, block)) = self.expiries.first() else { return 0 };
+        let expired: Vec<_> = self.blocks[block].expired(now).collect();
+        // Packed rows need no tombstones for these keys, because they load as expired.
+        for slot in &expired {
+            self.remove(Address::new(block, *slot));
+        }
+        self.dirty.insert(block);
+
+        if let Some(next) = self.blocks[block].next_expiry() {
+            self.set_first_expiry(block, next);
+        }
+        expired.len()
+    }
+
+    fn find(&self, hash: KeyHash) -> Option<Address> {
+        self.index
+            .find(tag(hash), |address| self.blocks[address.block()].hash(address.slot()) == hash)
+    }
+
+    fn at(&self, address: Address) -> Option<Remembered> {
+        self.blocks[address.block()].get(address.slot())
+    }
+
+    fn within(&self, seqs: Range<Seq>) -> impl Iterator<Item = (Address, Seq, MessageId)> {
+        let Range { start, end } = seqs;
+        let blocks = self.blocks.iter().enumerate();
+        blocks
+            .filter(move |(_, block)| block.seqs.start < end && start < block.seqs.end)
+            .flat_map(|(at, block)| (0..block.len()).map(move |slot| Address::new(at, slot)))
+            .filter_map(move |address| {
+                let Remembered { id, seq, .. } = self.at(address)?;
+                Some((address, seq.filter(|seq| seqs.contains(seq))?, id))
+            })
+    }
+
+    fn open_block(&mut self, number: u64, base: Base) -> usize {
+        let at = self.unused.pop().unwrap_or_else(|| {
+            // Most queues need only one block.
+            self.blocks.reserve_exact(usize::from(self.blocks.is_empty()));
+            self.blocks.push(Block::default());
+            self.blocks.len() - 1
+        });
+        self.blocks[at] = Block::new(number, base);
+        self.next_number = self.next_number.max(number.saturating_add(1));
+        self.open = Some(at);
+        at
+    }
+
+    /// Adds a key that is not remembered yet.
+    fn insert(&mut self, address: Address, key: &str, hash: KeyHash, relative: Relative) {
+        let block = &mut self.blocks[address.block()];
+        let remembered = block.base.absolute(relative);
+        self.bytes += (address.slot() + 1 - block.len()) as u64 * SLOT_BYTES;
+        block.put(address.slot(), hash, relative);
+        if block.live == 1 || remembered.until < block.first_expiry {
+            self.set_first_expiry(address.block(), remembered.until);
+        }
+
+        self.index.insert(tag(hash), address);
+        if remembered.seq.is_none() {
+            self.bytes += DELAYED_BYTES + key.len() as u64;
+            self.delayed.insert((remembered.id, address), key.into());
+        }
+    }
+
+    /// Removes a key from memory, and from the store with the next checkpoint.
+    fn forget(&mut self, address: Address) {
+        self.remove(address);
+        self.blocks[address.block()].unsaved.has_removals = true;
+        self.dirty.insert(address.block());
+    }
+
+    fn remove(&mut self, address: Address) {
+        let remembered = self.at(address).expect("only remembered keys are removed");
+        if remembered.seq.is_none()
+            && let Some(key) = self.delayed.remove(&(remembered.id, address))
+        {
+            self.bytes -= DELAYED_BYTES + key.len() as u64;
+        }
+
+        let block = &mut self.blocks[address.block()];
+        self.index.remove(tag(block.hash(address.slot())), address);
+        if block.live == 1 {
+            self.bytes -= block.len() as u64 * SLOT_BYTES;
+            self.expiries.remove(&(block.first_expiry, address.block()));
+            self.open.take_if(|open| *open == address.block());
+        }
+        block.remove(address.slot());
+    }
+
+    fn set_first_expiry(&mut self, block: usize, at: Millis) {
+        let former = std::mem::replace(&mut self.blocks[block].first_expiry, at);
+        self.expiries.remove(&(former, block));
+        self.expiries.insert((at, block));
+    }
+}
+
+fn tag(hash: KeyHash) -> u32 {
+    u32::from_le_bytes([hash[0], hash[1], hash[2], hash[3]])
+}

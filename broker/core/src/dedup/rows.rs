@@ -1,0 +1,144 @@
+//! Saves and loads idempotency keys, as [packed rows](crate::packed_rows) or as the single rows of
+//! older formats.
+
+use super::block::{Base, Block, decode_key};
+use super::{Address, Dedup, Remembered};
+use crate::codec::{DecodeError, Decoder};
+use crate::ids::{QueueId, Seq};
+use crate::packed_rows::{BLOCK_SLOTS, BlockChange, Segment};
+use crate::row::{self, QueueRow, RowChange};
+
+impl Dedup {
+    pub(crate) fn is_dirty(&self) -> bool {
+        !self.dirty.is_empty()
+    }
+
+    /// Appends the changes since the last checkpoint as packed rows, which replace any single rows.
+    pub(crate) fn take_packed_rows(&mut self, queue: QueueId, rows: &mut Vec<RowChange>) {
+        if std::mem::take(&mut self.has_single_rows) {
+            rows.push(row::delete_all(queue, QueueRow::IdempotencyKey));
+            self.dirty.extend(self.expiries.iter().map(|(_, block)| block));
+        }
+
+        for at in &self.dirty {
+            let block = &mut self.blocks[*at];
+            let change = match block.live {
+                0 => BlockChange::cleared(),
+                _ => std::mem::take(&mut block.unsaved),
+            };
+            let removed = || block.removed(self.open == Some(*at));
+            change.write(queue, QueueRow::KeyBlock, block.number, removed, rows);
+        }
+        self.recycle_empty_blocks();
+    }
+
+    /// Appends the changes since the last checkpoint as one row for each key.
+    pub(crate) fn take_single_rows(&mut self, queue: QueueId, rows: &mut Vec<RowChange>) {
+        const ENCODED: &str = "`Block::encode` has written it";
+
+        // A key may have moved to another slot, so all deletions come first.
+        let mut puts = Vec::new();
+        for at in &self.dirty {
+            let block = &self.blocks[*at];
+            let mut from = Decoder::new(block.unsaved.segment());
+            Base::decode(&mut from).expect(ENCODED);
+            let keys = std::iter::from_fn(|| {
+                (!from.is_empty()).then(|| decode_key(&mut from).expect(ENCODED).0)
+            });
+            for (slot, key) in keys.enumerate() {
+                match (block.get(slot), block.single_rows.has(slot)) {
+                    (known @ Some(_), false) => puts.push(row::dedup(queue, key, known)),
+                    (None, true) => rows.push(row::dedup(queue, key, None)),
+                    (Some(_), true) | (None, false) => {}
+                }
+            }
+        }
+        rows.append(&mut puts);
+
+        self.mark_single_rows();
+        self.recycle_empty_blocks();
+    }
+
+    pub(crate) fn load_single(&mut self, key: &str, remembered: Remembered) {
+        self.unsorted.push((key.into(), remembered));
+    }
+
+    /// Loads a segment. Segments load in order of arrival, so the last copy of a key wins.
+    pub(crate) fn load_segment(
+        &mut self,
+        segment: &Segment,
+        from: &mut Decoder<'_>,
+    ) -> Result<(), DecodeError> {
+        let base = Base::decode(from)?;
+        let open = self.open.filter(|open| self.blocks[*open].number == segment.block);
+        let block = open.unwrap_or_else(|| self.open_block(segment.block, base));
+        if self.blocks[block].base != base || self.blocks[block].len() > segment.first {
+            return Err(DecodeError::Invalid { field: "key block", value: segment.block });
+        }
+
+        for slot in segment.first..BLOCK_SLOTS {
+            if from.is_empty() {
+                break;
+            }
+            let (key, relative) = decode_key(from)?;
+            if segment.removed.has(slot) {
+                continue;
+            }
+
+            let hash = self.hash(key);
+            let former = self.find(hash);
+            // Inserting first keeps the block from becoming empty.
+            self.insert(Address::new(block, slot), key, hash, relative);
+            if let Some(former) = former {
+                self.forget(former);
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps a block's number from being reused while the store has tombstones for it.
+    pub(crate) fn load_tombstones(&mut self, block: u64) {
+        self.next_number = self.next_number.max(block.saturating_add(1));
+    }
+
+    /// Finishes loading. `next_seq` is the queue's next position.
+    pub(crate) fn loaded(&mut self, next_seq: Seq) {
+        // New keys start a new block, because the last slots of a loaded one may have tombstones.
+        self.open = None;
+        let empty = (0..self.blocks.len()).filter(|at| self.blocks[*at].live == 0);
+        self.dirty.extend(empty);
+
+        let mut keys = std::mem::take(&mut self.unsorted);
+        if keys.is_empty() {
+            return;
+        }
+        keys.sort_unstable_by_key(|(_, remembered)| (remembered.until, remembered.seq));
+        for (key, remembered) in keys {
+            self.record(&key, remembered, next_seq);
+        }
+        self.mark_single_rows();
+    }
+
+    /// Notes that exactly the remembered keys of the dirty blocks have single rows.
+    fn mark_single_rows(&mut self) {
+        self.has_single_rows = true;
+        for at in &self.dirty {
+            let block = &mut self.blocks[*at];
+            block.single_rows =
+                (0..block.len()).filter(|slot| block.get(*slot).is_some()).collect();
+        }
+    }
+
+    fn recycle_empty_blocks(&mut self) {
+        for at in std::mem::take(&mut self.dirty) {
+            if self.blocks[at].live == 0 {
+                self.blocks[at] = Block::default();
+                self.unused.push(at);
+            }
+        }
+        if self.is_empty() {
+            self.blocks = Vec::new();
+            self.unused = Vec::new();
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! Saves and loads delayed messages as [packed rows](crate::packed_rows).
+//!
+//! Each message of a segment has its slot, its due time, and the length-prefixed value of its
+//! single row without the version byte.
+
+use std::collections::BTreeMap;
+
+use super::{Arrivals, Delayed, DelayedKey, DelayedMessage};
+use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
+use crate::ids::QueueId;
+use crate::messages::{CHUNK, split};
+use crate::packed_rows::{BLOCK_SLOTS, BlockChange, Segment};
+use crate::row::{self, QueueRow, RowChange};
+
+/// One checkpoint rewrites sparse blocks of a queue until it has copied this many messages.
+const REWRITTEN_MAX: usize = 16_384;
+
+/// The changes to a queue's packed rows since the last checkpoint.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Unsaved {
+    blocks: BTreeMap<u64, BlockChange>,
+    scratch: Vec<u8>,
+}
+
+impl Unsaved {
+    pub(super) fn add(&mut self, key: DelayedKey, message: DelayedMessage, delay_key: &str) {
+        self.scratch.clear();
+        message.encode(delay_key, &mut self.scratch);
+
+        let (block, slot) = split(key.number);
+        let out = self.blocks.entry(block).or_default().append(slot);
+        put_varint(out, slot as u64);
+        put_varint(out, key.due);
+        put_bytes(out, &self.scratch);
+    }
+
+    pub(super) fn remove(&mut self, number: u64, empties_block: bool) {
+        let change = self.blocks.entry(number / CHUNK).or_default();
+        if empties_block {
+            *change = BlockChange::cleared();
+        } else {
+            change.has_removals = true;
+        }
+    }
+}
+
+impl Delayed {
+    /// Whether the store has packed rows that the next checkpoint only needs to amend.
+    pub(crate) fn has_packed_rows(&self) -> bool {
+        self.unsaved.is_some()
+    }
+
+    /// Makes the next call of [`Delayed::take_packed_rows`] replace all rows.
+    pub(crate) fn discard_packed_rows(&mut self) {
+        self.unsaved = None;
+    }
+
+    /// Appends the changes since the last checkpoint as packed rows, which replace any single rows.
+    /// `next` is the number that the queue's next delayed message gets.
+    pub(crate) fn take_packed_rows(
+        &mut self,
+        queue: QueueId,
+        next: u64,
+        rows: &mut Vec<RowChange>,
+    ) {
+        let mut unsaved = self.unsaved.replace(Unsaved::default()).unwrap_or_else(|| {
+            rows.push(row::delete_all(queue, QueueRow::Delayed));
+            rows.push(row::delete_all(queue, QueueRow::DelayedBlock));
+            self.encode_all()
+        });
+        let (open, used) = split(next);
+        self.rewrite_sparse_blocks(&mut unsaved, open);
+
+        for (block, change) in unsaved.blocks {
+            let live = self.arrivals.live(block);
+            let slots = 0..if block == open { used } else { BLOCK_SLOTS };
+            let removed = || slots.filter(|slot| !live.has(*slot)).collect();
+            change.write(queue, QueueRow::DelayedBlock, block, removed, rows);
+        }
+    }
+
+    pub(crate) fn load_segment(
+        &mut self,
+        segment: &Segment,
+        from: &mut Decoder<'_>,
+    ) -> Result<(), DecodeError> {
+        self.unsaved.get_or_insert_default();
+        read_segment(segment, from, |key, message| self.decode(key, &mut Decoder::new(message)))
+    }
+
+    /// Finishes loading by indexing the messages by number.
+    pub(crate) fn loaded(&mut self) {
+        let mut keys = Vec::with_capacity(usize::try_from(self.count).unwrap_or(0));
+        keys.extend(self.messages.since(DelayedKey::FIRST).map(|(key, _)| key));
+        keys.sort_unstable_by_key(|key| key.number);
+
+        self.arrivals = Arrivals::default();
+        let mut last = None;
+        for key in keys {
+            // A repair may recover rows of different checkpoints that have the same message.
+            if last.replace(key.number) == Some(key.number) {
+                self.remove_duplicate(key);
+            } else {
+                self.arrivals.push(key);
+            }
+        }
+    }
+
+    fn remove_duplicate(&mut self, key: DelayedKey) {
+        if let Some(size) = self.messages.remove(key, |bytes| DelayedMessage::unpack(bytes).0.size)
+        {
+            self.count -= 1;
+            self.bytes -= u64::from(size);
+        }
+    }
+
+    fn encode_all(&self) -> Unsaved {
+        let mut unsaved = Unsaved::default();
+        for (key, bytes) in self.messages.since(DelayedKey::FIRST) {
+            let (message, delay_key) = DelayedMessage::unpack(bytes);
+            unsaved.add(key, message, delay_key);
+        }
+        unsaved
+    }
+
+    /// Rewrites the changed blocks below `open` that are sparse, so that a few long delays do not
+    /// keep the rows of their neighbours alive.
+    fn rewrite_sparse_blocks(&mut self, unsaved: &mut Unsaved, open: u64) {
+        let changed: Vec<_> = unsaved.blocks.range(..open).map(|(block, _)| *block).collect();
+        let mut rewritten = 0;
+        for block in changed {
+            if rewritten >= REWRITTEN_MAX {
+                return;
+            }
+            let Some(keys) = self.arrivals.thin(block) else { continue };
+
+            rewritten += keys.len();
+            unsaved.blocks.insert(block, BlockChange::cleared());
+            for key in keys {
+                let bytes = self.messages.get(key).expect("both indexes have the same messages");
+                let (message, delay_key) = DelayedMessage::unpack(bytes);
+                unsaved.add(key, message, delay_key);
+            }
+        }
+    }
+}
+
+/// Calls `each` with the key and the encoding of every message that has no tombstone.
+pub(crate) fn read_segment(
+    segment: &Segment,
+    from: &mut Decoder<'_>,
+    mut each: impl FnMut(DelayedKey, &[u8]) -> Result<(), DecodeError>,
+) -> Result<(), DecodeError> {
+    while !from.is_empty() {
+        let slot = from.varint()?;
+        let Some(first) = segment.block.checked_mul(CHUNK).filter(|_| slot < CHUNK) else {
+            return Err(DecodeError::Invalid { field: "slot of a delayed message", value: slot });
+        };
+        let key = DelayedKey { due: from.varint()?, number: first + slot };
+        let message = from.bytes()?;
+        if !segment.removed.has(split(key.number).1) {
+            each(key, message)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,301 @@
+//! Claims, which let a running job keep its lease across a restart or a change of leader.
+//!
+//! The leader stores the leases of long jobs. The next leader restores them as *unclaimed*, and
+//! waits for their clients to present the lease ids on new connections.
+//!
+//! The end of a stored lease is always committed before its message is redelivered. So a lease
+//! that can still be claimed is the latest delivery of its message.
+
+use std::collections::BTreeMap;
+
+use crate::dispatch::consumers::subscription::{Bounds, Subscribe, Subscription};
+use crate::dispatch::lease::record::{Claiming, Holder, Lease, LeaseId};
+use crate::dispatch::lease::table::{Leases, List};
+use crate::dispatch::{Dispatch, GroupKey};
+use crate::entry::Claimable;
+use crate::ids::{Millis, Seq, SessionId, SubscriptionKey};
+use crate::rejection::Rejection;
+use crate::stored_leases::{Claim, StoredLease};
+
+/// A lease is stored once its job has run this long. Shorter jobs cost no write.
+const STORE_AFTER_MS: Millis = 1_000;
+
+/// The time between two scans for long jobs.
+const SCAN_INTERVAL_MS: Millis = 100;
+
+/// How long an unclaimed lease waits for its client.
+const CLAIM_WINDOW_MS: Millis = 10_000;
+
+/// The maximum number of leases that one turn stores, and that it releases.
+const LEASES_PER_TURN: usize = 10_000;
+
+/// The leader's bookkeeping for claimable leases.
+#[derive(Debug, Default)]
+pub(crate) struct Claims {
+    /// The current number of each restored lease, by the epoch and number in its id.
+    numbers: BTreeMap<(u64, u64), u64>,
+    /// The reverse of `numbers`.
+    ids: BTreeMap<u64, (u64, u64)>,
+    /// Stored leases whose release is not proposed yet.
+    releasing: Vec<u64>,
+    /// When to look for long jobs next. `None` if all claimable leases are stored.
+    pub(super) next_scan: Option<Millis>,
+}
+
+impl Claims {
+    /// Makes sure that a scan will find a lease that is granted at `now`.
+    #[inline]
+    pub(super) fn schedule_scan(&mut self, now: Millis) {
+        self.next_scan.get_or_insert(now + STORE_AFTER_MS);
+    }
+
+    /// Lets a restored lease keep its original id.
+    pub(super) fn add_alias(&mut self, id: (u64, u64), counter: u64) {
+        self.numbers.insert(id, counter);
+        self.ids.insert(counter, id);
+    }
+}
+
+impl Leases {
+    /// Returns the number that an id refers to, or `None` if its lease ended with an earlier epoch.
+    #[inline]
+    pub(super) fn number_of(&self, id: LeaseId) -> Option<u64> {
+        if id.epoch == self.ids.epoch {
+            return Some(id.counter);
+        }
+        self.claims.numbers.get(&(id.epoch, id.counter)).copied()
+    }
+
+    /// Returns the id by which the client knows a lease.
+    pub(crate) fn id_of(&self, counter: u64, lease: &Lease) -> LeaseId {
+        let original = self.claims.ids.get(&counter).copied();
+        let (epoch, counter) = original.unwrap_or((self.ids.epoch, counter));
+        LeaseId { epoch, counter, secret: lease.secret }
+    }
+
+    /// Adds a lease that belongs to no subscription, and starts its claim window.
+    pub(super) fn insert_unclaimed(&mut self, now: Millis, counter: u64, lease: Lease) {
+        let unclaimed = Lease {
+            holder: Holder::Unclaimed,
+            subscription: SubscriptionKey::pull(SessionId(0), 0),
+            serial: u64::MAX,
+            follows_controls: false,
+            deadline: now.saturating_add(lease.visibility_timeout_ms),
+            ..lease
+        };
+        self.insert(counter, unclaimed, &mut List::default());
+        self.restart(now, counter, CLAIM_WINDOW_MS);
+    }
+
+    /// Marks a lease as stored, and returns its group and its record.
+    fn store(&mut self, counter: u64) -> (GroupKey, (Seq, StoredLease)) {
+        let id = (self.ids.epoch, counter);
+        let (lease, _) = self.get_mut_and_next(counter).expect("the scan has found it");
+        lease.claiming = Claiming::Stored;
+
+        let Lease { group, seq, attempt, granted_at, deadline, secret, .. } = *lease;
+        let claim = Some(Claim { secret, length_ms: lease.visibility_timeout_ms });
+        (group, (seq, StoredLease { id, attempt, granted_at, deadline, claim }))
+    }
+}
+
+impl Dispatch {
+    /// Makes the leases of a new subscription claimable, and gives it those that its connection has
+    /// claimed for it. Call it after [`Dispatch::count_slots`].
+    pub fn allow_claims(&mut self, now: Millis, key: SubscriptionKey) {
+        let Some(subscription) = self.subscriptions.get_mut(&key) else { return };
+        subscription.claims = true;
+        let group = subscription.group;
+
+        let Some(serial) = self.placeholder(key, group) else { return };
+        let held = self.leases.of(self.closed[&(key, serial)].leases);
+        for counter in held.filter(|counter| self.is_running(*counter)).collect::<Vec<_>>() {
+            let deadline = self.leases.get(counter).expect("it is running").deadline;
+            self.move_lease(now, counter, key);
+            self.leases.restart(now, counter, deadline.saturating_sub(now));
+        }
+    }
+
+    /// Moves a lease of an earlier connection to the subscription `to`, which need not be open, and
+    /// renews it. `may_consume` returns whether the connection may consume for a group.
+    ///
+    /// # Errors
+    /// [`Rejection::StaleLease`]. Nothing has changed then.
+    pub fn claim(
+        &mut self,
+        now: Millis,
+        to: SubscriptionKey,
+        id: LeaseId,
+        may_consume: impl FnOnce(GroupKey) -> bool,
+    ) -> Result<(), Rejection> {
+        let (counter, lease) = self.running(id)?;
+        // The broker may not have noticed yet that the client's previous connection is dead.
+        let is_from_earlier_connection = lease.subscription.session <= to.session;
+        if lease.claiming == Claiming::Never
+            || !is_from_earlier_connection
+            || !may_consume(lease.group)
+        {
+            return Err(Rejection::StaleLease { why: "belongs to another connection" });
+        }
+        self.move_lease(now, counter, to);
+        Ok(())
+    }
+
+    fn move_lease(&mut self, now: Millis, counter: u64, to: SubscriptionKey) {
+        let lease = self.detach(counter);
+        let group = lease.group;
+        let is_open =
+            self.subscriptions.get(&to).is_some_and(|open| open.claims && open.group == group);
+        let subscription = if is_open {
+            self.subscriptions.get_mut(&to)
+        } else {
+            let serial =
+                self.placeholder(to, group).unwrap_or_else(|| self.add_placeholder(to, group));
+            self.closed.get_mut(&(to, serial))
+        };
+        let subscription = subscription.expect("just found or added");
+
+        let since = lease.progress.since().unwrap_or(now);
+        let claimed = Lease {
+            holder: Holder::Connection,
+            subscription: to,
+            serial: subscription.serial,
+            follows_controls: true,
+            deadline: now.saturating_add(lease.visibility_timeout_ms),
+            progress: subscription.resume(counter, since),
+            ..lease
+        };
+        let live = self.groups.get_mut(&group).expect("a lease's group exists");
+        if is_open {
+            live.withdraw(to, subscription);
+        }
+        self.leases.attach(subscription, counter, claimed);
+        live.offer(to, subscription);
+    }
+
+    /// Takes a lease away from its subscription. The caller must insert it again.
+    fn detach(&mut self, counter: u64) -> Lease {
+        let group = self.leases.get(counter).expect("the caller has found it").group;
+        self.make_runnable(group);
+        let live = self.groups.get_mut(&group).expect("a lease's group exists");
+        self.leases.detach(live, &mut self.subscriptions, &mut self.closed, counter)
+    }
+
+    /// Returns the serial of the closed subscription that holds the leases claimed for `key`.
+    fn placeholder(&self, key: SubscriptionKey, group: GroupKey) -> Option<u64> {
+        let mut closed = self.closed.range((key, 0)..=(key, u64::MAX)).map(|(_, closed)| closed);
+        closed
+            .find(|closed| closed.is_placeholder && closed.group == group)
+            .map(|found| found.serial)
+    }
+
+    fn add_placeholder(&mut self, key: SubscriptionKey, group: GroupKey) -> u64 {
+        // It has no credit, and all of its leases count as begun.
+        let mut placeholder = Subscription::new(&Subscribe {
+            group,
+            bounds: Bounds { messages: 0, bytes: 0 },
+            concurrency: u32::MAX,
+            visibility_timeout_ms: 0,
+        });
+        self.opened += 1;
+        placeholder.serial = self.opened;
+        placeholder.claims = true;
+        placeholder.is_placeholder = true;
+        self.closed.insert((key, self.opened), placeholder);
+        self.opened
+    }
+
+    /// Keeps a lease for its client, whose connection has ended.
+    pub(crate) fn await_claim(&mut self, now: Millis, counter: u64) {
+        let lease = self.detach(counter);
+        self.leases.insert_unclaimed(now, counter, lease);
+    }
+
+    /// Begins to release a stored lease. Its consumer gets the credit back at once, and its message
+    /// waits for the commit.
+    pub(super) fn release_stored(&mut self, counter: u64) {
+        self.await_claim(self.leases.applied_at, counter);
+        self.leases.hold(counter);
+        self.leases.claims.releasing.push(counter);
+    }
+
+    /// Makes messages ready after the release of their stored leases is committed.
+    pub(crate) fn released(&mut self, key: GroupKey, seqs: &[Seq]) {
+        for seq in seqs {
+            let counter = self.groups.get(&key).and_then(|live| live.leased.get(seq)).copied();
+            if let Some(counter) = counter.filter(|counter| !self.is_running(*counter)) {
+                self.make_ready(counter);
+            }
+        }
+    }
+
+    /// When [`Dispatch::take_claimable`] may have entries next.
+    #[must_use]
+    #[inline]
+    pub fn claimable_due(&self) -> Option<Millis> {
+        let claims = &self.leases.claims;
+        if claims.releasing.is_empty() { claims.next_scan } else { Some(0) }
+    }
+
+    /// Returns the entries that release stored leases and, with `may_store`, those that store the
+    /// leases of long jobs. The caller must add them to the log before any later proposal.
+    pub fn take_claimable(&mut self, now: Millis, may_store: bool) -> Vec<Claimable> {
+        let mut entries = BTreeMap::new();
+        let empty = |&GroupKey { queue, group }: &GroupKey| Claimable {
+            queue,
+            group,
+            stored: Vec::new(),
+            released: Vec::new(),
+        };
+
+        let releasing = &mut self.leases.claims.releasing;
+        for counter in releasing.split_off(releasing.len().saturating_sub(LEASES_PER_TURN)) {
+            // A purge or a seek may have ended the lease meanwhile.
+            if let Some(lease) = self.leases.get(counter) {
+                entries.entry(lease.group).or_insert_with_key(empty).released.push(lease.seq);
+            }
+        }
+
+        if self.leases.claims.next_scan.is_some_and(|at| at <= now) {
+            let (due, has_others) = self.scan(now);
+            let count = if may_store { due.len().min(LEASES_PER_TURN) } else { 0 };
+            for counter in &due[..count] {
+                let (group, record) = self.leases.store(*counter);
+                entries.entry(group).or_insert_with_key(empty).stored.push(record);
+            }
+            let scans_again = has_others || count < due.len();
+            self.leases.claims.next_scan = scans_again.then_some(now + SCAN_INTERVAL_MS);
+        }
+        entries.into_values().collect()
+    }
+
+    /// Returns the leases to store now, and whether others may have to be stored later.
+    ///
+    /// The broker cannot know exactly which messages have begun. So once the oldest job of a
+    /// subscription is long, all of its old leases are stored.
+    fn scan(&self, now: Millis) -> (Vec<u64>, bool) {
+        let old = now.saturating_sub(STORE_AFTER_MS);
+        let mut due = Vec::new();
+        let mut has_others = false;
+        let subscriptions = self.subscriptions.values().chain(self.closed.values());
+        for subscription in subscriptions.filter(|subscription| subscription.claims) {
+            let mut has_long_job = false;
+            for counter in self.leases.of(subscription.leases) {
+                let Some(lease) = self.leases.get(counter).filter(|lease| !lease.settling) else {
+                    continue;
+                };
+                has_long_job |= lease.progress.may_have_begun_by(old);
+                if lease.claiming == Claiming::Stored {
+                    continue;
+                }
+                if self.is_draining || (has_long_job && lease.granted_at <= old) {
+                    due.push(counter);
+                } else {
+                    has_others = true;
+                    break;
+                }
+            }
+        }
+        (due, has_others)
+    }
+}

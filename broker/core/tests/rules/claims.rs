@@ -1,0 +1,257 @@
+//! Leases that are stored, restored and claimed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use qwerq_core::dispatch::{Bounds, GroupKey, SharedLimit, Subscribe};
+use qwerq_core::entry::{AttemptEnded, ItemHead, ItemWriter, PUBLISH_KIND, Settle};
+use qwerq_core::{
+    Body, Delivery, Dispatch, Entry, Format, Millis, Properties, Proposal, QueueId, QueueOptions,
+    SessionId, State, SubscriptionKey,
+};
+
+const QUEUE: QueueId = QueueId(0);
+
+/// A leader with one queue and one group.
+struct Leader {
+    state: State,
+    dispatch: Dispatch,
+    group: GroupKey,
+    now: Millis,
+    /// The entries that a restart would lose.
+    uncommitted: Vec<Body>,
+    sessions: u64,
+}
+
+impl Leader {
+    /// Creates the queue with one message for each of these ordering keys. 0 is no key.
+    fn new(keys: &[u64], max_in_flight: u64) -> Leader {
+        let mut state = State::default();
+        let options =
+            QueueOptions { max_deliveries: 1_000, max_in_flight, ..QueueOptions::default() };
+        state.apply(Entry { now: 1, body: state.create_queue("q", options) });
+        state.apply(Entry { now: 1, body: state.create_group(QUEUE, "g", 0) });
+        for &key in keys {
+            let mut payload = Vec::new();
+            let properties = Properties { key, ..Properties::PLAIN };
+            let head = ItemHead { size: 1, properties, due: 0, dedup: None };
+            ItemWriter::begin_publish(&mut payload, 1, QUEUE, 1)
+                .item(&mut payload, head, |out| out.push(0));
+            state.apply(Entry::decode(PUBLISH_KIND, &payload).expect("just encoded"));
+        }
+
+        let group = state.queue(QUEUE).and_then(|queue| queue.group("g")).expect("just created").id;
+        let dispatch = Dispatch::new(&state, 1);
+        Leader {
+            state,
+            dispatch,
+            group: GroupKey { queue: QUEUE, group },
+            now: 1,
+            uncommitted: Vec::new(),
+            sessions: 0,
+        }
+    }
+
+    fn restart(&mut self) {
+        self.uncommitted.clear();
+        let epoch = self.state.epoch() + 1;
+        self.state.apply(Entry { now: self.now, body: Body::Epoch { epoch } });
+        self.dispatch = Dispatch::new(&self.state, epoch);
+    }
+
+    fn connect(&mut self) -> SubscriptionKey {
+        self.sessions += 1;
+        SubscriptionKey { session: SessionId(self.sessions), number: 1 }
+    }
+
+    /// Opens a subscription, unless it is open. With `slots` it is under a shared limit.
+    fn subscribe(&mut self, key: SubscriptionKey, slots: Option<u32>) {
+        let subscribe = Subscribe {
+            group: self.group,
+            bounds: Bounds { messages: 8, bytes: u64::MAX },
+            concurrency: slots.unwrap_or(1),
+            visibility_timeout_ms: 30_000,
+        };
+        if self.dispatch.subscribe(key, &subscribe).is_ok() {
+            self.dispatch.follow_controls(&self.state, self.now, key);
+            self.dispatch.count_slots(key, slots.map(|slots| SharedLimit { id: 1, slots }));
+            self.dispatch.allow_claims(self.now, key);
+        }
+    }
+
+    /// Starts a worker, and returns its first deliveries.
+    fn start_worker(&mut self, slots: Option<u32>) -> Vec<Delivery> {
+        let key = self.connect();
+        self.subscribe(key, slots);
+        self.deliver()
+    }
+
+    fn deliver(&mut self) -> Vec<Delivery> {
+        self.dispatch.check_invariants(&self.state);
+        std::iter::from_fn(|| self.dispatch.next_delivery(&self.state, self.now, &mut |_, _| true))
+            .collect()
+    }
+
+    fn claim(&mut self, to: SubscriptionKey, job: &Delivery) -> bool {
+        self.dispatch.claim(self.now, to, job.lease_id, |_| true).is_ok()
+    }
+
+    fn ack(&mut self, by: SubscriptionKey, job: &Delivery) -> bool {
+        self.dispatch.ack(by.session, job.lease_id).map(|ack| self.propose(vec![ack])).is_ok()
+    }
+
+    fn disconnect(&mut self, key: SubscriptionKey) {
+        let proposals = self.dispatch.disconnect(&self.state, self.now, key.session, false);
+        self.propose(proposals);
+    }
+
+    fn propose(&mut self, proposals: Vec<Proposal>) {
+        let GroupKey { queue, group } = self.group;
+        self.uncommitted.extend(proposals.into_iter().map(|proposal| match proposal {
+            Proposal::Settle { seq, .. } => Body::Settle(Settle { queue, group, seqs: vec![seq] }),
+            Proposal::AttemptEnded { ended, .. } => {
+                Body::AttemptEnded(AttemptEnded { queue, group, ended: vec![ended] })
+            }
+            other => panic!("unexpected {other:?}"),
+        }));
+    }
+
+    /// Advances the clock and runs the timers.
+    fn tick(&mut self, ms: Millis) {
+        self.now += ms;
+        let proposals = self.dispatch.tick(&self.state, self.now);
+        self.propose(proposals);
+        let entries = self.dispatch.take_claimable(self.now, true);
+        self.uncommitted.extend(entries.into_iter().map(Body::Claimable));
+    }
+
+    /// Like `tick`, but also commits.
+    fn pass(&mut self, ms: Millis) {
+        self.tick(ms);
+        for body in self.uncommitted.drain(..) {
+            let applied = self.state.apply(Entry { now: self.now, body });
+            self.dispatch.applied(&self.state, self.now, &applied);
+        }
+    }
+}
+
+fn seqs_and_attempts(jobs: &[Delivery]) -> Vec<(u64, u32)> {
+    jobs.iter().map(|job| (job.seq, job.attempt)).collect()
+}
+
+#[test]
+fn short_jobs_store_nothing_even_if_they_wait_in_a_prefetch() {
+    let mut leader = Leader::new(&[0; 8], 0);
+    for job in leader.start_worker(None) {
+        leader.pass(900);
+        assert!(leader.ack(job.subscription, &job));
+        leader.pass(0);
+    }
+    leader.pass(1_000);
+    assert_eq!((leader.state.format(), leader.dispatch.claimable_due()), (Format::FIRST, None));
+}
+
+#[test]
+fn a_claimed_job_keeps_its_ordering_key_and_its_place_under_each_limit() {
+    for (key, max_in_flight, slots) in [(7, 0, None), (0, 1, None), (0, 0, Some(1))] {
+        let mut leader = Leader::new(&[key, key], max_in_flight);
+        let job = leader.start_worker(slots)[0];
+        leader.pass(1_000);
+        let mut worker = job.subscription;
+        for _ in 0..2 {
+            leader.restart();
+            worker = leader.connect();
+            assert!(!leader.ack(worker, &job), "it must be claimed first");
+            assert!(leader.claim(worker, &job));
+            leader.subscribe(worker, slots);
+            leader.pass(20_000);
+            assert_eq!(leader.deliver(), []);
+        }
+        assert!(leader.ack(worker, &job));
+        leader.pass(0);
+        assert_eq!(seqs_and_attempts(&leader.deliver()), [(1, 1)]);
+    }
+}
+
+#[test]
+fn an_unclaimed_lease_ends_after_ten_seconds_and_counts_no_attempt() {
+    let mut leader = Leader::new(&[7, 7], 0);
+    let job = leader.start_worker(None)[0];
+    leader.pass(1_000);
+    leader.restart();
+    leader.pass(9_999);
+    assert_eq!(leader.start_worker(None), []);
+    leader.pass(1);
+    assert_eq!(seqs_and_attempts(&leader.deliver()), [(0, 1)]);
+
+    leader.restart();
+    let late = leader.connect();
+    assert!(!leader.claim(late, &job));
+}
+
+#[test]
+fn a_claim_takes_a_lease_from_an_earlier_connection_only() {
+    let mut leader = Leader::new(&[0], 0);
+    let job = leader.start_worker(None)[0];
+    let later = leader.connect();
+    assert!(leader.claim(later, &job));
+    assert!(!leader.claim(job.subscription, &job));
+    leader.disconnect(job.subscription);
+    assert!(leader.ack(later, &job));
+}
+
+proptest::proptest! {
+    #[test]
+    fn only_the_latest_delivery_can_be_claimed_and_no_message_gets_stuck(
+        steps in proptest::collection::vec((0_u8..20, 0_usize..3, 0_usize..12), 0..150),
+    ) {
+        check_steps(&steps);
+    }
+}
+
+/// Each step is an action, and the age of the connection and of the delivery that it applies to.
+fn check_steps(steps: &[(u8, usize, usize)]) {
+    let keys: Vec<u64> = (0..24).map(|number| number % 4).collect();
+    let mut leader = Leader::new(&keys, 0);
+    let mut jobs = leader.start_worker(Some(2));
+    let mut workers = vec![jobs[0].subscription];
+    for &(action, worker, job) in steps {
+        let worker = workers[workers.len().saturating_sub(worker + 1)];
+        let job = jobs[jobs.len().saturating_sub(job + 1)];
+        let latest: BTreeMap<_, _> = jobs.iter().map(|job| (job.seq, job.lease_id)).collect();
+        let is_latest = latest[&job.seq] == job.lease_id;
+        let GroupKey { queue, group } = leader.group;
+        match action {
+            0 => leader.restart(),
+            1 => workers.push(leader.connect()),
+            2 => leader.subscribe(worker, None),
+            3 => leader.subscribe(worker, Some(2)),
+            4 => leader.disconnect(worker),
+            5 => _ = leader.dispatch.unsubscribe(worker, is_latest),
+            6 => _ = leader.dispatch.release(worker.session, job.lease_id),
+            7 => leader.tick(6_000),
+            8..=10 => leader.pass(700),
+            11 if is_latest => leader.dispatch.cancel_drain(),
+            11 => leader.dispatch.begin_drain(leader.now),
+            12 if !is_latest => {
+                leader.tick(0);
+                leader.uncommitted.push(Body::Sought { queue, group, to: job.seq });
+                leader.pass(0);
+            }
+            12..=16 => assert!(!leader.claim(worker, &job) || is_latest),
+            _ => assert!(!leader.ack(worker, &job) || is_latest),
+        }
+        jobs.extend(leader.deliver());
+    }
+
+    leader.dispatch.cancel_drain();
+    workers.into_iter().for_each(|worker| leader.disconnect(worker));
+    leader.pass(10_000);
+    let mut jobs = leader.start_worker(None);
+    let mut finished = BTreeSet::new();
+    while let Some(job) = jobs.pop() {
+        assert!(finished.insert(job.seq) && leader.ack(job.subscription, &job));
+        leader.pass(0);
+        jobs.extend(leader.deliver());
+    }
+    assert_eq!(leader.state.queue(QUEUE).expect("it exists").stored_messages(), 0);
+}

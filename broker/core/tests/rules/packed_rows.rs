@@ -1,0 +1,259 @@
+//! Thousands of idempotency keys and delays in both row layouts, compared with plain maps.
+
+use std::collections::BTreeMap;
+
+use qwerq_core::entry::{Cancelled, Item, ItemKey, Moved, Origin, Publish};
+use qwerq_core::{
+    Admission, Body, DelayedKey, Entry, Format, KeyMemory, MessageId, Millis, NewMessage, Pending,
+    Properties, Queue, QueueId, QueueOptions, Rejection, RowChange, Seq, State, Unpacker,
+};
+
+use crate::random::Random;
+
+const QUEUE: QueueId = QueueId(0);
+
+/// The number of different keys in the random test.
+const KEYS: u64 = 3_000;
+
+#[derive(Default)]
+struct World {
+    state: State,
+    now: Millis,
+    rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    journal: Vec<Entry>,
+    published: u128,
+    /// The id, position and expiry of each key.
+    keys: BTreeMap<String, (MessageId, Option<Seq>, Millis)>,
+    delayed: BTreeMap<DelayedKey, (String, MessageId)>,
+}
+
+fn item(due: Millis, key: Option<(String, MessageId)>) -> Item {
+    Item {
+        size: 1,
+        properties: Properties::PLAIN,
+        due,
+        stored: 0..1,
+        dedup: key.map(|key| ItemKey::Own(Box::new(key))),
+        delay_key: None,
+        tie: None,
+    }
+}
+
+impl World {
+    fn new() -> World {
+        let mut world = World { now: 1_800_000_000_000, ..World::default() };
+        world.apply(world.state.create_queue("payments", QueueOptions::default()));
+        world
+    }
+
+    fn queue(&self) -> &Queue {
+        self.state.queue(QUEUE).expect("it was created")
+    }
+
+    fn apply(&mut self, body: Body) {
+        let entry = Entry { now: self.now, body };
+        self.journal.push(entry.clone());
+        self.state.apply(entry);
+    }
+
+    fn admit(&self, key: &str, memory: KeyMemory) -> Result<Admission, Rejection> {
+        let mut pending = Pending::default();
+        pending.key_memory = memory;
+        self.queue().admit(
+            &pending,
+            self.now,
+            &NewMessage { size: 1, lane: "", idempotency_key: key },
+        )
+    }
+
+    fn expected(&self, key: &str) -> Admission {
+        match self.keys.get(key) {
+            Some(&(id, seq, until)) if until > self.now => Admission::Duplicate { id, seq },
+            _ => Admission::New,
+        }
+    }
+
+    fn publish(&mut self, key: u64, delay: Option<u64>) {
+        let key = key.to_string();
+        if self.expected(&key) != Admission::New {
+            return;
+        }
+        self.published += 1;
+        let id = MessageId(self.published.to_be_bytes());
+        let due = delay.map_or(0, |delay| self.now + delay);
+
+        let seq = delay.is_none().then(|| self.queue().next_seq());
+        let until = self.now.saturating_add(self.queue().options.dedup_window_ms);
+        self.keys.insert(key.clone(), (id, seq, until));
+        if delay.is_some() {
+            let number = self.queue().next_delayed();
+            self.delayed.insert(DelayedKey { due, number }, (key.clone(), id));
+        }
+        self.apply(Body::Publish(Publish {
+            queue: QUEUE,
+            items: vec![item(due, Some((key, id)))],
+        }));
+    }
+
+    fn pass(&mut self, ms: u64) {
+        self.now += ms;
+        while let Some(first) = self.delayed.first_entry().filter(|at| at.key().due <= self.now) {
+            let (at, (key, id)) = first.remove_entry();
+            let seq = self.queue().next_seq();
+            if let Some(known) = self.keys.get_mut(&key).filter(|known| known.0 == id) {
+                known.1 = Some(seq);
+            }
+            let key = self.queue().key_of_delayed(id).map(|key| (key.to_owned(), id));
+            let origin = Origin::Due { queue: QUEUE, keys: vec![at] };
+            self.apply(Body::Moved(Moved { origin, items: vec![item(0, key)] }));
+        }
+    }
+
+    fn cancel(&mut self, mut is_chosen: impl FnMut(DelayedKey) -> bool) {
+        let chosen: Vec<_> = self.delayed.extract_if(.., |at, _| is_chosen(*at)).collect();
+        for (at, _) in chosen {
+            self.apply(Body::Cancelled { queue: QUEUE, which: Cancelled::At(at) });
+        }
+    }
+
+    fn forget(&mut self, dice: &mut Random) {
+        let chosen = self.keys.extract_if(.., |_, known| known.1.is_some() && dice.one_in(2));
+        let seqs = chosen.filter_map(|(_, known)| known.1).collect();
+        self.apply(Body::KeysForgotten { queue: QUEUE, seqs });
+    }
+
+    /// Returns the number of rows that the checkpoint has put.
+    fn checkpoint(&mut self) -> usize {
+        let changes = self.state.take_changes().rows;
+        let puts = changes.iter().filter(|row| matches!(row, RowChange::Put { .. })).count();
+        crate::rows::write(&mut self.rows, changes);
+        self.journal.clear();
+        puts
+    }
+
+    fn restart(&mut self) {
+        self.state = State::with_secret(self.published.to_le_bytes());
+        for (key, value) in &self.rows {
+            self.state.load(key, value).expect("it was written");
+        }
+        self.state.loaded();
+        for entry in self.journal.clone() {
+            self.state.apply(entry);
+        }
+    }
+
+    fn unpack(&mut self) {
+        self.checkpoint();
+        let mut unpacker = Unpacker::new(&self.state, self.now);
+        for (key, value) in &self.rows {
+            unpacker.add(key, value).expect("it was written");
+        }
+        crate::rows::write(&mut self.rows, unpacker.finish());
+        self.rows.remove(Format::ROW);
+        self.restart();
+        assert!(!self.state.packs_rows());
+    }
+
+    fn check(&self, context: &str) {
+        self.state.check_invariants();
+        for key in (0..KEYS).map(|key| key.to_string()) {
+            assert_eq!(self.admit(&key, KeyMemory::Ample), Ok(self.expected(&key)), "{context}");
+        }
+        let delayed = self.queue().delayed();
+        assert!(delayed.iter().map(|(at, _)| at).eq(self.delayed.keys().copied()), "{context}");
+        assert!(self.delayed.keys().all(|at| delayed.key_of(at.number) == Some(*at)), "{context}");
+    }
+
+    /// Returns the size of the queue's rows of these kinds.
+    fn stored_bytes(&self, kinds: &[u8]) -> usize {
+        let rows = self.rows.iter().filter(|(key, _)| key[0] == b'Q' && kinds.contains(&key[5]));
+        rows.map(|(_, value)| value.len()).sum()
+    }
+}
+
+#[test]
+fn keys_and_delays_survive_restarts_and_migrations_in_both_directions() {
+    for seed in 0..6 {
+        let mut dice = Random::new(seed);
+        let mut world = World::new();
+        for step in 0..80 {
+            match dice.below(20) {
+                0..5 => (0..dice.below(1_500)).for_each(|_| {
+                    let delay = dice.one_in(2).then(|| dice.within(1, 600_000));
+                    world.publish(dice.below(KEYS), delay);
+                }),
+                5..7 => world.pass(dice.below(200_000)),
+                7 => world.cancel(|_| !dice.one_in(5)),
+                8 => world.forget(&mut dice),
+                9 => {
+                    let dedup_window_ms = *dice.pick(&[1_000, 300_000, u64::MAX]).unwrap();
+                    let options = QueueOptions { dedup_window_ms, ..QueueOptions::default() };
+                    world.apply(Body::QueueUpdated { queue: QUEUE, options });
+                }
+                10..14 => drop(world.checkpoint()),
+                14..17 => world.apply(Body::RowsPacked),
+                17 => world.unpack(),
+                _ => {
+                    world.check(&format!("seed {seed}, before the restart in step {step}"));
+                    world.restart();
+                }
+            }
+        }
+        world.checkpoint();
+        world.restart();
+        world.check(&format!("seed {seed}"));
+    }
+}
+
+#[test]
+fn a_checkpoint_appends_a_few_rows_and_expiry_deletes_all_of_them() {
+    let mut dice = Random::new(1);
+    let mut world = World::new();
+    let mut publish = |world: &mut World| {
+        (0..2_000).for_each(|_| world.publish(dice.next(), Some(dice.within(1, 100_000))));
+    };
+    publish(&mut world);
+    assert!(world.checkpoint() > 4_000);
+
+    world.apply(Body::RowsPacked);
+    for _ in 0..2 {
+        publish(&mut world);
+        assert!(world.checkpoint() < 12);
+        assert_eq!(world.stored_bytes(&[4, 5]), 0, "single rows are left");
+    }
+
+    let before = world.stored_bytes(&[15]);
+    world.cancel(|at| at.number % 100 != 0);
+    world.checkpoint();
+    assert!(world.stored_bytes(&[15]) < before / 4, "sparse blocks are rewritten");
+
+    world.pass(300_000);
+    while world.state.evict_keys(world.now) {}
+    world.checkpoint();
+    assert_eq!((world.stored_bytes(&[14, 15]), world.state.key_bytes()), (0, 0));
+}
+
+#[test]
+fn memory_limits_only_the_queues_with_the_default_dedup_max_keys() {
+    let mut world = World::new();
+    (0..100).for_each(|key| world.publish(key, None));
+    assert_eq!(world.state.key_memory(1), KeyMemory::Unmanaged);
+    world.apply(Body::RowsPacked);
+    let used = world.state.key_bytes();
+    let levels = [2 * used, used + 1, used].map(|budget| world.state.key_memory(budget));
+    assert_eq!(levels, [KeyMemory::Ample, KeyMemory::Low, KeyMemory::Full]);
+
+    let refusal = Rejection::KeyMemoryFull { queue: "payments".to_owned(), keys: 100 };
+    assert_eq!(world.admit("new", KeyMemory::Full), Err(refusal));
+    assert_eq!(world.admit("new", KeyMemory::Low), Ok(Admission::New));
+    assert_eq!(world.admit("7", KeyMemory::Full), Ok(world.expected("7")));
+
+    let options = QueueOptions { dedup_max_keys: 101, ..QueueOptions::default() };
+    world.apply(Body::QueueUpdated { queue: QUEUE, options });
+    assert_eq!(world.admit("new", KeyMemory::Full), Ok(Admission::New));
+    world.publish(100, None);
+    assert!(matches!(world.admit("new", KeyMemory::Ample), Err(Rejection::DedupFull { .. })));
+
+    world.apply(Body::QueueDeleted { queue: QUEUE });
+    assert_eq!(world.state.key_bytes(), 0);
+}

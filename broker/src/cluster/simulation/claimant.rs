@@ -1,0 +1,93 @@
+//! A simulated worker with long jobs. It claims its lease on each new connection, sometimes too
+//! late. The ledger checks that it never settles another worker's delivery.
+
+use std::time::Duration;
+
+use prost::Message;
+use qwerq_proto::{Opcode, wire};
+
+use super::clients::{Clients, subscription};
+use super::connection::Connection;
+use super::runtime::{sleep, up_to};
+use super::shard::number_of;
+use crate::shard::Command;
+
+/// A message and the connection that holds it.
+pub(super) struct Job {
+    connection: Connection,
+    message: wire::Delivered,
+}
+
+impl Clients {
+    /// Runs one job after another for as long as the run takes.
+    pub(super) async fn run_long_jobs(self) {
+        loop {
+            let mut job = self.take_job(true).await;
+            while self.goes_wrong(85) {
+                let misses_window = self.goes_wrong(5);
+                sleep(if misses_window { up_to(9_000, 15_000) } else { up_to(300, 900) }).await;
+                self.claim(&mut job, Opcode::ExtendVisibility).await;
+            }
+            self.finish_job(&mut job).await;
+        }
+    }
+
+    /// Waits for one message on a new connection.
+    pub(super) async fn take_job(&self, claims: bool) -> Job {
+        loop {
+            let mut connection = self.connect().await;
+            let consume = wire::Consume {
+                prefetch: 1,
+                visibility_timeout_ms: 8_000,
+                follows_controls: true,
+                claims,
+                ..subscription()
+            };
+            let request = |requester| Command::Consume(requester, Box::new(consume));
+            if connection.ask(request).await.is_some()
+                && let Some(message) = connection.next(Duration::from_secs(2)).await
+            {
+                return Job { connection, message };
+            }
+            sleep(up_to(5, 150)).await;
+        }
+    }
+
+    /// Acknowledges a job. Returns whether the leader accepted that.
+    pub(super) async fn finish_job(&self, job: &mut Job) -> bool {
+        let number = number_of(&job.message.payload);
+        self.net.ledger.asks_to_settle(number);
+        let is_settled = self.claim(job, Opcode::Ack).await;
+        if is_settled {
+            self.net.ledger.settles(number, &job.message.lease_id);
+        }
+        is_settled
+    }
+
+    /// Sends a request with `claim` until a leader answers. Returns whether it was accepted.
+    async fn claim(&self, job: &mut Job, opcode: Opcode) -> bool {
+        let first_session = job.connection.session;
+        let settle = wire::Settle {
+            lease_ids: vec![job.message.lease_id.clone()],
+            confirm: true,
+            claim: Some(1),
+            ..wire::Settle::default()
+        };
+        let answer = loop {
+            let request = |requester| Command::Settle(requester, opcode, settle.clone());
+            if let Some(answer) = job.connection.ask(request).await {
+                break answer;
+            }
+            sleep(up_to(5, 150)).await;
+            job.connection = self.connect().await;
+        };
+
+        let is_accepted = wire::Settled::decode(answer.payload).expect("a SETTLED").settled == 1;
+        if !is_accepted {
+            self.net.ledger.count(|covered| &mut covered.late_claims);
+        } else if job.connection.session != first_session {
+            self.net.ledger.count(|covered| &mut covered.claims);
+        }
+        is_accepted
+    }
+}

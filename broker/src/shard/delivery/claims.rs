@@ -1,0 +1,62 @@
+//! Stores the leases of long jobs, and lets reconnected clients claim them. The core's
+//! `dispatch/lease/claims.rs` has the rules.
+
+use qwerq_core::dispatch::GroupKey;
+use qwerq_core::{Body, Format, LeaseId, Millis, SubscriptionKey};
+use qwerq_proto::{Opcode, wire};
+
+use crate::session::Requester;
+use crate::shard::Shard;
+use crate::shard::context::RequestContext;
+
+/// The reason in the RECALL for a refused claim.
+const LOST: &str = "the lease ended while the client was disconnected";
+
+impl Shard {
+    /// Adds the entries that store and release claimable leases to the batch. No lease is stored
+    /// while a node of the cluster could not read it.
+    pub(in crate::shard) fn store_claimable(&mut self, now: Millis) {
+        if self.leader.dispatch.claimable_due().is_none_or(|at| now < at) {
+            return;
+        }
+        let formats = self.formats(RequestContext::BROKER);
+        let may_store = formats.check(Format::V0_1_2, "a stored lease").is_ok();
+        for entry in self.leader.dispatch.take_claimable(now, may_store) {
+            self.log.push(now, Body::Claimable(entry));
+        }
+    }
+
+    /// Claims leases of an earlier connection for a subscription, and then settles or extends them.
+    pub(in crate::shard) fn claim(
+        &mut self,
+        requester: Requester,
+        opcode: Opcode,
+        subscription: u32,
+        mut settle: wire::Settle,
+    ) {
+        let now = self.clock.now();
+        let to = SubscriptionKey { session: requester.session, number: subscription.into() };
+        let Some(session) = self.sessions.get(to.session) else { return };
+        let may_consume = |key: GroupKey| {
+            let queue = self.state.queue(key.queue).expect("a leased message's queue exists");
+            session.caller.who.may_consume(&queue.name, Some(&queue.groups()[&key.group].name))
+        };
+
+        // Most repeated settlements were applied before, so they must not count as refusals.
+        let mut refused = Vec::new();
+        settle.lease_ids.retain(|bytes| match LeaseId::from_bytes(bytes) {
+            Some(id) if self.leader.dispatch.claim(now, to, id, may_consume).is_err() => {
+                refused.push(id);
+                settle.confirm
+            }
+            _ => true,
+        });
+
+        if opcode == Opcode::ExtendVisibility {
+            self.send_recall_frames(to.session, &refused, LOST, true);
+        }
+        if settle.confirm || !settle.lease_ids.is_empty() {
+            self.settle(requester, opcode, &settle);
+        }
+    }
+}

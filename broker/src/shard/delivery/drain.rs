@@ -1,0 +1,85 @@
+//! Drains the shard before a shutdown or a leadership transfer.
+//!
+//! Deliveries stop, while publishes and settlements are served as usual. The drain is complete when
+//! every running job has finished or has a stored lease.
+
+use qwerq_core::Millis;
+use tokio::sync::oneshot;
+
+use crate::limits::FINISH_JOBS_IN_CLUSTER;
+use crate::shard::{Fault, Shard};
+
+/// A drain in progress.
+pub(in crate::shard) struct Drain {
+    /// When a transfer stops waiting for jobs. A shutdown has its own timeout.
+    transfer_at: Millis,
+    is_for_shutdown: bool,
+    /// Dropped when the drain is complete.
+    waiter: Option<oneshot::Sender<()>>,
+}
+
+impl Shard {
+    pub(in crate::shard) fn drain_for_shutdown(&mut self, waiter: oneshot::Sender<()>) {
+        if !self.follows() {
+            let drain = self.begin_drain();
+            drain.is_for_shutdown = true;
+            drain.waiter = Some(waiter);
+        }
+    }
+
+    /// Returns the drain, which begins now unless one is in progress.
+    fn begin_drain(&mut self) -> &mut Drain {
+        self.leader.drain.get_or_insert_with(|| {
+            let now = self.clock.now();
+            self.leader.dispatch.begin_drain(now);
+            // The next turn sends the recalls.
+            self.leader.frames.has_more = true;
+            let transfer_at = now + FINISH_JOBS_IN_CLUSTER.as_secs() * 1_000;
+            Drain { transfer_at, is_for_shutdown: false, waiter: None }
+        })
+    }
+
+    fn is_handing_over(&self) -> bool {
+        self.in_cluster.as_ref().is_some_and(|in_cluster| in_cluster.link.is_handing_over())
+            && !self.follows()
+    }
+
+    /// When a leadership transfer needs the next turn.
+    pub(in crate::shard) fn drain_due(&self) -> Option<Millis> {
+        self.is_handing_over()
+            .then(|| self.leader.drain.as_ref().map_or(0, |drain| drain.transfer_at))
+    }
+
+    /// Begins, cancels or completes a drain.
+    ///
+    /// # Errors
+    /// [`Fault::Deposed`] when the node is ready to hand over.
+    pub(in crate::shard) fn continue_drain(&mut self) -> Result<(), Fault> {
+        if self.is_handing_over() {
+            let is_overdue = self.begin_drain().transfer_at <= self.clock.now();
+            if is_overdue || self.leader.dispatch.is_drained() {
+                self.commit_and_flush()?;
+                return Err(Fault::Deposed);
+            }
+            return Ok(());
+        }
+
+        let Some(drain) = &mut self.leader.drain else { return Ok(()) };
+        if !drain.is_for_shutdown {
+            self.leader.drain = None;
+            self.leader.dispatch.cancel_drain();
+            self.leader.frames.has_more = true;
+        } else if let Some(waiter) = drain.waiter.take_if(|_| self.leader.dispatch.is_drained()) {
+            self.commit_and_flush()?;
+            drop(waiter);
+        }
+        Ok(())
+    }
+
+    fn commit_and_flush(&mut self) -> Result<(), Fault> {
+        self.commit()?;
+        self.confirm_leadership()?;
+        self.sessions.flush();
+        Ok(())
+    }
+}

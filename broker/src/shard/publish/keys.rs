@@ -1,0 +1,71 @@
+//! Prepares the state for the idempotency keys and delays of a publish.
+
+use qwerq_core::{Body, Format, KeyMemory, QueueId};
+
+use crate::shard::Shard;
+use crate::shard::context::RequestContext;
+
+/// Up to this many single rows are cheap to rewrite, and keep the data readable by older releases.
+const SINGLE_ROWS_MAX: u64 = 10_000;
+
+/// A cluster switches later, because it cannot return to an older format in place.
+const CLUSTER_SINGLE_ROWS_MAX: u64 = 250_000;
+
+impl Shard {
+    /// Switches to packed rows once they pay off and every node can read them.
+    pub(super) fn pack_rows_if_needed(&mut self, context: RequestContext, queue: QueueId) {
+        let queue = self.state.queue(queue).expect("just found or created");
+        let max = if self.in_cluster.is_some() { CLUSTER_SINGLE_ROWS_MAX } else { SINGLE_ROWS_MAX };
+        if self.state.exceeds_single_rows(queue, max)
+            && self.formats(context).check(Format::V0_1_2, "packed rows").is_ok()
+        {
+            self.log.push(self.clock.now(), Body::RowsPacked);
+        }
+    }
+
+    /// Tells admission how much memory is left for keys.
+    pub(super) fn update_key_memory(&mut self) {
+        let budget = self.parts.config.key_memory;
+        if matches!(self.state.key_memory(budget), KeyMemory::Low | KeyMemory::Full) {
+            // A refused publish writes no entry, so nothing else may evict the expired keys.
+            self.state.evict_keys(self.clock.now());
+        }
+        self.leader.pending.key_memory = self.state.key_memory(budget);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use prost::Message;
+    use qwerq_proto::wire;
+
+    use super::*;
+    use crate::config::Config;
+    use crate::shard::tests::Stepped;
+
+    /// Publishes with a key, and returns the name of the error.
+    async fn refusal(stepped: &mut Stepped, queue: &str) -> Option<String> {
+        let idempotency_key = "order-1".to_owned();
+        stepped.publish(1, queue, wire::PublishItem { idempotency_key, ..Default::default() });
+        while stepped.turn() {}
+        let frame = stepped.frames().await.remove(0);
+        let mut ack = wire::PublishAck::decode(frame.payload).expect("a PUBLISH_ACK");
+        ack.results.remove(0).error.map(|error| error.name)
+    }
+
+    #[tokio::test]
+    async fn expired_keys_of_an_idle_queue_free_memory_for_another_queue() {
+        let data = tempfile::tempdir().expect("a folder");
+        let mut stepped = Stepped::start(data.path());
+        let config = Config { key_memory: 10, ..Config::clone(&stepped.shard.parts.config) };
+        stepped.shard.parts.config = Arc::new(config);
+        stepped.shard.state.uses(Format::V0_1_2);
+
+        assert_eq!(refusal(&mut stepped, "idle").await, None);
+        assert_eq!(refusal(&mut stepped, "busy").await.as_deref(), Some("dedup-full"));
+        stepped.shard.clock.skip(300_000);
+        assert_eq!(refusal(&mut stepped, "busy").await, None);
+    }
+}

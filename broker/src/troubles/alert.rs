@@ -1,0 +1,158 @@
+//! Merges problems that have a common cause into one alert, so that one stopped worker with 60
+//! queues does not hide every other problem. The shard determines the causes, in
+//! `causes/common.rs`.
+
+use std::collections::{HashMap, HashSet};
+
+use qwerq_core::dispatch::{Symptom, SymptomKind};
+use qwerq_proto::wire;
+
+use super::{Report, Trouble, remedy};
+use crate::metrics::QueueStats;
+use crate::quantity::{count, counted};
+
+/// The most queues that a merged alert lists.
+const LISTED_MAX: usize = 100;
+
+/// One problem of one queue.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Finding<'a> {
+    pub(crate) queue: &'a QueueStats,
+    pub(crate) trouble: Trouble,
+}
+
+/// A cause that problems of the same kind can share.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub(crate) enum CommonCause {
+    /// The client with this name has stopped consuming or responding.
+    Client(String),
+    /// Something affects a router's job types alike. `detail` is a group name or an error.
+    Router { name: String, detail: String },
+    /// The wall clock was set back.
+    Clock,
+}
+
+/// One or more findings that are reported together, worst first.
+#[derive(Debug)]
+pub(crate) struct Alert<'a>(Vec<Finding<'a>>);
+
+impl<'a> Alert<'a> {
+    /// Groups findings, which must be sorted worst first, by kind and cause.
+    pub(crate) fn group(
+        findings: impl IntoIterator<Item = (Finding<'a>, Option<CommonCause>)>,
+    ) -> Vec<Alert<'a>> {
+        let mut alerts: Vec<Alert<'a>> = Vec::new();
+        let mut index_of = HashMap::new();
+        for (finding, cause) in findings {
+            let index = cause.map_or(alerts.len(), |cause| {
+                *index_of.entry((finding.trouble.kind(), cause)).or_insert(alerts.len())
+            });
+            match alerts.get_mut(index) {
+                // Two groups of one queue stay apart, because a merged alert names only queues.
+                Some(alert) if alert.worst().queue.name != finding.queue.name => {
+                    alert.0.push(finding);
+                }
+                _ => alerts.push(Alert(vec![finding])),
+            }
+        }
+        alerts
+    }
+
+    pub(crate) fn worst(&self) -> Finding<'a> {
+        self.0[0]
+    }
+
+    /// Describes the whole alert, given the description of its worst finding.
+    pub(crate) fn describe(&self, worst: wire::Trouble) -> wire::Trouble {
+        if self.0.len() == 1 {
+            return worst;
+        }
+        let mut seen = HashSet::new();
+        let names = self.0.iter().map(|finding| &*finding.queue.name);
+        let queues: Vec<&str> = names.filter(|name| seen.insert(*name)).collect();
+        let has_all = |router: &&str| self.0.iter().all(|one| one.queue.router() == Some(router));
+        let router = self.worst().queue.router().filter(has_all);
+
+        let mut report = Report::new(&worst.kind, &worst.severity);
+        report.figure(count(queues.len() as u64)).detail("queues", queues.len());
+        match router {
+            Some(router) => report.text(" job types of ").router(router),
+            None => report.text(" queues"),
+        };
+        self.explain(&mut report, &worst, router);
+
+        wire::Trouble {
+            queue: worst.queue,
+            group: worst.group,
+            since_ms: worst.since_ms,
+            queues: queues.into_iter().take(LISTED_MAX).map(str::to_owned).collect(),
+            ..report.finish()
+        }
+    }
+
+    /// Completes the title, and adds the cause and a remedy.
+    fn explain(&self, report: &mut Report, worst: &wire::Trouble, router: Option<&str>) {
+        let total: u64 = self.0.iter().map(Finding::messages).sum();
+        let waiting = counted(total, "message waits", "messages wait");
+        let trouble = self.worst().trouble;
+        report.text(" ").text(predicate(trouble, total)).end_title(": ");
+
+        match (trouble, router) {
+            (Trouble::Paused(None), Some(router)) => {
+                report.text(format!("{waiting}.")).remedy(remedy::resume_router(router));
+                return;
+            }
+            (
+                Trouble::NeverConsumed(_)
+                | Trouble::Group(_, Symptom { kind: SymptomKind::NoConsumer { .. }, .. }),
+                _,
+            ) => match worst.details.get("client") {
+                Some(client) => report
+                    .text(format!("{waiting}. The last consumer was "))
+                    .client(client)
+                    .text("; start it again."),
+                None => report.text(format!("{waiting}. Start a worker.")),
+            },
+            _ => report.text("for example, ").cite(worst),
+        };
+        if let Some(first) = worst.remedies.first() {
+            report.remedy(first.clone());
+        }
+    }
+}
+
+impl Finding<'_> {
+    /// Returns the number of messages that the problem affects.
+    fn messages(&self) -> u64 {
+        match self.trouble {
+            Trouble::DeadLetters { stored, .. } => stored,
+            Trouble::NeverConsumed(waiting)
+            | Trouble::Group(_, Symptom { kind: SymptomKind::NoConsumer { waiting }, .. }) => {
+                waiting
+            }
+            _ => self.queue.backlog.saturating_sub(self.queue.delayed),
+        }
+    }
+}
+
+/// Returns the end of a title whose subject is several queues.
+fn predicate(trouble: Trouble, messages: u64) -> String {
+    let text = match trouble {
+        Trouble::DeadLetters { .. } => return format!("have {} dead letters", count(messages)),
+        Trouble::Group(_, symptom) => match symptom.kind {
+            SymptomKind::NoConsumer { .. } => "have no consumer",
+            SymptomKind::Failing { .. } => "keep failing with the same error",
+            SymptomKind::BlockedKeys { .. } => "have keys stuck on the same error",
+            SymptomKind::AtLimit => "are held back by their limits",
+            SymptomKind::Hanging { .. } => "have handlers that hang",
+            SymptomKind::Late => "are falling behind",
+        },
+        Trouble::NoResponder => "have no responder",
+        Trouble::NeverConsumed(_) => "have never had a consumer",
+        Trouble::Paused(None) => "are paused",
+        Trouble::Paused(Some(_)) => "have a paused group",
+        Trouble::ScheduleWaits(_) | Trouble::ClockSetBack(_) => "have overdue schedules",
+        _ => "have the same problem",
+    };
+    text.to_owned()
+}

@@ -1,0 +1,108 @@
+//! Converts the JSON that PostgreSQL produces for SQL values into the forms that a message needs.
+//!
+//! Values are handled as raw JSON text, so a `numeric` keeps all its digits.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
+use qwerq_broker::timestamp;
+use serde_json::value::{RawValue, to_raw_value};
+
+/// Messages below this depth are left as they are. Each level parses its text again.
+const DEPTH_MAX: usize = 16;
+
+type Raw = Box<RawValue>;
+
+/// Returns a value as text, like SQL's `->>` operator.
+pub(super) fn text(value: &RawValue) -> String {
+    serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned())
+}
+
+/// Completes a `date`, or a `timestamp` without a time zone, as UTC. Other text is unchanged.
+pub(super) fn time(text: &str) -> String {
+    let completed = ["Z", "T00:00:00Z"].into_iter().map(|suffix| format!("{text}{suffix}"));
+    let mut valid = completed.filter(|time| timestamp::parse_ms(time).is_ok());
+    valid.next().unwrap_or_else(|| text.to_owned())
+}
+
+/// Parses an `interval` such as `2 days 01:30:00.5` into seconds. Months and years have no fixed
+/// length, and are not accepted.
+pub(super) fn interval_seconds(text: &str) -> Option<f64> {
+    let (days, clock) = match text.split(' ').collect::<Vec<_>>()[..] {
+        [clock] => ("0", clock),
+        [days, "day" | "days"] => (days, "0:0:0"),
+        [days, "day" | "days", clock] => (days, clock),
+        _ => return None,
+    };
+    let (sign, clock) = clock.strip_prefix('-').map_or((1.0, clock), |clock| (-1.0, clock));
+    let parts: Vec<f64> = clock.split(':').map(str::parse).collect::<Result<_, _>>().ok()?;
+    let [hours, minutes, seconds] = parts[..] else { return None };
+    Some(days.parse::<f64>().ok()? * 86_400.0 + sign * (hours * 3_600.0 + minutes * 60.0 + seconds))
+}
+
+/// Rewrites a body as protobuf JSON for its message type. Returns `None` if nothing can be done.
+/// Values without a conversion stay as they are, so that the encoder reports them.
+pub(super) fn body(message: &MessageDescriptor, json: &str) -> Option<String> {
+    let converted = single(&Kind::Message(message.clone()), serde_json::from_str(json).ok()?, 0)?;
+    Some(converted.get().to_owned())
+}
+
+/// Converts one value. Returns `None` to keep it.
+fn single(kind: &Kind, value: &RawValue, depth: usize) -> Option<Raw> {
+    let string = || serde_json::from_str::<String>(value.get()).ok();
+    let is_number = value.get().starts_with(|first: char| first == '-' || first.is_ascii_digit());
+    let converted = match kind {
+        Kind::String if is_number => text(value),
+        Kind::Bytes => base64(&string()?)?,
+        Kind::Message(message) => match message.full_name().strip_prefix("google.protobuf.") {
+            Some("Timestamp") => time(&string()?),
+            Some("Duration") => format!("{:.6}s", interval_seconds(&string()?)?),
+            Some("StringValue") => return single(&Kind::String, value, depth),
+            Some("BytesValue") => return single(&Kind::Bytes, value, depth),
+            None if depth < DEPTH_MAX => {
+                return map_members(value, |name, member| {
+                    let found = message.get_field_by_json_name(name);
+                    field(&found.or_else(|| message.get_field_by_name(name))?, member, depth + 1)
+                });
+            }
+            _ => return None,
+        },
+        _ => return None,
+    };
+    to_raw_value(&converted).ok()
+}
+
+/// Converts the value of a field, which may be a map or a list.
+fn field(field: &FieldDescriptor, value: &RawValue, depth: usize) -> Option<Raw> {
+    let kind = field.kind();
+    if field.is_map() {
+        let kind = kind.as_message()?.map_entry_value_field().kind();
+        return map_members(value, |_, member| single(&kind, member, depth));
+    }
+    if field.is_list() {
+        let items: Vec<Raw> = serde_json::from_str(value.get()).ok()?;
+        let items = items.into_iter().map(|item| single(&kind, &item, depth).unwrap_or(item));
+        return to_raw_value(&items.collect::<Vec<_>>()).ok();
+    }
+    single(&kind, value, depth)
+}
+
+fn map_members(object: &RawValue, convert: impl Fn(&str, &RawValue) -> Option<Raw>) -> Option<Raw> {
+    let mut members: BTreeMap<String, Raw> = serde_json::from_str(object.get()).ok()?;
+    for (name, member) in &mut members {
+        if let Some(converted) = convert(name, member) {
+            *member = converted;
+        }
+    }
+    to_raw_value(&members).ok()
+}
+
+/// Converts the hex format of `bytea`, or the wrapped lines of `encode(..., 'base64')`.
+fn base64(text: &str) -> Option<String> {
+    match text.strip_prefix("\\x") {
+        Some(digits) => Some(BASE64.encode(hex::decode(digits).ok()?)),
+        None => Some(text.replace(['\r', '\n'], "")),
+    }
+}

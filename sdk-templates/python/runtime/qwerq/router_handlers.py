@@ -1,0 +1,70 @@
+"""The options and checks of `Worker.implement`, which needs a handler for every job type."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, NamedTuple, TypeAlias, TypeVar
+
+from .attempt import checked_handler
+from .contract import AnyContract
+from .durations import Duration
+from .errors import invalid
+from .handling import HandlerOptions
+from .router import RouterContract
+from .shared_limit import SharedLimit
+
+__all__ = ["JobOptions", "JobResult", "Route", "routes"]
+
+R = TypeVar("R")
+
+JobResult: TypeAlias = R | Awaitable[R | None] | None
+"""The return type of a job's handler, which may be an `async def` or a plain `def`."""
+
+
+class JobOptions(HandlerOptions, total=False):
+    """Options for one job type, which override those of `Worker.implement` key by key."""
+
+    timeout: Duration | None
+    """How long one call of the handler may take, or None for no limit."""
+    group: str | None
+    """The consumer group."""
+
+
+class Route(NamedTuple):
+    """The arguments for registering one job type with a worker."""
+
+    contract: AnyContract
+    handler: Callable[[Any], Any]
+    options: JobOptions
+
+
+def routes(
+    router: RouterContract[Any, Any],
+    handlers: object,
+    common: JobOptions,
+    overrides: Mapping[AnyContract, JobOptions],
+    worker_limit: SharedLimit | None,
+) -> list[Route]:
+    """Pairs each job type with its handler and options. Raises if a handler or a job is missing."""
+    jobs = router._jobs
+    if isinstance(handlers, type):
+        raise TypeError(f"pass an instance of {handlers.__name__}, not the class")
+    if missing := [name for name in jobs if not callable(getattr(handlers, name, None))]:
+        raise TypeError(f"these jobs have no handler: {', '.join(missing)}")
+    if unknown := [repr(key) for key in overrides if key not in jobs.values()]:
+        raise invalid(
+            f"the keys of `jobs` must be contracts of the router's jobs, not {', '.join(unknown)}"
+        )
+
+    common = common.copy()
+    limit = common.get("limit")
+    if limit is None:
+        size = common.pop("concurrency", None)
+        limit = (worker_limit or SharedLimit(1)) if size is None else SharedLimit(size)
+
+    found: list[Route] = []
+    for name, contract in jobs.items():
+        options: JobOptions = {**common, **overrides.get(contract, {})}
+        options["limit"] = options.get("limit") or limit
+        found.append(Route(contract, checked_handler(getattr(handlers, name)), options))
+    return found

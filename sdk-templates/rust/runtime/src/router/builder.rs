@@ -1,0 +1,85 @@
+//! Turns the methods of a router's handler trait into workers. Used by generated code.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use prost::Message as _;
+
+use crate::contract::{Contract, ContractInfo, ResultContract};
+use crate::result::AckResult;
+use crate::router::jobs::Jobs;
+use crate::worker::ctx::Ctx;
+use crate::worker::failure::Failure;
+use crate::worker::{Attempting, Outcome, Worker};
+
+/// A method of `H` that handles a message `M` and returns `T`.
+type Handler<H, M, T> =
+    for<'h> fn(&'h H, M, Ctx) -> Pin<Box<dyn Future<Output = Result<T, Failure>> + Send + 'h>>;
+
+/// Collects the workers that call the methods of `H`.
+#[derive(Debug)]
+#[must_use]
+pub struct JobsBuilder<H> {
+    handlers: Arc<H>,
+    workers: Vec<Worker>,
+}
+
+impl<H: Send + Sync + 'static> JobsBuilder<H> {
+    /// Creates a builder without workers.
+    pub fn new(handlers: H) -> Self {
+        JobsBuilder { handlers: Arc::new(handlers), workers: Vec::new() }
+    }
+
+    /// Adds a job type without a result.
+    #[track_caller]
+    pub fn handle<C: Contract>(mut self, handler: Handler<H, C::Message, ()>) -> Self {
+        self.workers.push(self.worker::<C, _>(handler, |(), _| ()));
+        self
+    }
+
+    /// Adds a job type whose acks carry the handler's result.
+    #[track_caller]
+    pub fn process<C: ResultContract>(
+        mut self,
+        handler: Handler<H, C::Message, C::Result>,
+    ) -> Self {
+        let worker = self.worker::<C, _>(handler, |result, ctx| {
+            ctx.set_result(AckResult::encode(result, C::OMITTED_FROM_RESULT));
+        });
+        self.workers.push(worker.returns_results(true));
+        self
+    }
+
+    /// Returns the workers as those of router `R`.
+    pub fn finish<R>(self) -> Jobs<R> {
+        Jobs::new(self.workers)
+    }
+
+    #[track_caller]
+    fn worker<C: Contract, T: 'static>(
+        &self,
+        handler: Handler<H, C::Message, T>,
+        store: fn(&T, &Ctx),
+    ) -> Worker {
+        let handlers = Arc::clone(&self.handlers);
+        let attempt = move |ctx: Ctx| -> Attempting {
+            let handlers = Arc::clone(&handlers);
+            Box::pin(async move {
+                let job = match C::Message::decode(ctx.payload().clone()) {
+                    Ok(job) => job,
+                    Err(error) => return Outcome::Undecodable(error),
+                };
+                match handler(&handlers, job, ctx.clone()).await {
+                    Ok(result) => {
+                        store(&result, &ctx);
+                        Outcome::Done
+                    }
+                    Err(failure) => Outcome::Failed(failure),
+                }
+            })
+        };
+        Worker::new(std::any::type_name::<H>(), C::QUEUE, |_| Ok(()), attempt)
+            .contract(ContractInfo::of::<C>())
+            .oneofs(C::ONEOFS)
+    }
+}

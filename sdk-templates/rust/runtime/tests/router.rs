@@ -1,0 +1,133 @@
+//! Job routers from `qwer-q gen` and from `#[qwerq::jobs]`: their options, limits and test support.
+
+use std::future::pending;
+use std::time::Duration;
+
+use qwerq::proto::{Opcode, wire};
+use qwerq::{App, Ctx, Failure, JobOptions, Jobs, Settlement, SharedLimit, testing};
+
+use crate::photos::photos::v1::{Photo, Thumbnail};
+use crate::photos::routers::{PhotosHandlers, PhotosRouter};
+use crate::results::connected_to_a_new_broker;
+
+/// Handlers that never return.
+struct Busy;
+
+impl PhotosHandlers for Busy {
+    async fn erase(&self, _: Photo, _: Ctx) -> Result<(), Failure> {
+        pending().await
+    }
+
+    async fn resize(&self, _: Photo, _: Ctx) -> Result<Thumbnail, Failure> {
+        pending().await
+    }
+}
+
+fn busy() -> Jobs<PhotosRouter> {
+    PhotosRouter::implement(Busy)
+}
+
+/// Returns the CONSUME requests of `erase` and `resize`.
+async fn subscriptions(add: impl FnOnce(App) -> App) -> [wire::Consume; 2] {
+    let (client, mut peer, _broker) = connected_to_a_new_broker().await;
+    tokio::spawn(add(App::new(client)).run_until(pending()));
+    [peer.consume_ack().await, peer.consume_ack().await]
+}
+
+#[tokio::test]
+async fn all_jobs_share_the_most_specific_limit() {
+    let one = || JobOptions::new().concurrency(1);
+    let gpu = || JobOptions::new().limit(&SharedLimit::new(8));
+    // The limit and concurrency of `erase` and `resize`.
+    for (app_limit, jobs, expected) in [
+        (None, busy(), [(1, 1), (1, 1)]),
+        (Some(3), busy(), [(3, 3), (3, 3)]),
+        (Some(3), busy().concurrency(4), [(4, 4), (4, 4)]),
+        (None, busy().job(PhotosRouter::ERASE, one()).concurrency(4), [(4, 1), (4, 4)]),
+        (None, busy().concurrency(4).job(PhotosRouter::RESIZE, gpu()), [(4, 4), (8, 8)]),
+        (None, busy().concurrency(4).with(gpu()), [(8, 4), (8, 4)]),
+    ] {
+        let [erase, resize] =
+            subscriptions(|app| app_limit.into_iter().fold(app.jobs(jobs), App::concurrency)).await;
+        assert_eq!(erase.shared_limit_id == resize.shared_limit_id, expected[0].0 == expected[1].0);
+        assert_eq!([erase, resize].map(|job| (job.shared_limit, job.concurrency)), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_overrides_the_routers_options_one_by_one() {
+    let jobs = busy()
+        .with(JobOptions::new().group("studio").timeout(Duration::from_secs(2)))
+        .job(PhotosRouter::RESIZE, JobOptions::new().timeout(Duration::from_secs(1)));
+    let (client, mut peer, _broker) = connected_to_a_new_broker().await;
+    tokio::spawn(App::new(client).jobs(jobs).run_until(pending()));
+
+    for (job, timeout) in [(peer.consume_ack().await, "2s"), (peer.consume_ack().await, "1s")] {
+        assert_eq!(job.group, "studio");
+        let message = wire::Delivered {
+            payload: qwerq::Bytes::new(),
+            ..crate::support::delivered(job.subscription.into())
+        };
+        let deliver = wire::Deliver {
+            subscription: job.subscription,
+            messages: vec![message],
+            ..Default::default()
+        };
+        peer.send(Opcode::Message, None, &deliver).await;
+        let (_, nack) = peer.expect::<wire::Settle>(Opcode::Nack).await;
+        assert!(nack.reason.ends_with(timeout), "{}", nack.reason);
+    }
+}
+
+#[qwerq::jobs("keywords", schema = "tests/photos")]
+trait Keywords {
+    async fn clone(&self, nothing: ()) -> Result<(), std::io::Error>;
+    async fn pause_job(&self, photo: Photo) -> Result<(), String>;
+    async fn self_job(&self, photo: Photo) -> Result<(), Failure>;
+    async fn r#type(&self, photo: Photo, ctx: Ctx) -> Result<Thumbnail, Failure>;
+}
+
+struct Typist;
+
+impl Keywords for Typist {
+    async fn clone(&self, (): ()) -> Result<(), std::io::Error> {
+        Err(std::io::Error::other("no space"))
+    }
+
+    async fn pause_job(&self, photo: Photo) -> Result<(), String> {
+        Err(photo.id)
+    }
+
+    async fn self_job(&self, _: Photo) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    async fn r#type(&self, photo: Photo, ctx: Ctx) -> Result<Thumbnail, Failure> {
+        Ok(Thumbnail { url: format!("{}/{}", ctx.queue(), photo.id) })
+    }
+}
+
+#[tokio::test]
+async fn each_method_of_the_macro_settles_its_own_job() {
+    let nack = |reason: &str| Settlement::Nack { delay: None, reason: reason.to_owned() };
+    for (job, expected) in [
+        (KeywordsRouter::CLONE, nack("no space")),
+        (KeywordsRouter::PAUSE_JOB, nack("cat")),
+        (KeywordsRouter::SELF_JOB, Settlement::Ack),
+    ] {
+        let worker = testing::job(KeywordsRouter::implement(Typist), job);
+        let handled = worker.send(&Photo { id: "cat".to_owned() }).await;
+        assert_eq!((handled.settlement, handled.result), (expected, None));
+        assert!(worker.deliver(testing::Parcel::raw(&b"\xff"[..])).await.undecodable);
+    }
+}
+
+#[tokio::test]
+async fn the_stand_in_runs_a_router_and_keeps_its_results() {
+    let (client, _) =
+        testing::StandIn::new().jobs(KeywordsRouter::implement(Typist)).connect().await;
+    let queue = KeywordsRouter::new(&client).r#type();
+    let id = queue.publish(&Photo { id: "cat".to_owned() }).await.unwrap().id;
+    let thumbnail = queue.wait(id, Duration::from_secs(60), None).await.unwrap();
+    assert_eq!(thumbnail.unwrap().url, "keywords.type/cat");
+}

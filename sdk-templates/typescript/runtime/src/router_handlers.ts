@@ -1,0 +1,97 @@
+// The types and checks behind `Worker.implement`, which needs a handler for every job of a router.
+
+import type { DescMessage, Message, MessageShape } from "@bufbuild/protobuf";
+
+import type { Delivery } from "./delivery.js";
+import { invalid } from "./errors.js";
+import type { Returned } from "./handlers.js";
+import type { MessageInput } from "./message_input.js";
+import type { Queue, ResultQueue } from "./queue.js";
+import type { Processed } from "./results.js";
+import { SharedLimit } from "./shared_limit.js";
+import type { CheckResult, InGroup, StrictTypes, Typed } from "./strict.js";
+import type { Complete } from "./strict_fields.js";
+import type { HandleOptions, HandlerContext } from "./worker.js";
+
+/** A handler for each job type. It returns the job's result, if the rpc has one. */
+export type HandlersOf<Jobs> = { readonly [Name in keyof Jobs]: HandlerOf<Jobs[Name]> };
+
+type Handler<Body, Result> = (message: Delivery<Body>, context: HandlerContext) => Result;
+
+type HandlerOf<Q> =
+  Q extends Typed<infer T extends StrictTypes>
+    ? Handler<T["body"], StrictResult<T["result"], T["required"]>>
+    : Q extends ResultQueue<infer D, infer R>
+      ? Handler<MessageShape<D>, Processed<MessageInput<R>>>
+      : Q extends Queue<infer D>
+        ? Handler<MessageShape<D>, Returned>
+        : never;
+
+type StrictResult<M, R> = M extends Message ? Processed<M | Complete<M, R>> : Returned;
+
+/** `unknown` if the handlers `H` return no unknown fields to strict queues, else the problems. */
+export type CheckHandlers<H, Jobs> = [Problems<H, Jobs>] extends [never]
+  ? unknown
+  : Problems<H, Jobs>;
+
+type Problems<H, Jobs> = {
+  [Name in keyof Jobs & keyof H & string]: `${Name}: ${ResultProblems<H[Name], Jobs[Name]>}`;
+}[keyof Jobs & keyof H & string];
+
+type ResultProblems<F, Q> =
+  Q extends Typed<infer T extends StrictTypes>
+    ? F extends (...args: never[]) => infer V
+      ? Extract<CheckResult<V, T>, string>
+      : never
+    : never;
+
+/** The options of `Worker.implement`. They apply to every job type. */
+export type ImplementOptions<Jobs, Group = string> = InGroup<HandleOptions, Group> & {
+  /** Options for single job types, which override the others key by key. */
+  jobs?: { readonly [Name in keyof Jobs]?: OptionsOf<Jobs[Name]> };
+};
+
+type OptionsOf<Q> =
+  Q extends Typed<infer T extends StrictTypes> ? InGroup<HandleOptions, T["group"]> : HandleOptions;
+
+/** The queues of any router. */
+export type AnyJobs = Record<string, Queue<DescMessage>>;
+
+/** The arguments for registering one job type with a worker. */
+export interface Route {
+  readonly queue: Queue<DescMessage>;
+  readonly handler: Handler<unknown, undefined>;
+  readonly options: HandleOptions;
+}
+
+/** Pairs each job type with its handler and options. Throws if a handler or a job is missing. */
+export function routes(
+  jobs: AnyJobs,
+  handlers: object,
+  { jobs: overrides = {}, ...common }: ImplementOptions<AnyJobs>,
+  workerLimit: SharedLimit | undefined,
+): Route[] {
+  const handlerOf = (name: string): Route["handler"] => Reflect.get(handlers, name);
+  const missing = Object.keys(jobs).filter(
+    (name) => typeof handlerOf(name) !== "function" || handlerOf(name) === Reflect.get({}, name),
+  );
+  if (missing.length > 0) {
+    throw new TypeError(`these jobs have no handler: ${missing.join(", ")}`);
+  }
+  const unknown = Object.keys(overrides).filter((name) => !Object.hasOwn(jobs, name));
+  if (unknown.length > 0) {
+    throw invalid(`\`jobs\` has options for ${unknown.join(", ")}, but the router has no such job`);
+  }
+
+  if (common.limit === undefined && common.concurrency !== undefined) {
+    common.limit = new SharedLimit(common.concurrency);
+    delete common.concurrency;
+  }
+  common.limit ??= workerLimit ?? new SharedLimit(1);
+
+  return Object.entries(jobs).map(([name, queue]) => {
+    const own = Object.entries(overrides[name] ?? {}).filter(([, value]) => value !== undefined);
+    const options = { ...common, ...Object.fromEntries(own) };
+    return { queue, handler: handlerOf(name).bind(handlers), options };
+  });
+}

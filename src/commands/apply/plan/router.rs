@@ -1,0 +1,69 @@
+//! Plans the label that makes a declared queue a job type of its router.
+
+use qwerq_codegen::diagnostic::Place;
+use qwerq_proto::router::{FORMER_LABEL, LABEL};
+use qwerq_proto::wire;
+use toml::Value;
+
+use super::{Difference, Plan, Planner};
+use crate::commands::apply::steps::{Phase, Step};
+
+/// The key of qwerq.toml under which a plan shows the label.
+const KEY: &str = "jobs";
+
+impl Planner<'_> {
+    pub(super) fn plan_router(&mut self, knows_labels: bool) {
+        // A table without a contract may refer to the job type of another repository.
+        let Some(contract) = self.wanted.contract.as_ref().filter(|_| knows_labels) else { return };
+        let before = self.found.and_then(|found| found.labels.get(LABEL));
+        let is_call = !contract.value.0.reply_type.is_empty();
+
+        match (before, &self.wanted.router) {
+            (_, Some(service)) if before != Some(service) => {
+                self.plan.join_router(&contract.place, before, service);
+            }
+            // The compatibility rules allow a new reply type, but a responder takes no stored jobs.
+            (Some(_), None) if is_call && self.has_new_contract && !self.is_forced => {
+                let queue = &self.wanted.name;
+                self.plan.mistakes.note(
+                    &contract.place,
+                    format!("the job type `{queue}` would become a call"),
+                    format!(
+                        "give the call another name, or let the jobs finish and use `--force \
+                        {queue}`"
+                    ),
+                );
+            }
+            (Some(service), None) if is_call || self.prunes => {
+                self.plan.leave_router(&contract.place, service);
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Plan {
+    fn join_router(&mut self, place: &Place, before: Option<&String>, service: &str) {
+        let before = before.map(|service| Value::from(service.as_str()));
+        let difference = Difference { key: KEY.to_owned(), before, after: Some(service.into()) };
+        self.change_queue(place, vec![difference]);
+        self.replace_label(FORMER_LABEL, LABEL, service);
+    }
+
+    /// Takes the queue out of its router, unless that is planned already.
+    pub(super) fn leave_router(&mut self, place: &Place, service: &str) {
+        if self.changes.iter().flat_map(|change| &change.values).any(|value| value.key == KEY) {
+            return;
+        }
+        let difference =
+            Difference { key: KEY.to_owned(), before: Some(service.into()), after: None };
+        self.change_queue(place, vec![difference]);
+        self.replace_label(LABEL, FORMER_LABEL, service);
+    }
+
+    fn replace_label(&mut self, old: &str, new: &str, service: &str) {
+        let label = wire::Header { name: new.to_owned(), value: service.to_owned() };
+        self.steps.push((Phase::Lanes, Step::UpdateLabels(vec![label], vec![old.to_owned()])));
+        self.steps.sort_by_key(|(phase, _)| *phase);
+    }
+}

@@ -1,0 +1,45 @@
+//! Resolves the name of a job router, for the commands that accept one in place of a queue.
+
+use clap::Args;
+use qwerq::{Client, ErrorCode};
+use qwerq_codegen::routers::Routers;
+use qwerq_proto::router;
+
+use super::r#gen::routers;
+use crate::failure::Failure;
+
+#[derive(Debug, Args)]
+pub(super) struct RouterArgs {
+    /// Treat the name as a job router, even if a queue has the same name
+    #[arg(long = "router")]
+    pub(super) is_router: bool,
+}
+
+/// Returns the router's job types that the token can see. Fails if there are none.
+pub(super) async fn jobs(client: &Client, name: &str) -> Result<Routers, Failure> {
+    let labels = client.list_queues_with_setup().await?.labels;
+    let mut jobs = routers::of_broker(&client.list_schemas().await?, &labels);
+    jobs.retain(|queue, _| router::split(queue).is_some_and(|(router, _)| router == name));
+    if jobs.is_empty() {
+        let failure = Failure::failed(format!("there is no router `{name}`"));
+        return Err(
+            failure.next_step("declare it with `jobs` in qwerq.toml, and run `qwer-q apply`")
+        );
+    }
+    Ok(jobs)
+}
+
+/// Returns the job types if a request for the queue `name` failed because that is a router's name.
+pub(super) async fn instead_of_queue(
+    client: &Client,
+    name: &str,
+    error: &qwerq::Error,
+) -> Option<Routers> {
+    let is_no_queue = match error.code()? {
+        ErrorCode::QueueNotFound => true,
+        // A token for `photos.*` has no permission for `photos`.
+        ErrorCode::Forbidden => client.queue_info(name).await.is_err(),
+        _ => false,
+    };
+    if is_no_queue { jobs(client, name).await.ok() } else { None }
+}

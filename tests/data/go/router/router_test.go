@@ -1,0 +1,137 @@
+package shop
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"example.com/shop/queues"
+	photosv1 "example.com/shop/queues/photos/v1"
+	"example.com/shop/queues/qwerq"
+	"example.com/shop/queues/qwerq/qwerqtest"
+)
+
+// studio rejects photos without an ID, and any job beyond two at once.
+type studio struct{ running atomic.Int32 }
+
+func (s *studio) Erase(_ context.Context, job *qwerq.Message[*photosv1.Photo]) error {
+	defer s.running.Add(-1)
+	if s.running.Add(1) > 2 || job.Body.Id == "" {
+		return qwerq.Reject(nil)
+	}
+	time.Sleep(2 * time.Millisecond)
+	return nil
+}
+
+func (s *studio) Resize(ctx context.Context, job *qwerq.Message[*photosv1.Photo]) (*photosv1.Thumbnail, error) {
+	return &photosv1.Thumbnail{Url: "/small/" + job.Body.Id}, s.Erase(ctx, job)
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+func dial(t *testing.T, address string, options ...qwerq.DialOption) *queues.Queues {
+	q := must(queues.Dial(t.Context(), address, options...))
+	t.Cleanup(func() { q.Close(context.Background()) })
+	return q
+}
+
+func TestARouterIsPausedCountedAndRun(t *testing.T) {
+	ctx, photos := t.Context(), dial(t, string(must(os.ReadFile("address")))).Photos
+	if err := photos.Pause(ctx); err != nil {
+		t.Fatal(err)
+	}
+	var worker qwerq.Worker
+	photos.Implement(&worker, &studio{}, qwerq.Concurrency(2))
+	go worker.Run(ctx)
+
+	batch := []*photosv1.Photo{{Id: "cat"}, {}, {Id: "dog"}, {Id: "owl"}}
+	id := must(photos.Resize.PublishAll(ctx, batch))[0].ID
+	must(photos.Erase.PublishAll(ctx, batch[:3]))
+	if counts := must(photos.Counts(ctx)); counts.Ready != 7 || !counts.Paused || counts.Jobs["photos.erase"].Ready != 3 {
+		t.Errorf("%+v", counts)
+	}
+
+	if err := photos.Resume(ctx); err != nil {
+		t.Fatal(err)
+	}
+	if url := must(photos.Resize.Wait(ctx, id, time.Minute)).Url; url != "/small/cat" {
+		t.Error(url)
+	}
+	finished := qwerq.QueueCounts{Dead: 2}
+	for must(photos.Erase.Counts(ctx)) != finished || must(photos.Resize.Counts(ctx)) != finished {
+		time.Sleep(10 * time.Millisecond)
+	}
+	if counts := must(photos.Counts(ctx)); counts.QueueCounts != finished {
+		t.Errorf("the shared dead letter queue must count once: %+v", counts)
+	}
+}
+
+func TestTheTestBrokerRunsARouter(t *testing.T) {
+	broker := qwerqtest.NewBroker(t)
+	ctx, photos := t.Context(), dial(t, broker.Address()).Photos
+	broker.Forward(photos.Queues()...)
+	var worker qwerq.Worker
+	photos.Implement(&worker, &studio{})
+	go worker.Run(ctx)
+
+	id := must(photos.Resize.Publish(ctx, &photosv1.Photo{Id: "cat"})).ID
+	if url := must(photos.Resize.Wait(ctx, id, time.Minute)).Url; url != "/small/cat" {
+		t.Error(url)
+	}
+	if handled := broker.Deliver(photos.Erase.Name(), qwerqtest.Message{}); handled.Settlement != qwerqtest.Rejected {
+		t.Errorf("%+v", handled)
+	}
+}
+
+func TestOptionsForAnotherRoutersJobAreRefused(t *testing.T) {
+	q := dial(t, qwerqtest.NewBroker(t).Address())
+	var worker qwerq.Worker
+	q.Photos.Implement(&worker, &studio{}, qwerq.ForJob(q.Keywords.PauseJob, qwerq.Concurrency(1)))
+	if err := worker.Run(t.Context()); !errors.Is(err, qwerq.ErrInvalidArgument) {
+		t.Error(err)
+	}
+}
+
+func TestAnUnknownOneofMemberIsLoggedOnce(t *testing.T) {
+	const known, unknown = "\x12\x00", "\x3a\x00"
+	for name, test := range map[string]struct {
+		payload, reads string
+		warnings       int
+	}{
+		"alone":                   {unknown, "", 1},
+		"nested":                  {known + "\x22\x02" + unknown, "", 1},
+		"in a subset":             {unknown, "kind", 1},
+		"outside a subset":        {unknown, "user", 0},
+		"beside a known member":   {unknown + known, "", 0},
+		"beside an unread member": {unknown + known, "erased", 0},
+		"absent":                  {"", "", 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var log strings.Builder
+			broker := qwerqtest.NewBroker(t)
+			q := dial(t, broker.Address(), qwerq.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+			var options []qwerq.ConsumeOption
+			if test.reads != "" {
+				options = append(options, qwerq.Reads(test.reads))
+			}
+			go q.Events.Handle(t.Context(), func(context.Context, *qwerq.Message[*photosv1.Event]) error { return nil }, options...)
+
+			message := qwerqtest.Message{Payload: []byte(test.payload)}
+			handled := broker.DeliverAll("events", message, message)
+			warnings := strings.Count(log.String(), "unknown field 7 and no known member of oneof photos.v1.Event.kind")
+			if warnings != test.warnings || handled[0].Settlement != qwerqtest.Acked {
+				t.Errorf("%+v: %s", handled, &log)
+			}
+		})
+	}
+}

@@ -1,0 +1,47 @@
+// The compiler must report each marked line, and no other.
+
+import * as loose from "./queues/index.js";
+import * as strict from "./strict/index.js";
+
+const resize = (): { url: string } => ({ url: "" });
+const erase = (): void => {};
+
+export function withoutStrict(q: loose.Queues, worker: loose.Worker): void {
+  // @ts-expect-error a handler is missing
+  worker.implement(q.photos, { resize });
+  // @ts-expect-error there is no such job
+  worker.implement(q.photos, { resize, erase, crop: erase });
+  // @ts-expect-error the result has the wrong type
+  worker.implement(q.photos, { resize: async () => ({ url: 1 }), erase });
+  // @ts-expect-error the result has the wrong field
+  worker.implement(q.photos, { resize: async () => ({ link: "" }), erase });
+  // @ts-expect-error the field belongs to another job
+  worker.implement(q.photos, { resize, erase: ({ body }) => body.width });
+  // @ts-expect-error the options are for no job
+  worker.implement(q.photos, { resize, erase }, { jobs: { crop: {} } });
+}
+
+export function withStrict(
+  q: strict.Queues,
+  worker: strict.Worker,
+  all: strict.PhotosHandlers,
+): void {
+  worker.implement(q.photos, all, { group: "default" });
+  worker.implement(q.photos, {
+    resize: async ({ body }) => ({ url: `${body.width}` }),
+    erase: ({ body }) => ({ ignored: body.photoId }),
+  });
+
+  // @ts-expect-error a handler is missing
+  worker.implement(q.photos, { resize });
+  // @ts-expect-error the result lacks a field
+  worker.implement(q.photos, { resize: async () => ({}), erase });
+  // @ts-expect-error the result has an unknown field
+  worker.implement(q.photos, { resize: async ({ id }) => ({ url: id, size: 1 }), erase });
+  // @ts-expect-error the field is outside the subset
+  worker.implement(q.photos, { resize: ({ body }) => ({ url: body.photoId }), erase });
+  // @ts-expect-error the group is not declared
+  worker.implement(q.photos, all, { group: "other" });
+  // @ts-expect-error the group is not declared
+  void q.photos.pause({ group: "other" });
+}
