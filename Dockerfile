@@ -33,7 +33,7 @@ LABEL org.opencontainers.image.title="qwer-q" \
       org.opencontainers.image.description="The typed, docker-first message queue: broker, schema registry and compiler in one binary" \
       org.opencontainers.image.version="0.1.2" \
       org.opencontainers.image.source="https://github.com/jonas/qwer-q" \
-      org.opencontainers.image.documentation="https://github.com/jonas/qwer-q/blob/main/docs/operating.md" \
+      org.opencontainers.image.documentation="https://github.com/jonas/qwer-q/blob/main/docs/operations/operating.md" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build /out/qwer-q /usr/local/bin/qwer-q
 # A new volume takes its owner from here. /tmp is where `qwer-q bench` puts the data directory of its broker.

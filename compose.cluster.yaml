@@ -1,4 +1,4 @@
-# docker compose -f compose.cluster.yaml up: three nodes on one machine, to try a cluster (docs/clustering.md). For data that matters the
+# docker compose -f compose.cluster.yaml up: three nodes on one machine, to try a cluster (docs/operations/clustering.md). For data that matters the
 # nodes belong on three machines.
 #
 # Clients on this machine reach the nodes at localhost:9876, :9886 and :9896, but are sent to the leader by the name that it advertises:

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. docs/monitoring.md explains the metrics. Thresholds are a start, not a law.
+# Alert rules for Prometheus. docs/operations/monitoring.md explains the metrics. Thresholds are a start, not a law.
 # Every node of a cluster reports every queue, so a rule about queues leaves out the nodes that do not lead.
 groups:
   - name: qwer-q

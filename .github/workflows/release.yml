@@ -1,5 +1,5 @@
 # A tag vVERSION publishes a release. `cargo xtask release` does the work; started by hand, the workflow only packs.
-# The registries trust this file by its name. docs/releasing.md says what the first release needs by hand.
+# The registries trust this file by its name. docs/contributing/releasing.md says what the first release needs by hand.
 name: release
 on:
   push:

@@ -1,7 +1,7 @@
 //! The QWER-Q broker around the pure core: sockets, journal, store, registry, cluster.
 //!
-//! docs/architecture.md has the map; a message's life begins in `net/`. Other crates add protocols
-//! through [`front_end`].
+//! docs/contributing/architecture.md has the map; a message's life begins in `net/`. Other crates
+//! add protocols through [`front_end`].
 
 // The simulation of the cluster uses the disk of the journal's tests, which names this crate from
 // outside.

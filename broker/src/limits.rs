@@ -208,7 +208,7 @@ const _: () = assert!(MOVED_BYTES + FRAME_BYTES_MAX + (1 << 20) <= BATCH_BYTES_M
 const _: () =
     assert!(SEGMENT_BYTES as usize <= GENERATION_BYTES && GENERATION_BYTES <= GENERATION_BYTES_MAX);
 
-// Schedules. docs/schedules.md tells users of these limits.
+// Schedules. docs/guides/schedules.md tells users of these limits.
 
 /// Most schedules of a broker or cluster.
 pub(crate) const SCHEDULES_MAX: usize = 20_000;
@@ -258,7 +258,7 @@ pub(crate) const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 const _: () = assert!(PUBLISH_WINDOW_BYTES >= MAX_FRAME_BYTES);
 const _: () = assert!(HELLO_TIMEOUT.as_millis() < SILENCE.as_millis());
 
-// Memory for what is under way. docs/operating.md tells users of it.
+// Memory for what is under way. docs/operations/operating.md tells users of it.
 
 /// Least and most memory for requests and answers in progress, unless a setting says otherwise.
 pub const BUDGET_BYTES: RangeInclusive<u64> = 32 << 20..=256 << 20;

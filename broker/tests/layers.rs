@@ -2,7 +2,7 @@
 //! trees, paths in code, re-exports, and paths that leave a module by `super`.
 //!
 //! An import that runs upwards says that something stands in the wrong module. Move it to the
-//! module that owns it; docs/architecture.md says who owns what.
+//! module that owns it; docs/contributing/architecture.md says who owns what.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -140,9 +140,14 @@ fn the_front_ends_log_as_a_part_of_the_broker() {
 
 #[test]
 fn the_docs_have_the_order() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/architecture.md");
-    let page = fs::read_to_string(page).expect("docs/architecture.md is there");
-    assert!(page.contains(&order()), "docs/architecture.md does not have this order: {}", order());
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/contributing/architecture.md");
+    let page = fs::read_to_string(page).expect("docs/contributing/architecture.md is there");
+    assert!(
+        page.contains(&order()),
+        "docs/contributing/architecture.md does not have this order: \
+        {}",
+        order()
+    );
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! The QWER-Q wire protocol: opcodes, frames, messages, error codes, and queue options with their
 //! text formats.
 //!
-//! This crate performs no I/O. `docs/protocol.md` is the reference in prose, and `tests/vectors.md`
-//! has the test vectors. See [`frame`], then [`opcode`], [`op`] and [`wire`].
+//! This crate performs no I/O. `docs/reference/protocol.md` is the reference in prose, and
+//! `tests/vectors.md` has the test vectors. See [`frame`], then [`opcode`], [`op`] and [`wire`].
 
 pub mod change_effect;
 pub mod controls;

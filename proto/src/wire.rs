@@ -848,7 +848,7 @@ pub struct SchemaResponse {
 /// A breaking change or warning found by comparing two contract versions.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SchemaFinding {
-    /// The stable id of the rule. The page `docs/compatibility.md` explains it under this heading.
+    /// The stable id of the rule, which is its heading in `docs/reference/compatibility.md`.
     #[prost(string, tag = "1")]
     pub rule: ::prost::alloc::string::String,
     /// The changed element: a message field, an enum value or a whole type.

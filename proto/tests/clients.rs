@@ -65,7 +65,7 @@ fn typescript_opcodes() -> String {
     format!(
         "// {MADE}
 //
-// The numbers of all frames: `import * as Opcode`. What each one carries and what answers it is in docs/protocol.md.
+// The numbers of all frames: `import * as Opcode`. What each one carries and what answers it is in docs/reference/protocol.md.
 //
 // One constant each, so that bundlers put the number where it is used and leave the others out.
 
@@ -91,7 +91,7 @@ fn python_opcodes() -> String {
         lines(Opcode::ALL, |opcode| format!("{} = {:#04X}", opcode.name(), *opcode as u8));
     format!(
         r#"# {MADE}
-"""The one-byte frame opcodes, as listed in docs/protocol.md. Numbers are never reused."""
+"""The one-byte frame opcodes, as listed in docs/reference/protocol.md. Numbers are never reused."""
 
 from __future__ import annotations
 
@@ -138,7 +138,7 @@ fn python_messages(pool: &DescriptorPool) -> String {
 """The protocol messages. `publish`, `lease` and `delivery_decoder` have codecs for the hot paths.
 
 These are plain dataclasses, so the runtime neither needs a protobuf library nor registers types in
-one. Fields are declared in number order, starting at 1, and documented in docs/protocol.md. `codec`
+one. Fields are declared in number order, starting at 1; see docs/reference/protocol.md. `codec`
 encodes them according to their annotations, and omits fields that are None.
 """
 

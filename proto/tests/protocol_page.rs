@@ -1,6 +1,6 @@
-//! The tables of docs/protocol.md: opcodes from `src/opcode/table.rs`, messages from the comments
-//! of wire.proto, and the options of a queue from `src/queue_option.rs`. `cargo xtask bless`
-//! rewrites them.
+//! The tables of docs/reference/protocol.md: opcodes from `src/opcode/table.rs`, messages from the
+//! comments of wire.proto, and the options of a queue from `src/queue_option.rs`.
+//! `cargo xtask bless` rewrites them.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -18,8 +18,8 @@ const MESSAGES: &str =
 
 #[test]
 fn the_tables_of_the_page_are_current() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/protocol.md");
-    let page = std::fs::read_to_string(&path).expect("docs/protocol.md is there");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/protocol.md");
+    let page = std::fs::read_to_string(&path).expect("docs/reference/protocol.md is there");
     let (prose, behind) = page.split_once(OPCODES).expect("the page marks its opcodes");
     let table: usize =
         behind.split_inclusive('\n').take_while(|line| line.starts_with('|')).map(str::len).sum();
@@ -29,7 +29,11 @@ fn the_tables_of_the_page_are_current() {
     if std::env::var_os("QWERQ_BLESS").is_some() {
         std::fs::write(&path, fresh).expect("the page is writable");
     } else {
-        assert!(page == fresh, "the tables of docs/protocol.md are stale: run `cargo xtask bless`");
+        assert!(
+            page == fresh,
+            "the tables of docs/reference/protocol.md are stale: run `cargo \
+            xtask bless`"
+        );
     }
 }
 
@@ -46,7 +50,7 @@ qwerq_proto::opcode_table!(facts);
 
 #[test]
 fn the_page_names_the_requests_that_need_a_request_id() {
-    let page = include_str!("../../docs/protocol.md");
+    let page = include_str!("../../docs/reference/protocol.md");
     let sentence = page
         .split("\n\n")
         .find(|paragraph| paragraph.contains("so they must have a request id"))
@@ -86,7 +90,7 @@ impl Comments {
             .unwrap_or_else(|| panic!("wire.proto does not say what {name} means"));
         let line = comment.lines().map(str::trim).collect::<Vec<_>>().join(" ");
         ErrorCode::ALL.iter().map(|code| code.name()).fold(line.trim().to_owned(), |line, error| {
-            line.replace(&format!("`{error}`"), &format!("[`{error}`](errors/{error}.md)"))
+            line.replace(&format!("`{error}`"), &format!("[`{error}`](../errors/{error}.md)"))
         })
     }
 }

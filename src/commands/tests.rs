@@ -53,8 +53,8 @@ fn reference() -> String {
     let mut root = command_line().term_width(110);
     root.build();
     let mut page = "<!-- Made from the command line by `cargo xtask bless`; do not edit it. \
-        -->\n# The command line, flag by flag\n\nWhat `--help` says, for reading and searching. \
-        [The command line](cli.md) goes by task.\n"
+        -->\n# Command reference\n\nThis page contains the `--help` text of every command. \
+        For common tasks, see [Command line](../clients/cli.md).\n"
         .to_owned();
     add(&mut root, &mut page);
     page
@@ -62,7 +62,7 @@ fn reference() -> String {
 
 #[test]
 fn the_reference_says_what_the_help_says() {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/cli-reference.md");
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/commands.md");
     let fresh = reference();
     if std::env::var_os("QWERQ_BLESS").is_some() {
         std::fs::write(file, &fresh).expect("docs/ is writable");
@@ -71,7 +71,7 @@ fn the_reference_says_what_the_help_says() {
     let first = kept.lines().zip(fresh.lines()).find(|(kept, fresh)| kept != fresh);
     assert!(
         kept == fresh,
-        "docs/cli-reference.md is stale, first at {first:?}: run `cargo xtask bless`"
+        "docs/reference/commands.md is stale, first at {first:?}: run `cargo xtask bless`"
     );
 }
 
@@ -138,7 +138,7 @@ fn pages() -> Vec<std::path::PathBuf> {
             let path = entry.expect("the folder can be listed").path();
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             // Those are made by others, from the command line, or record decisions of the past.
-            let is_left_out = matches!(&*name, "node_modules" | "cli-reference.md" | "adr");
+            let is_left_out = matches!(&*name, "node_modules" | "commands.md" | "adr");
             match path.is_dir() {
                 _ if is_left_out => {}
                 true => add(&path, pages),

@@ -137,7 +137,7 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
     let broker = broker_with_examples("orders.created");
     examples::register_reports(&broker);
     crate::routers::apply(&broker);
-    let (page, folder) = (Page::read("docs/sdk-go.md"), go::module("example.com/shop"));
+    let (page, folder) = (Page::read("docs/clients/go.md"), go::module("example.com/shop"));
     page.run(&broker, folder.path(), |_| {});
     let blocks = page.code("go");
     assert!(!blocks.is_empty(), "the page shows code");
@@ -159,7 +159,7 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
             let tested = tested.expect("go starts");
             assert!(
                 tested.status.success(),
-                "docs/sdk-go.md:{}: {}",
+                "docs/clients/go.md:{}: {}",
                 block.line,
                 String::from_utf8_lossy(&tested.stdout)
             );
@@ -179,7 +179,7 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
         let vetted = vetted.expect("go starts");
         assert!(
             vetted.status.success(),
-            "docs/sdk-go.md:{}: {}",
+            "docs/clients/go.md:{}: {}",
             block.line,
             String::from_utf8_lossy(&vetted.stderr)
         );

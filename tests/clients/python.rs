@@ -156,7 +156,7 @@ async def page(
 ";
     let Some(python) = interpreter() else { return };
     let folder = tempfile::tempdir().expect("a temporary directory");
-    let page = Page::read("docs/sdk-python.md");
+    let page = Page::read("docs/clients/python.md");
     let broker = broker_with_examples("orders");
     register_reports(&broker);
     crate::job_routers::apply(&broker);

@@ -165,7 +165,7 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
     let broker = broker_with_examples("orders");
     examples::register_reports(&broker);
     crate::job_routers::apply(&broker);
-    let (page, folder) = (Page::read("docs/sdk-typescript.md"), project(&modules));
+    let (page, folder) = (Page::read("docs/clients/typescript.md"), project(&modules));
     page.run(&broker, folder.path(), |_| {});
     let blocks = page.code("ts");
     assert!(blocks.len() >= 3, "the page shows code");

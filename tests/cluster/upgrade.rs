@@ -68,7 +68,7 @@ fn a_rolling_upgrade_and_the_way_back_lose_nothing() {
     let mut rollout = Rollout { load: Load::begin(nodes.clients()), nodes, backlog: Vec::new() };
     rollout.publish_and_check();
 
-    // The followers first, as docs/clustering.md says.
+    // The followers first, as docs/operations/clustering.md says.
     let leader = rollout.nodes.leader();
     for id in rollout.nodes.followers(leader).into_iter().chain([leader]) {
         rollout.nodes.stop(id);

@@ -75,7 +75,7 @@ impl Chart {
         stderr(&refused)
     }
 
-    /// The pods of a release, with the secrets of docs/kubernetes.md.
+    /// The pods of a release, with the secrets of docs/operations/kubernetes.md.
     fn install(&self, release: &str, values: &Value) -> Option<Pods> {
         let pods = Pods::new(self.render(release, values))?;
         // `--from-file` keeps the end of the line.
@@ -307,7 +307,7 @@ fn the_job_keeps_the_newest_whole_backups_and_the_page_restores_one() {
     assert!(!pods.run_job(&job, "mq-backup-29004320").status.success());
     assert_eq!(files(&backups), [[written].as_slice(), kept.as_slice()].concat());
 
-    let blocks = Page::read("docs/kubernetes.md").code("yaml");
+    let blocks = Page::read("docs/operations/kubernetes.md").code("yaml");
     let block = blocks
         .iter()
         .find(|block| block.text.contains("kind: Job"))

@@ -79,7 +79,7 @@ fn the_broker_of_the_compose_file_is_the_one_of_the_image() {
     );
     // Pages run the image by the name that it is built under.
     let name = service["image"].as_str().expect("it has an image");
-    for page in ["docs/quickstart.md", "docs/operating.md"] {
+    for page in ["docs/getting-started/quickstart.md", "docs/operations/operating.md"] {
         let text = text(page);
         let run = text
             .lines()

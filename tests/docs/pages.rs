@@ -70,8 +70,11 @@ fn bring_node_packages(folder: &Path, modules: &Path) {
 #[test]
 fn every_command_does_what_the_quickstart_in_rust_shows() {
     let folder = tempfile::tempdir().expect("a temporary directory");
-    let compared =
-        Page::read("docs/quickstart-rust.md").run(&Broker::start(&[]), folder.path(), |_| {});
+    let compared = Page::read("docs/getting-started/quickstart-rust.md").run(
+        &Broker::start(&[]),
+        folder.path(),
+        |_| {},
+    );
     assert!(compared >= 1, "the page shows what `apply` prints");
     assert!(
         folder.path().join("src/queues/shop/v1/mod.rs").is_file(),
@@ -87,7 +90,7 @@ fn the_recipes_of_flow_control_do_what_their_page_shows() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let (broker, mut began) = (Broker::start(&[]), Vec::new());
     let note = |block: &Block| began.push((block.text.contains("--rate 100/s"), Instant::now()));
-    let compared = Page::read("docs/flow-control.md").run(&broker, folder.path(), note);
+    let compared = Page::read("docs/guides/flow-control.md").run(&broker, folder.path(), note);
     assert!(compared >= 3, "the page shows what its commands print, not only {compared} times");
     let limited = began.iter().position(|(has_rate, _)| *has_rate).expect("a recipe has a rate");
     assert!(
@@ -109,7 +112,8 @@ fn the_recipes_of_flow_control_do_what_their_page_shows() {
 #[test]
 fn every_recipe_does_what_the_page_on_schedules_shows() {
     let folder = tempfile::tempdir().expect("a temporary directory");
-    let compared = Page::read("docs/schedules.md").run(&Broker::start(&[]), folder.path(), |_| {});
+    let compared =
+        Page::read("docs/guides/schedules.md").run(&Broker::start(&[]), folder.path(), |_| {});
     assert!(compared >= 2, "the page shows what its commands print, not only {compared} times");
 }
 
@@ -117,7 +121,7 @@ fn every_recipe_does_what_the_page_on_schedules_shows() {
 fn apply_and_export_do_what_their_page_shows() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     assert!(
-        Page::read("docs/apply.md").run(&Broker::start(&[]), folder.path(), |_| {}) >= 3,
+        Page::read("docs/guides/apply.md").run(&Broker::start(&[]), folder.path(), |_| {}) >= 3,
         "the page shows what it prints"
     );
 }
@@ -126,7 +130,8 @@ fn apply_and_export_do_what_their_page_shows() {
 fn the_example_of_value_rules_does_what_its_page_shows() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     assert!(
-        Page::read("docs/value-rules.md").run(&Broker::start(&[]), folder.path(), |_| {}) >= 1,
+        Page::read("docs/guides/value-rules.md").run(&Broker::start(&[]), folder.path(), |_| {})
+            >= 1,
         "the page shows what it prints"
     );
 }
@@ -138,9 +143,9 @@ fn the_readme_s_rust_program_is_that_of_the_example() {
     // The example has its generated code elsewhere.
     let (_, program) =
         source.split_once("#[path = \"../queues/mod.rs\"]\n").expect("it says where");
-    let blocks = Page::read("docs/quickstart-rust.md").code("rust");
+    let blocks = Page::read("docs/getting-started/quickstart-rust.md").code("rust");
     let [block] = &blocks[..] else { panic!("the quickstart has one program") };
-    assert_eq!(block.text, program, "docs/quickstart-rust.md:{}", block.line);
+    assert_eq!(block.text, program, "docs/getting-started/quickstart-rust.md:{}", block.line);
 }
 
 #[test]
@@ -157,11 +162,11 @@ fn the_code_of_the_rust_page_is_compiled_and_tested() {
     let lines: Vec<String> =
         compiled.lines().map(|line| line.trim().replace("pub(super) ", "")).collect();
     let mut compared = 0;
-    for block in Page::read("docs/rust.md").code("rust") {
+    for block in Page::read("docs/clients/rust.md").code("rust") {
         for line in block.text.lines().map(str::trim).filter(|line| !line.is_empty()) {
             assert!(
                 lines.iter().any(|compiled| compiled == line),
-                "docs/rust.md:{}: the test has no line {line:?}",
+                "docs/clients/rust.md:{}: the test has no line {line:?}",
                 block.line
             );
             compared += 1;
@@ -178,7 +183,11 @@ fn the_first_five_minutes_go_as_the_quickstart_shows() {
     }
     let folder = tempfile::tempdir().expect("a temporary directory");
     bring_packages(folder.path(), &modules);
-    let compared = Page::read("docs/quickstart.md").run(&Broker::start(&[]), folder.path(), |_| {});
+    let compared = Page::read("docs/getting-started/quickstart.md").run(
+        &Broker::start(&[]),
+        folder.path(),
+        |_| {},
+    );
     assert!(
         compared >= 8,
         "the quickstart shows what its commands print, not only {compared} times"
@@ -192,8 +201,11 @@ fn the_first_five_minutes_in_python_go_as_their_page_shows() {
     }
     let folder = tempfile::tempdir().expect("a temporary directory");
     symlink(report::in_target("python"), folder.path().join(".venv")).expect("the folder is ours");
-    let compared =
-        Page::read("docs/quickstart-python.md").run(&Broker::start(&[]), folder.path(), |_| {});
+    let compared = Page::read("docs/getting-started/quickstart-python.md").run(
+        &Broker::start(&[]),
+        folder.path(),
+        |_| {},
+    );
     assert!(compared >= 3, "the page shows what its commands print, not only {compared} times");
 }
 
@@ -208,12 +220,13 @@ fn the_pages_install_what_the_tests_bring_along() {
         );
     };
 
-    let text = fs::read_to_string(root().join("docs/quickstart.md")).expect("the page is there");
+    let text = fs::read_to_string(root().join("docs/getting-started/quickstart.md"))
+        .expect("the page is there");
     let line = text.lines().find_map(|line| line.strip_prefix("npm install "));
     for package in line.expect("it installs packages").split(' ') {
         let (name, major) =
             package.rsplit_once('@').expect("a version that will not change under the reader");
-        check("docs/quickstart.md", name, major);
+        check("docs/getting-started/quickstart.md", name, major);
     }
 
     // The README installs the packages that `init` lists.

@@ -1,5 +1,5 @@
-//! The commands and the program of "When one cluster is not enough" in docs/clustering.md, with two
-//! clusters of three nodes.
+//! The commands and the program of "When one cluster is not enough" in
+//! docs/operations/clustering.md, with two clusters of three nodes.
 
 use std::fs;
 use std::process::Command;
@@ -14,7 +14,7 @@ use crate::support::{python, tool};
 #[test]
 fn one_program_uses_the_queues_of_two_clusters() {
     let Some(python) = python::interpreter() else { return };
-    let blocks = Page::read("docs/clustering.md").blocks();
+    let blocks = Page::read("docs/operations/clustering.md").blocks();
     let at =
         blocks.iter().position(|block| block.language == "python").expect("the page has a program");
     let (commands, program, printed) =

@@ -1,4 +1,4 @@
-//! docs/ci.md: its jobs do what the page says, run as they stand there.
+//! docs/guides/ci.md: its jobs do what the page says, run as they stand there.
 
 use std::fs;
 use std::path::Path;
@@ -21,8 +21,11 @@ fn jobs() -> [String; 2] {
         let commands = workflow.lines().filter_map(|line| line.split_once("run: qwer-q "));
         commands.map(|(_, command)| format!("qwer-q {command}\n")).collect::<String>()
     };
-    let jobs: Vec<String> =
-        Page::read("docs/ci.md").code("yaml").iter().map(|block| script(&block.text)).collect();
+    let jobs: Vec<String> = Page::read("docs/guides/ci.md")
+        .code("yaml")
+        .iter()
+        .map(|block| script(&block.text))
+        .collect();
     jobs.try_into().expect("the page has two jobs")
 }
 
@@ -140,7 +143,7 @@ fn contracts_of_the_repository_are_registered_after_the_merge() {
 #[test]
 fn both_jobs_pin_and_cache_this_version() {
     let pinned = concat!("GENERATOR_VERSION: ", env!("CARGO_PKG_VERSION"), "\n");
-    for job in Page::read("docs/ci.md").code("yaml") {
+    for job in Page::read("docs/guides/ci.md").code("yaml") {
         contains_all(&job.text, &[pinned, "actions/cache", "--tag \"v$GENERATOR_VERSION\""]);
     }
 }

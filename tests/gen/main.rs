@@ -5,7 +5,7 @@
 mod apply;
 // Services in four languages beside `buf generate` and gRPC.
 mod buf_workspace;
-// The jobs for CI of docs/ci.md.
+// The jobs for CI of docs/guides/ci.md.
 mod ci;
 // The generated code that this repository keeps.
 mod committed;

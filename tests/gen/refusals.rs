@@ -195,9 +195,10 @@ console.log(JSON.stringify(toJson(OrderSchema, order)));
         String::from_utf8_lossy(&said.stdout),
         "{\"id\":\"o-1\",\"totalCents\":\"1152921504606846976\"}\n"
     );
-    let page =
-        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/sdk-typescript.md"))
-            .expect("the page");
+    let page = fs::read_to_string(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/clients/typescript.md"),
+    )
+    .expect("the page");
     contains_all(&page, &["`bigint`, which `JSON.stringify` refuses: use `toJson("]);
 }
 

@@ -1,4 +1,5 @@
-//! `/api/v1/ws`: what the broker tells those who watch, and the examples of docs/events.md.
+//! `/api/v1/ws`: what the broker tells those who watch, and the examples of
+//! docs/reference/events.md.
 
 use std::collections::BTreeSet;
 use std::net::TcpStream;
@@ -364,8 +365,9 @@ fn paths(value: &Value, at: &str, found: &mut BTreeSet<String>) {
 
 #[test]
 fn the_example_in_the_docs_has_the_fields_that_are_sent() {
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/events.md"))
-        .expect("the page is there");
+    let page =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/events.md"))
+            .expect("the page is there");
     let example = page
         .split("```json\n")
         .find(|part| part.starts_with("{\n  \"type\": \"snapshot\""))

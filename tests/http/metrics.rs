@@ -323,7 +323,7 @@ fn dashboard_rules_and_docs_speak_of_metrics_that_there_are() {
         ("the dashboard", dashboard_names),
         // The outbox tests check the relay's metrics.
         ("alerts.yml", names_in(&docs("alerts.yml").replace("qwerq_relay_", ""))),
-        ("monitoring.md", names_in(&docs("monitoring.md"))),
+        ("monitoring.md", names_in(&docs("operations/monitoring.md"))),
     ] {
         for name in names {
             assert!(
@@ -332,12 +332,15 @@ fn dashboard_rules_and_docs_speak_of_metrics_that_there_are() {
             );
         }
     }
-    let described: BTreeSet<_> = names_in(&docs("monitoring.md"))
+    let described: BTreeSet<_> = names_in(&docs("operations/monitoring.md"))
         .iter()
         .filter_map(|name| family_of(name, &families))
         .collect();
     for family in families.keys() {
-        assert!(described.contains(family), "docs/monitoring.md does not describe {family}");
+        assert!(
+            described.contains(family),
+            "docs/operations/monitoring.md does not describe {family}"
+        );
     }
 }
 

@@ -1,5 +1,5 @@
-//! Tokens with rights, by every way in. The table of docs/security.md is what the broker does: each
-//! request of the protocol and each route is tried with a token of each right.
+//! Tokens with rights, by every way in. The table of docs/operations/security.md is what the broker
+//! does: each request of the protocol and each route is tried with a token of each right.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -445,8 +445,8 @@ fn every_request_and_every_route_needs_the_right_that_the_docs_say() {
     let secrets: Vec<(&str, String)> =
         TOKENS.iter().map(|(name, rights)| (*name, token(&broker, name, rights))).collect();
     let fresh = table(&requests(&broker, &secrets), &routes(&broker, &secrets));
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/security.md");
-    let page = std::fs::read_to_string(file).expect("docs/security.md is there");
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/operations/security.md");
+    let page = std::fs::read_to_string(file).expect("docs/operations/security.md is there");
     let (before, rest) =
         page.split_once("| needs | requests of the protocol |").expect("the page has the table");
     let (kept, after) = rest.split_once("\n\n").expect("the page goes on behind the table");
@@ -457,8 +457,8 @@ fn every_request_and_every_route_needs_the_right_that_the_docs_say() {
     let kept = format!("| needs | requests of the protocol |{kept}\n");
     assert!(
         kept == fresh,
-        "docs/security.md says something else; run this test with QWERQ_BLESS=1. The broker \
-         does:\n{fresh}"
+        "docs/operations/security.md says something else; run this test with QWERQ_BLESS=1. The \
+         broker does:\n{fresh}"
     );
 }
 

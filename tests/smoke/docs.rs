@@ -106,21 +106,38 @@ fn every_decision_record_is_in_the_index() {
 }
 
 #[test]
-fn every_page_is_in_an_index() {
-    for folder in ["docs", "docs/errors"] {
-        let folder = root().join(folder);
-        let index = fs::read_to_string(folder.join("README.md")).expect("each folder has an index");
-        for entry in fs::read_dir(&folder).expect("the folder is there") {
-            let name =
-                entry.expect("the folder can be listed").file_name().to_string_lossy().into_owned();
-            if name.ends_with(".md") && name != "README.md" {
-                assert!(
-                    index.contains(&format!("]({name}")),
-                    "{} does not lead to {name}",
-                    folder.join("README.md").display()
-                );
-            }
+fn every_page_is_in_the_index() {
+    let docs = root().join("docs");
+    let index = fs::read_to_string(docs.join("README.md")).expect("the manual has an index");
+    for part in ["getting-started", "guides", "clients", "operations", "reference", "contributing"]
+    {
+        for page in pages(&docs.join(part)) {
+            let path = page.strip_prefix(&docs).expect("the page is in docs/").display();
+            assert!(
+                index.contains(&format!("]({path})")),
+                "docs/README.md does not link to {path}"
+            );
         }
+    }
+}
+
+#[test]
+fn paths_that_released_versions_print_redirect_to_their_pages() {
+    let printed = [
+        "cli-reference",
+        "clustering",
+        "compatibility",
+        "events",
+        "operating",
+        "protocol",
+        "queues",
+        "rest",
+        "rust",
+        "security",
+    ];
+    for name in printed {
+        let page = fs::read_to_string(root().join(format!("docs/{name}.md"))).expect(name);
+        assert!(page.contains("This page has moved to ["), "docs/{name}.md is not a redirect");
     }
 }
 

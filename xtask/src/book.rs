@@ -157,7 +157,9 @@ mod tests {
                         .unwrap()
                         .to_string_lossy()
                         .into_owned();
-                    assert_eq!(summary.matches(&format!("]({page})")).count(), 1, "{page}");
+                    // Beside the index, the top folder only holds redirects to pages that moved.
+                    let expected = usize::from(page.contains('/') || page == "README.md");
+                    assert_eq!(summary.matches(&format!("]({page})")).count(), expected, "{page}");
                 }
             }
         }

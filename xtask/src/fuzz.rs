@@ -1,5 +1,5 @@
 //! `cargo xtask fuzz`: mutated descriptor sets against registration, or mutated expressions, by
-//! seed. docs/testing.md says what is tried.
+//! seed. docs/contributing/testing.md says what is tried.
 //!
 //! The tests (`registration` and `expressions` in `broker/contracts/tests`) run some thousand
 //! mutants in CI; this runs many more.

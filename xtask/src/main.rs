@@ -86,7 +86,7 @@ enum Task {
     /// Kills a broker under load, cuts its power and damages its files, as often as wanted.
     Crashes(crashes::Args),
     /// Measures QWER-Q beside Redis, NATS and RabbitMQ, and renews the table and the chart of
-    /// docs/performance.md.
+    /// docs/operations/performance.md.
     Peers(peers::Args),
     /// Has an older version's binary open what today's broker has stored.
     Older(older::Args),

@@ -2,7 +2,7 @@
 //! many seeds, or one seed with its steps printed.
 //!
 //! `cargo xtask test` has fixed seeds. Longer runs begin at a seed that comes from the commit, so
-//! each commit tries new ones. What a seed does is in docs/testing.md.
+//! each commit tries new ones. What a seed does is in docs/contributing/testing.md.
 
 use std::ops::Range;
 use std::process::Command;

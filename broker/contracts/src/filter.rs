@@ -1,5 +1,5 @@
 //! A filter: a condition in CEL over the fields of a payload, checked against one version of a
-//! contract (docs/expressions.md).
+//! contract (docs/reference/expressions.md).
 
 use std::collections::HashMap;
 use std::sync::Arc;

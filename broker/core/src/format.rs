@@ -68,10 +68,10 @@ impl Format {
     /// Queues that name their dead letter queue, have labels, or have given out receipts.
     pub const RECEIPTS: Format = Format(8);
 
-    /// All that version 0.1.1 adds. docs/upgrading.md lists it.
+    /// All that version 0.1.1 adds. docs/operations/upgrading.md lists it.
     pub const V0_1_1: Format = Format(9);
 
-    /// All that version 0.1.2 adds. docs/upgrading.md lists it.
+    /// All that version 0.1.2 adds. docs/operations/upgrading.md lists it.
     pub const V0_1_2: Format = Format(10);
 
     /// The newest format of entries and rows that this version reads. A node announces it to the

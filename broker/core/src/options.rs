@@ -1,4 +1,5 @@
-//! A queue's options: names, defaults and limits as docs/queues.md states them, one field each.
+//! A queue's options: names, defaults and limits as docs/guides/queues.md states them, one field
+//! each.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -3,8 +3,8 @@
 //! takes little memory, so these keys neither count toward `dedup_max_keys` nor depend on
 //! `dedup_window`.
 //!
-//! A key is text like any idempotency key (docs/protocol.md, "Retried publishes"); users' own keys
-//! are kept in `queue.rs`.
+//! A key is text like any idempotency key (docs/reference/protocol.md, "Retried publishes"); users'
+//! own keys are kept in `queue.rs`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -1,4 +1,4 @@
-// Live numbers: the events of /api/v1/ws (docs/events.md) into the elements that wait for them.
+// Live numbers: the events of /api/v1/ws (docs/reference/events.md) into the elements that wait for them.
 //
 // An element with data-queue, and within it those with data-live, show that queue; data-group within data-queue a group of it; data-troubles
 // within a row, or data-all-troubles, what is wrong with its queue. Columns and lines are fixed, so nothing moves.

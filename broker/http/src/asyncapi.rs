@@ -177,7 +177,7 @@ impl Document {
                 "license": { "name": env!("CARGO_PKG_LICENSE") },
             },
             "servers": {
-                "broker": { "host": host, "protocol": "qwerq", "description": "The binary protocol, docs/protocol.md" },
+                "broker": { "host": host, "protocol": "qwerq", "description": "The binary protocol, docs/reference/protocol.md" },
             },
             "defaultContentType": "application/x-protobuf",
             "channels": self.channels,

@@ -25,8 +25,8 @@ const NAME: &str = "^[A-Za-z0-9][A-Za-z0-9._-]*$";
 /// The parts of the document that belong to no route.
 #[derive(OpenApi)]
 #[openapi(
-    info(title = "QWER-Q", description = "The HTTP side of a broker. docs/rest.md is the guide, \
-        docs/errors/ explains every code."),
+    info(title = "QWER-Q", description = "The HTTP side of a broker. docs/clients/rest.md is the \
+        guide, docs/errors/ explains every code."),
     components(schemas(ProblemBody)),
     security(("token" = []), ("login" = [])),
     tags(

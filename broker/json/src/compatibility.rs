@@ -67,7 +67,7 @@ impl From<wire::SchemaResponse> for Verdict {
 /// A difference between two versions that breaks a client, or may surprise one.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Finding {
-    /// A heading of docs/compatibility.md.
+    /// A heading of docs/reference/compatibility.md.
     pub rule: String,
     /// The declaring message and field, the enum and value, or the type itself.
     pub path: String,
@@ -163,7 +163,7 @@ impl From<wire::FindingClient> for FindingClient {
 /// A change between two versions.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct SchemaChange {
-    /// A heading of docs/compatibility.md.
+    /// A heading of docs/reference/compatibility.md.
     pub rule: String,
     /// The message and field, the enum and value, or the type.
     pub path: String,

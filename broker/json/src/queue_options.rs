@@ -97,8 +97,8 @@ impl PartialSchema for QueueOptions {
         let object = ObjectBuilder::new()
             .description(Some(
                 "Options of a queue; one that is left out is the broker's default when a queue is \
-                 made, and stays as it is when one is\nchanged. docs/queues.md says what each \
-                 means.",
+                 made, and stays as it is when one is\nchanged. docs/guides/queues.md says what \
+                 each means.",
             ))
             .additional_properties(Some(AdditionalProperties::FreeForm(false)));
         let object = given(&defaults).into_iter().fold(object, |object, (option, default)| {

@@ -1,8 +1,8 @@
 //! The broker's SQS port, which serves the Amazon SQS API.
 //!
 //! It is a [front end](qwerq_broker::front_end): it reaches the broker through sessions and
-//! read-only views, and is the only crate that uses SQS concepts. docs/sqs.md explains how they map
-//! to queues. See `request.rs`, then `actions/mod.rs`.
+//! read-only views, and is the only crate that uses SQS concepts. docs/clients/sqs.md explains how
+//! they map to queues. See `request.rs`, then `actions/mod.rs`.
 //!
 //! Each log line names its target, `qwerq_broker::sqs`, because operators filter the broker's log
 //! by `RUST_LOG=qwerq_broker`.

@@ -1,5 +1,5 @@
 //! The backup file format: a manifest, the chunks of a snapshot, and an end record. The format is
-//! stable, and is specified in docs/backup.md.
+//! stable, and is specified in docs/operations/backup.md.
 //!
 //! This module treats rows as opaque, and does not choose the file's destination.
 //! `shard/storage/backup.rs` sends it, and `restore/mod.rs` uses it. `write` is below, and

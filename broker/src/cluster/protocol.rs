@@ -122,7 +122,7 @@ fn add(id: u64, raft_address: String) -> Result<Change, wire::Error> {
 pub fn runs_alone() -> wire::Error {
     ErrorCode::Unsupported.with(
         "this broker is not part of a cluster; start it with --cluster-node-id, see \
-            docs/clustering.md",
+            docs/operations/clustering.md",
     )
 }
 

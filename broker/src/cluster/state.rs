@@ -1,5 +1,5 @@
 //! The states of a node, and what it may do in each. Votes, campaigns, answers to leaders,
-//! `/readyz`, `cluster status` and docs/clustering.md follow this table.
+//! `/readyz`, `cluster status` and docs/operations/clustering.md follow this table.
 
 use std::sync::atomic::Ordering;
 

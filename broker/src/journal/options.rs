@@ -1,4 +1,4 @@
-//! The settings of a journal. docs/operating.md describes the trade-offs.
+//! The settings of a journal. docs/operations/operating.md describes the trade-offs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! The permission check for every request, whether it arrives over the binary protocol or HTTP.
 //!
 //! The shard takes a request only with a [`Requester`], and only this check makes one. It does not
-//! know the requests: `request.rs` makes the [`Claim`] of each. docs/security.md has a table of the
-//! permissions, which a test compares with the broker.
+//! know the requests: `request.rs` makes the [`Claim`] of each. docs/operations/security.md has a
+//! table of the permissions, which a test compares with the broker.
 
 use qwerq_core::SessionId;
 use qwerq_proto::wire;

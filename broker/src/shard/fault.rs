@@ -36,7 +36,7 @@ pub enum Fault {
     /// A stored message is damaged on the disk of the node that leads. The other nodes have it.
     #[error(
         "message {seq} of queue `{queue}` is damaged on this node's disk ({damage}); another node \
-         leads now. Check the disk, and replace this node: docs/clustering.md"
+         leads now. Check the disk, and replace this node: docs/operations/clustering.md"
     )]
     Damaged {
         /// The queue.

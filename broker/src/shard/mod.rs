@@ -8,7 +8,7 @@
 //!
 //! See `turn` below. A message then passes through `publish/`, `commit/` and `delivery/`. A
 //! command that cannot run yet waits in `waiting.rs`, and a long request becomes a job (`jobs/`).
-//! docs/architecture.md lists all folders.
+//! docs/contributing/architecture.md lists all folders.
 
 mod admin;
 mod audit;

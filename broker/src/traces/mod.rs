@@ -4,8 +4,8 @@
 //! Without `--otlp-endpoint` there is no [`Tracer`], and each message costs only an `Option` check.
 //! Which messages are traced is the publishers' choice: the flag `sampled` of `traceparent`.
 //! Nothing here waits for the collector: spans that it does not accept in time are dropped and
-//! counted. docs/monitoring.md explains what the spans mean. See `span.rs`, `otlp.rs` and
-//! `export.rs`.
+//! counted. docs/operations/monitoring.md explains what the spans mean. See `span.rs`, `otlp.rs`
+//! and `export.rs`.
 
 mod context;
 mod endpoint;

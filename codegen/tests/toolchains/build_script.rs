@@ -1,5 +1,5 @@
-//! A crate whose build.rs calls the compiler, as docs/codegen.md shows it: cargo builds it, leaves
-//! it alone, and says where a schema is wrong.
+//! A crate whose build.rs calls the compiler, as docs/guides/codegen.md shows it: cargo builds it,
+//! leaves it alone, and says where a schema is wrong.
 
 use qwerq_test_support::cargo;
 
@@ -8,7 +8,7 @@ use std::{fs, path::Path, process::Output, time::SystemTime};
 const ORDER: &str =
     "syntax = \"proto3\";\npackage shop.v1;\n\nmessage Order {\n  string id = 1;\n}\n";
 
-/// What docs/codegen.md shows, in a `main`.
+/// What docs/guides/codegen.md shows, in a `main`.
 const BUILD: &str = r#"use std::path::Path;
 
 use qwerq_codegen::contract::{Language, Request};

@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains how to use the chart.
+# docs/operations/kubernetes.md explains how to use the chart.
 
 # 1 is a broker that runs alone, and 3 is a cluster. You can go from 1 to 3, but not back.
 replicas: 1
@@ -42,7 +42,7 @@ backup:
   # The image that deletes old files. The broker's image has no shell.
   pruneImage: busybox:1.37.0
 
-# The outbox relay; see docs/outbox-relay.md.
+# The outbox relay; see docs/operations/outbox-relay.md.
 relay:
   # The secret that has the PostgreSQL URL under the key `url`. Empty: no relay.
   databaseSecret: ""

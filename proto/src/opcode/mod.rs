@@ -28,7 +28,7 @@ macro_rules! opcodes {
                 }
             }
 
-            /// Returns the name that docs/protocol.md uses, such as `PUBLISH_ACK`.
+            /// Returns the name that docs/reference/protocol.md uses, such as `PUBLISH_ACK`.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self {

@@ -2,7 +2,7 @@
 //!
 //! Macros expand the table. `opcode/mod.rs` generates [`Opcode`](super::Opcode), `op.rs` a type per
 //! request, and the broker's `session/request.rs` the decoding, permission checks and audit names.
-//! `cargo xtask bless` writes docs/protocol.md and the opcodes of the other clients.
+//! `cargo xtask bless` writes docs/reference/protocol.md and the opcodes of the other clients.
 //!
 //! A row is `Variant = number, "NAME", sender, Message -> Reply { facts };`. `Message` is a type of
 //! wire.proto, and `Reply` is another row. A number is never reused. The facts of a request stand

@@ -20,7 +20,7 @@ const (
 	maxFrameBytesDefault     = 16 << 20
 
 	// Frame space reserved beyond a message's payload and headers. See max_message_bytes in
-	// docs/protocol.md.
+	// docs/reference/protocol.md.
 	frameOverheadBytes = 64 << 10
 )
 

@@ -1,6 +1,6 @@
 // Made from the crate qwerq-proto by `cargo xtask bless`.
 //
-// Opcodes identify the type of a frame. See docs/protocol.md. Numbers are never reused.
+// Opcodes identify the type of a frame. See docs/reference/protocol.md. Numbers are never reused.
 
 package qwerq
 

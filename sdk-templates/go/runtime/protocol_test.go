@@ -17,7 +17,7 @@ import (
 
 // Files that say what the protocol is.
 const (
-	protocolPage = "../../../docs/protocol.md"
+	protocolPage = "../../../docs/reference/protocol.md"
 	vectorsFile  = "../../../proto/tests/vectors.md"
 )
 

@@ -1,7 +1,7 @@
 // Client-generated idempotency keys, which make publishes safe to retry after a cluster failover.
 //
 // The broker tracks them separately from user keys, keeping a few per client rather than one per
-// message. docs/protocol.md specifies the format. All state is guarded by Client.mu.
+// message. docs/reference/protocol.md specifies the format. All state is guarded by Client.mu.
 
 package qwerq
 

@@ -2,7 +2,7 @@
 //
 // The protocol messages, mirroring proto/proto/qwerq/v1/wire.proto. They are plain structs rather than protobuf messages,
 // so that two copies of this package in one program do not conflict in the protobuf registry. `codec.go` reads the tags,
-// and docs/protocol.md documents the fields.
+// and docs/reference/protocol.md documents the fields.
 
 package qwerq
 

@@ -1,6 +1,6 @@
 // Made from the crate qwerq-proto by `cargo xtask bless`.
 //
-// Tables that the tests compare with docs/protocol.md.
+// Tables that the tests compare with docs/reference/protocol.md.
 
 package qwerq
 

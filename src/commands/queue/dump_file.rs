@@ -1,8 +1,8 @@
 //! The file of `queue dump` and `queue load`: a header, one line of JSON for each message, and an
 //! end mark with the message count.
 //!
-//! The file is ASCII, so that a shell that re-encodes text cannot corrupt keys. docs/moving.md
-//! describes the format.
+//! The file is ASCII, so that a shell that re-encodes text cannot corrupt keys.
+//! docs/operations/moving.md describes the format.
 
 use std::io;
 use std::time::SystemTime;

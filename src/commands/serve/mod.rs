@@ -286,7 +286,7 @@ fn tls(settings: &Settings) -> Result<Option<TlsConfig>, Failure> {
             Some((flag, _)) => Err(Failure::usage(format!(
                 "{flag} needs --tls-cert; without a certificate the broker cannot use TLS"
             ))
-            .next_step("see docs/security.md")),
+            .next_step("see docs/operations/security.md")),
             None => Ok(None),
         };
     };
@@ -300,7 +300,7 @@ fn tls_of_nodes(settings: &Settings) -> Result<Option<TlsConfig>, Failure> {
     if let (Some(_), None) = (&settings.tls_cluster_key, &settings.tls_cluster_cert) {
         let text =
             "--tls-cluster-key needs --tls-cluster-cert, the certificate that the key is for";
-        return Err(Failure::usage(text).next_step("see docs/security.md"));
+        return Err(Failure::usage(text).next_step("see docs/operations/security.md"));
     }
     let own = settings.tls_cluster_cert.clone().map(|certificate| TlsConfig {
         key: settings.tls_cluster_key.clone().unwrap_or_else(|| certificate.clone()),
@@ -312,7 +312,7 @@ fn tls_of_nodes(settings: &Settings) -> Result<Option<TlsConfig>, Failure> {
         (None, Some(_)) => {
             let text = "--tls-cluster-ca needs --tls-cert or --tls-cluster-cert; without a \
                 certificate the node cannot use TLS";
-            Err(Failure::usage(text).next_step("see docs/security.md"))
+            Err(Failure::usage(text).next_step("see docs/operations/security.md"))
         }
         (tls, ca) => Ok(tls.map(|tls| TlsConfig { ca, ..tls })),
     }
@@ -334,7 +334,7 @@ fn cluster(settings: &Settings) -> Result<Option<ClusterConfig>, Failure> {
             Some((flag, _)) => Err(Failure::usage(format!(
                 "{flag} needs --cluster-node-id; without it the broker is not part of a cluster"
             ))
-            .next_step("see docs/clustering.md")),
+            .next_step("see docs/operations/clustering.md")),
             None => Ok(None),
         };
     };

@@ -415,7 +415,7 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         placeholder: "ID",
         default: "",
         doc: "Run as a cluster node with this unique ID: a number, or a name such as node-1. \
-            See docs/clustering.md.",
+            See docs/operations/clustering.md.",
         set: |s, text| store(&mut s.cluster_node_id, text.parse().map(Some)),
     },
     BrokerSetting {

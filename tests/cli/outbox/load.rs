@@ -260,8 +260,8 @@ fn large_rows_go_in_small_batches() {
     assert!(grown < 48 << 20, "{grown} bytes for {rows} rows of 1 MiB");
 }
 
-/// Prints the figures of docs/performance.md. It asserts those that do not depend on the speed of
-/// the machine.
+/// Prints the figures of docs/operations/performance.md. It asserts those that do not depend on the
+/// speed of the machine.
 #[test]
 fn benchmark() {
     let Some(mut scene) = Scene::new() else { return };

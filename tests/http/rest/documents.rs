@@ -189,8 +189,8 @@ fn schemathesis_finds_no_server_error_and_no_answer_that_is_not_documented() {
 #[test]
 fn the_guides_first_three_commands_publish_and_fetch() {
     let Some(_) = tool(PathBuf::from("/usr/bin/curl"), "install curl") else { return };
-    let guide =
-        std::fs::read_to_string(root().join("docs/rest.md")).expect("docs/rest.md is there");
+    let guide = std::fs::read_to_string(root().join("docs/clients/rest.md"))
+        .expect("docs/clients/rest.md is there");
     let block = guide
         .split("```sh\n")
         .nth(1)

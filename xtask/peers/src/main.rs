@@ -27,7 +27,8 @@ use crate::brokers::{Peer, Setup};
 use crate::machine::Cores;
 use crate::report::Column;
 
-/// Measures QWER-Q beside other brokers, and renews the table in docs/performance.md and its chart.
+/// Measures QWER-Q beside other brokers, and renews the table in docs/operations/performance.md and
+/// its chart.
 ///
 /// The first run installs the servers into target/peers. That needs micromamba, Go 1.26, npm and
 /// Python 3.
@@ -126,9 +127,9 @@ async fn compare(args: &Args) -> Result<()> {
     let section = report::section(&columns, jobs.as_deref(), &machine, args.duration);
     println!("{section}");
     if args.only.is_empty() {
-        report::renew(&root().join("docs/performance.md"), &section)?;
+        report::renew(&root().join("docs/operations/performance.md"), &section)?;
         std::fs::write(root().join("docs/images/peers.svg"), chart::draw(&columns))?;
-        eprintln!("wrote docs/performance.md and docs/images/peers.svg");
+        eprintln!("wrote docs/operations/performance.md and docs/images/peers.svg");
     }
     Ok(())
 }

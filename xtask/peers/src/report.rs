@@ -1,4 +1,4 @@
-//! The medians of the rounds, and the part of docs/performance.md that shows them.
+//! The medians of the rounds, and the part of docs/operations/performance.md that shows them.
 
 use std::fmt;
 use std::path::Path;

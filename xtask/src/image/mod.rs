@@ -3,7 +3,8 @@
 //!
 //! By default the build stage is left out and its result, the static binary, is made here; `--full`
 //! runs it too, over a stand-in for the public Rust image. Nothing else differs from
-//! `docker build`. What is tried is in [`trial`]; docs/testing.md says what stands in for what.
+//! `docker build`. What is tried is in [`trial`]; docs/contributing/testing.md says what stands in
+//! for what.
 
 mod base;
 mod buildah;

@@ -20,7 +20,7 @@ use crate::tally::Tally;
 /// Receipts that must have come before the broker is told to stop.
 const RECEIPTS_MIN: usize = 2_000;
 
-/// The promise of docs/operating.md. An engine kills after 10 s, unless told otherwise.
+/// The promise of docs/operations/operating.md. An engine kills after 10 s, unless told otherwise.
 const STOP_MAX: Duration = Duration::from_secs(10);
 
 /// Where the image has its binary, from its root.

@@ -1,4 +1,4 @@
-//! CEL, the language of filters and of custom value rules (docs/expressions.md,
+//! CEL, the language of filters and of custom value rules (docs/reference/expressions.md,
 //! docs/adr/contracts/0051).
 //!
 //! `lexer` and `parser` build a syntax tree. `check` types it against the contract, and lowers it

@@ -5,8 +5,8 @@
 //! `message`, `field`, `oneof` and `enumeration` compare a pair, and `stricter` compares its value
 //! rules. `scalar` has the table of type changes, `source_locations` finds source lines, and
 //! `reads` finds the affected clients. `verdict` applies a queue's compatibility rule to the
-//! changes; the broker decides what to do about a break. docs/compatibility.md is the reference of
-//! the rules.
+//! changes; the broker decides what to do about a break. docs/reference/compatibility.md is the
+//! reference of the rules.
 
 mod change;
 mod clients;

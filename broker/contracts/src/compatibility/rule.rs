@@ -1,7 +1,7 @@
 //! The compatibility rules, each with a stable ID, a description and a suggested fix.
 //!
-//! docs/compatibility.md has a section for every id; broker/contracts/tests/compatibility compares
-//! the two.
+//! docs/reference/compatibility.md has a section for every id; broker/contracts/tests/compatibility
+//! compares the two.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ macro_rules! rules {
             /// Every rule.
             pub const ALL: &'static [Rule] = &[$(Rule::$name,)*];
 
-            /// The stable id, also the heading of its section in docs/compatibility.md.
+            /// The stable id, also the heading of its section in docs/reference/compatibility.md.
             #[must_use]
             pub fn id(self) -> &'static str {
                 match self { $(Rule::$name => $id,)* }

@@ -1,6 +1,7 @@
 //! Classifies changes of a field's type by wire and JSON compatibility.
 //!
-//! Source: the table of docs/compatibility.md. Message and enum types by name are not decided here.
+//! Source: the table of docs/reference/compatibility.md. Message and enum types by name are not
+//! decided here.
 
 use super::change::{Breaks, Layer};
 use super::rule::Rule;

@@ -2,8 +2,8 @@
 //! dashboard and the command line.
 //!
 //! It does not validate payloads (`registry` does), so the output of `decode` may lack a required
-//! field. `tests/json` compares it with Python's implementation; docs/json.md says where the two
-//! differ and why. Start at `decode` (JSON to payload) and `encode` (payload to JSON).
+//! field. `tests/json` compares it with Python's implementation; docs/reference/json.md says where
+//! the two differ and why. Start at `decode` (JSON to payload) and `encode` (payload to JSON).
 //! `transcode` is the fast equivalent of `decode`, for callers that convert many messages.
 
 mod decode;

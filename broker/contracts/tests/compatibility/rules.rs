@@ -405,9 +405,10 @@ fn a_maps_value_is_told_with_the_declaration_and_the_place_of_the_map() {
 
 #[test]
 fn every_rule_has_its_section_in_the_reference() {
-    let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/compatibility.md");
+    let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../../docs/reference/compatibility.md");
     let text = std::fs::read_to_string(page)
-        .expect("docs/compatibility.md is there")
+        .expect("docs/reference/compatibility.md is there")
         .replace("\r\n", "\n");
     let (_, rules) = text.split_once("\n## The rules\n").expect("a chapter of rules");
     let sections: Vec<&str> = rules.split("\n### ").skip(1).collect();

@@ -595,7 +595,7 @@ impl Dispatch {
         self.subscriptions.contains_key(&key) || self.readers.contains(key)
     }
 
-    /// The invariants of docs/architecture.md that leases must keep.
+    /// The invariants of docs/contributing/architecture.md that leases must keep.
     ///
     /// # Panics
     /// When one does not hold.

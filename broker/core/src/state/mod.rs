@@ -824,7 +824,8 @@ impl State {
         Changes { rows, removed, dropped: dirty.dropped }
     }
 
-    /// The invariants of docs/architecture.md, as far as the durable state can see them.
+    /// The invariants of docs/contributing/architecture.md, as far as the durable state can see
+    /// them.
     ///
     /// # Panics
     /// When one does not hold.

@@ -6,7 +6,7 @@
 //! `QWERQ_SIM_FIRST_SEED` on. The rules are in `model/`; `world/` holds the shell's part: batches,
 //! the journal, checkpoints and crashes. `schedules.rs`, `delay_keys.rs`, `records.rs`, `ties/` and
 //! `receipts/` are small simulations of their own, and `together/` has all features at once.
-//! docs/testing.md says what is tried.
+//! docs/contributing/testing.md says what is tried.
 
 mod delay_keys;
 #[expect(clippy::unwrap_used, reason = "a panic is how the model says that a rule is broken")]

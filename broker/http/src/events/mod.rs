@@ -1,5 +1,5 @@
 //! `/api/v1/ws`: the broker's state as JSON, once a second, for the dashboard and other clients.
-//! docs/events.md is the reference.
+//! docs/reference/events.md is the reference.
 //!
 //! One task samples the broker for all clients, and only while there are any. Each client gets only
 //! the newest sample, so a slow reader misses ticks and costs no memory. See `feed.rs`, `rates.rs`

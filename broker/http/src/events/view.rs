@@ -1,4 +1,4 @@
-//! The JSON types of events and watch requests, as documented in docs/events.md.
+//! The JSON types of events and watch requests, as documented in docs/reference/events.md.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,6 @@
 //! Every family of /metrics: its name, its help text and the source of its values.
 //!
-//! A released name never changes. docs/monitoring.md, docs/grafana-dashboard.json and
+//! A released name never changes. docs/operations/monitoring.md, docs/grafana-dashboard.json and
 //! docs/alerts.yml use the names, and a test compares them.
 
 use std::sync::atomic::Ordering;

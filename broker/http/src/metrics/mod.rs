@@ -1,7 +1,8 @@
 //! `/metrics`: exports the broker's metrics in the Prometheus text format.
 //!
 //! It reads [`Metrics`](qwerq_broker::metrics::Metrics) and [`Stats`](qwerq_broker::metrics::Stats)
-//! and adds no work to the message path. docs/monitoring.md explains every name. See `families.rs`.
+//! and adds no work to the message path. docs/operations/monitoring.md explains every name. See
+//! `families.rs`.
 
 mod cluster;
 mod controls;

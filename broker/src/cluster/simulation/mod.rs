@@ -3,8 +3,8 @@
 //! network, the disks, the clocks and the order of all steps follow from the seed.
 //!
 //! See `world/` (a run), `ledger.rs` and `limits.rs` (what must hold), `shard.rs` (what stands in
-//! for the shard) and `runtime.rs` (the executor). docs/testing.md explains what is tried;
-//! `cargo xtask simulate --cluster --seed N` (`QWERQ_SIM_SEED`) replays a seed.
+//! for the shard) and `runtime.rs` (the executor). docs/contributing/testing.md explains what is
+//! tried; `cargo xtask simulate --cluster --seed N` (`QWERQ_SIM_SEED`) replays a seed.
 
 mod claimant;
 mod clients;

@@ -10,7 +10,7 @@ use crate::config::Durability;
 use crate::runtime;
 use crate::shard::Shard;
 
-/// How long an ack waits for another entry. docs/guarantees.md names this time.
+/// How long an ack waits for another entry. docs/operations/guarantees.md names this time.
 const HELD_MAX: Duration = Duration::from_millis(5);
 
 /// So many acks are worth a sync of their own.

@@ -1,5 +1,5 @@
-//! The numbered keys by which the broker deduplicates a resent row (docs/protocol.md, "Retried
-//! publishes").
+//! The numbered keys by which the broker deduplicates a resent row (docs/reference/protocol.md,
+//! "Retried publishes").
 //!
 //! A row gets its key once and keeps it in `sent_as`, so every relay sends it under the same one.
 //! Ordinary idempotency keys would fill the queue's table of keys.

@@ -35,8 +35,8 @@ fn opcodes() -> String {
         .iter()
         .map(|op| cells(&[format!("op{op:?}:"), format!("{:?},", op.name())]))
         .collect();
-    let text = "// Opcodes identify the type of a frame. See docs/protocol.md. Numbers are never \
-        reused.";
+    let text = "// Opcodes identify the type of a frame. See docs/reference/protocol.md. Numbers \
+        are never reused.";
     let constants = block("const (", &constants, ")");
     let names = block("var opcodeNames = map[opcode]string{", &names, "}");
     format!("{HEAD}{text}\n\npackage qwerq\n\n{constants}\n{names}")
@@ -74,7 +74,7 @@ fn messages(pool: &DescriptorPool) -> String {
     let text = "// The protocol messages, mirroring proto/proto/qwerq/v1/wire.proto. They are \
         plain structs rather than protobuf messages,\n// so that two copies of this package in \
         one program do not conflict in the protobuf registry. `codec.go` reads the tags,\n// and \
-        docs/protocol.md documents the fields.";
+        docs/reference/protocol.md documents the fields.";
     let mut out = format!("{HEAD}{text}\n\npackage qwerq\n");
     let file = pool.get_file_by_name("qwerq/v1/wire.proto").expect("it was compiled");
     for message in file.messages() {
@@ -127,10 +127,11 @@ fn field_type(field: &FieldDescriptor) -> String {
     }
 }
 
-/// For the tests of the runtime: the message of every opcode, as docs/protocol.md has it, and the
-/// numbers of enum values.
+/// For the tests of the runtime: the message of every opcode, as docs/reference/protocol.md has it,
+/// and the numbers of enum values.
 fn for_tests(pool: &DescriptorPool) -> String {
-    let page = fs::read_to_string(repository().join("docs/protocol.md")).expect("docs/protocol.md");
+    let page = fs::read_to_string(repository().join("docs/reference/protocol.md"))
+        .expect("docs/reference/protocol.md");
     let rows = page.lines().filter(|line| line.starts_with("| 0x"));
     let carried: BTreeMap<String, String> = rows
         .map(|row| {
@@ -152,7 +153,7 @@ fn for_tests(pool: &DescriptorPool) -> String {
         .iter()
         .map(|(name, number)| cells(&[format!("{name:?}:"), format!("{number},")]))
         .collect();
-    let text = "// Tables that the tests compare with docs/protocol.md.";
+    let text = "// Tables that the tests compare with docs/reference/protocol.md.";
     let opcodes = block("var messageOf = map[string]any{", &opcodes, "}");
     let values = block("var enumValues = map[string]int64{", &values, "}");
     format!("{HEAD}{text}\n\npackage qwerq\n\n// The message of every opcode.\n{opcodes}\n{values}")

@@ -1,4 +1,4 @@
-//! The program of docs/quickstart-rust.md, on this package's generated code:
+//! The program of docs/getting-started/quickstart-rust.md, on this package's generated code:
 //! `cargo run -p example-orders --bin first`.
 
 #[path = "../queues/mod.rs"]

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Opcodes; docs/protocol.md has them all, with the fields of their messages. A number is never
+// Opcodes; docs/reference/protocol.md has them all, with the fields of their messages. A number is never
 // reused.
 const (
 	opPublish               = 0x01

@@ -43,7 +43,7 @@ SLOW_PUBLISH = 5.0
 """Seconds after which an unanswered publish is logged."""
 
 FRAME_OVERHEAD = 64 << 10
-"""Frame bytes beyond payload and headers; see max_message_bytes in docs/protocol.md."""
+"""Frame bytes beyond payload and headers; see max_message_bytes in docs/reference/protocol.md."""
 
 ENDS_UNCONFIRMED = (
     "the program is exiting, but the broker has not confirmed the last acks or submitted "

@@ -1,5 +1,5 @@
 # Made from the crate qwerq-proto by `cargo xtask bless`.
-"""The one-byte frame opcodes, as listed in docs/protocol.md. Numbers are never reused."""
+"""The one-byte frame opcodes, as listed in docs/reference/protocol.md. Numbers are never reused."""
 
 from __future__ import annotations
 

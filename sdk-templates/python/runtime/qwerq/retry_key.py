@@ -1,7 +1,7 @@
 """Client-generated keys that make publishes safe to resend after a leader change.
 
 Unlike user idempotency keys, they cost the broker memory per client rather than per message.
-docs/protocol.md specifies their format.
+docs/reference/protocol.md specifies their format.
 """
 
 from __future__ import annotations

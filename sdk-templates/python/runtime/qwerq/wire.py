@@ -2,7 +2,7 @@
 """The protocol messages. `publish`, `lease` and `delivery_decoder` have codecs for the hot paths.
 
 These are plain dataclasses, so the runtime neither needs a protobuf library nor registers types in
-one. Fields are declared in number order, starting at 1, and documented in docs/protocol.md. `codec`
+one. Fields are declared in number order, starting at 1; see docs/reference/protocol.md. `codec`
 encodes them according to their annotations, and omits fields that are None.
 """
 

@@ -1,4 +1,4 @@
-"""The messages are those of docs/protocol.md, and frames are those of the test vectors."""
+"""The messages are those of docs/reference/protocol.md, and frames are those of the test vectors."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from qwerq.message_id import MessageId
 from qwerq.publish import Published, decode_publish_ack, encode_item
 from qwerq.publish_batch import Batch, PublishQueue, Receipt
 
-PAGE = (REPOSITORY / "docs/protocol.md").read_text("utf-8")
+PAGE = (REPOSITORY / "docs/reference/protocol.md").read_text("utf-8")
 FRAMES = (REPOSITORY / "proto/tests/vectors.md").read_text("utf-8")
 VECTORS: list[tuple[str, str, int | None, dict[str, Any], bytes]] = [
     (name, code, int(id) if id else None, json.loads(fields), bytes.fromhex(data))

@@ -74,7 +74,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(250);
 /// How often the client polls its socket during runtime shutdown.
 const LAST_WORDS_PAUSE: Duration = Duration::from_micros(200);
 
-/// Features requested in HELLO; see docs/protocol.md.
+/// Features requested in HELLO; see docs/reference/protocol.md.
 const CLUSTER: &str = "cluster";
 const ANY_NODE: &str = "any-node";
 

@@ -1,5 +1,5 @@
-//! Support code for the attribute macros, which may change without notice. docs/rust.md describes
-//! their checks.
+//! Support code for the attribute macros, which may change without notice. docs/clients/rust.md
+//! describes their checks.
 
 use std::any::Any;
 use std::error::Error;

@@ -1,7 +1,7 @@
 //! Client-generated idempotency keys, which make it safe to resend publishes after a leader change.
 //!
 //! The broker tracks these keys separately from user keys, with a little state per client instead
-//! of an entry per message. docs/protocol.md defines their format.
+//! of an entry per message. docs/reference/protocol.md defines their format.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 import { Reader } from "./reader.js";
 
-/** The `Delivered` of docs/protocol.md. Payload and ids are views into what was read. */
+/** The `Delivered` of docs/reference/protocol.md. Payload and ids are views into what was read. */
 export interface Arrival {
   leaseId: Uint8Array;
   seq: bigint;

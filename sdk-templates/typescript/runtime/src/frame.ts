@@ -1,5 +1,5 @@
 // Frames: six header bytes, perhaps a request id, and a protobuf message. Knows no message and no socket.
-// A length is compared with the limit before anything is waited for. See docs/protocol.md.
+// A length is compared with the limit before anything is waited for. See docs/reference/protocol.md.
 
 import { ProtocolError } from "./errors.js";
 

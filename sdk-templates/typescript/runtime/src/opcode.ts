@@ -1,6 +1,6 @@
 // Made from the crate qwerq-proto by `cargo xtask bless`.
 //
-// The numbers of all frames: `import * as Opcode`. What each one carries and what answers it is in docs/protocol.md.
+// The numbers of all frames: `import * as Opcode`. What each one carries and what answers it is in docs/reference/protocol.md.
 //
 // One constant each, so that bundlers put the number where it is used and leave the others out.
 

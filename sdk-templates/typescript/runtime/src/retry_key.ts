@@ -1,7 +1,7 @@
 // Keys of a client's own, for publishes that may have to go out twice: in a cluster the leader may be gone with the answer on its way.
 //
 // The broker tells such keys from the users' and keeps them in another memory: a few for each client instead of one for each message.
-// docs/protocol.md has their form. The caller's own idempotency keys are not this file's.
+// docs/reference/protocol.md has their form. The caller's own idempotency keys are not this file's.
 
 /** What such a key begins with. */
 const MARK = "\u0001";

@@ -1,4 +1,4 @@
-// The frame codec and the messages against docs/protocol.md and its test vectors: every vector both ways, every refusal, every opcode.
+// The frame codec and the messages against docs/reference/protocol.md and its test vectors: every vector both ways, every refusal, every opcode.
 
 import { equals, fromBinary, fromJson, toBinary } from "@bufbuild/protobuf";
 import type { DescMessage, JsonObject } from "@bufbuild/protobuf";
@@ -15,7 +15,7 @@ import { decodeSuccessors } from "../src/successors.js";
 import { opcodeName } from "./support/opcode_name.js";
 
 // From build/test/ to the root of the repository.
-const page = readFileSync(new URL("../../../../../docs/protocol.md", import.meta.url), "utf8");
+const page = readFileSync(new URL("../../../../../docs/reference/protocol.md", import.meta.url), "utf8");
 const vectors = readFileSync(new URL("../../../../../proto/tests/vectors.md", import.meta.url), "utf8");
 
 /** The message that each opcode carries, from the table. */

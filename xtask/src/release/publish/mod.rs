@@ -170,7 +170,7 @@ impl Publisher<'_> {
         published.with_context(|| {
             format!(
                 "the release has stopped at {destination:?}. See \
-            docs/releasing.md, and run it again"
+            docs/contributing/releasing.md, and run it again"
             )
         })
     }

@@ -364,7 +364,7 @@ fn a_release_goes_on_after_the_tags_of_go_were_pushed_by_hand() {
     release.shell("chmod +x origin/hooks/pre-receive");
     assert!(release.publisher().publish(Destination::Go).is_err());
 
-    let page = fs::read_to_string(root().join("docs/releasing.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/contributing/releasing.md")).unwrap();
     let push = page
         .lines()
         .find(|line| line.starts_with("git push "))

@@ -2,9 +2,9 @@
 //! nobody here wrote.
 //!
 //! Our levels wire, wire-json and source (full, last) stand against buf's categories WIRE,
-//! WIRE_JSON and PACKAGE. Where the two disagree docs/compatibility.md says why, in a table that
-//! the test reads: a disagreement that is not in it fails, and so does a row that nothing shows any
-//! more. `cargo xtask test --full` installs the schemas and buf.
+//! WIRE_JSON and PACKAGE. Where the two disagree docs/reference/compatibility.md says why, in a
+//! table that the test reads: a disagreement that is not in it fails, and so does a row that
+//! nothing shows any more. `cargo xtask test --full` installs the schemas and buf.
 
 mod command;
 mod mutate;
@@ -56,11 +56,11 @@ fn buf_agrees_but_for_what_the_reference_explains() {
         .difference(&known)
         .map(|new| format!("{new}: {:?}", &shown[new][..shown[new].len().min(3)]))
         .collect();
-    assert!(new.is_empty(), "not in docs/compatibility.md:\n{}", new.join("\n"));
+    assert!(new.is_empty(), "not in docs/reference/compatibility.md:\n{}", new.join("\n"));
     let stale: Vec<_> = known.difference(&found).map(ToString::to_string).collect();
     assert!(
         stale.is_empty(),
-        "in docs/compatibility.md, and shown by no pair:\n{}",
+        "in docs/reference/compatibility.md, and shown by no pair:\n{}",
         stale.join("\n")
     );
 }

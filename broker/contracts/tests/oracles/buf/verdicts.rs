@@ -1,4 +1,5 @@
-//! What we say of a pair, and the disagreements with buf that docs/compatibility.md explains.
+//! What we say of a pair, and the disagreements with buf that docs/reference/compatibility.md
+//! explains.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -79,8 +80,8 @@ impl fmt::Display for Disagreement {
 /// The table of the chapter on buf: levels, changes, ours, buf's, reason. A row may name several
 /// levels and changes.
 pub(crate) fn documented() -> BTreeSet<Disagreement> {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/compatibility.md");
-    let text = std::fs::read_to_string(page).expect("docs/compatibility.md is there");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/compatibility.md");
+    let text = std::fs::read_to_string(page).expect("docs/reference/compatibility.md is there");
     let (_, chapter) =
         text.split_once("\n## Where buf says otherwise\n").expect("a chapter on buf");
     let rows = chapter

@@ -1,6 +1,6 @@
 //! JSON written by hand: the edges of each type, by the type that they are read as.
 
-/// What Python says, and we on purpose do not. Each stands in docs/json.md.
+/// What Python says, and we on purpose do not. Each stands in docs/reference/json.md.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Python {
     /// The same verdict and the same bytes.

@@ -2,8 +2,8 @@
 //! type, in both directions.
 //!
 //! Both must come to the same verdict, and to the same bytes or the same JSON. Where they differ on
-//! purpose, `cases` says which way, and docs/json.md why. `cargo xtask test --full` installs
-//! Python's protobuf.
+//! purpose, `cases` says which way, and docs/reference/json.md why. `cargo xtask test --full`
+//! installs Python's protobuf.
 
 mod cases;
 mod messages;

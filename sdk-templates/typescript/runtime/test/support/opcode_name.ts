@@ -1,4 +1,4 @@
-// Opcodes as docs/protocol.md writes them.
+// Opcodes as docs/reference/protocol.md writes them.
 
 import * as Opcode from "../../src/opcode.js";
 
