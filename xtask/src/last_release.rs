@@ -79,6 +79,8 @@ impl ClientTests {
             .filter(|file| file.exists())
             .try_for_each(fs::remove_file)?;
         extract(&CLIENT_TESTS, &tree)?;
+        // The release's tests read the protocol page at its former path.
+        fs::copy(tree.join("docs/reference/protocol.md"), tree.join("docs/protocol.md"))?;
         let modules = Path::new(typescript::RUNTIME).join("node_modules");
         symlink(root().join(&modules), tree.join(&modules))?;
 
