@@ -139,6 +139,28 @@ fn seqs_and_attempts(jobs: &[Delivery]) -> Vec<(u64, u32)> {
 }
 
 #[test]
+fn a_fetched_message_counts_as_handler_time_even_if_its_lease_is_detached() {
+    for detached in [false, true] {
+        let mut leader = Leader::new(&[0], 0);
+        let key = SubscriptionKey::pull(SessionId(1), 1);
+        let subscribe = Subscribe {
+            group: leader.group,
+            bounds: Bounds { messages: 1, bytes: u64::MAX },
+            concurrency: 1,
+            visibility_timeout_ms: 30_000,
+        };
+        leader.dispatch.open_pull(key, &subscribe, detached);
+        let job = leader.dispatch.pull(&leader.state, leader.now, key).expect("one is ready");
+        leader.dispatch.close_pull(key);
+
+        leader.pass(700);
+        assert!(leader.ack(key, &job));
+        leader.pass(0);
+        assert_eq!(leader.dispatch.group_stats(leader.group).handler_ms, 700);
+    }
+}
+
+#[test]
 fn short_jobs_store_nothing_even_if_they_wait_in_a_prefetch() {
     let mut leader = Leader::new(&[0; 8], 0);
     for job in leader.start_worker(None) {

@@ -140,6 +140,9 @@ impl Leases {
             if subscription.leases.is_empty() {
                 closed.remove(&(key, serial));
             }
+        } else if lease.settling && lease.holder != Holder::Unclaimed {
+            // A detached lease, as from REST or SQS, has no subscription.
+            live.settled.worked_ms += self.applied_at.saturating_sub(lease.granted_at);
         }
         lease
     }
