@@ -19,6 +19,9 @@ const (
 	recentAgeMax    = 30 * time.Second
 )
 
+// offlineWait is how long into an outage confirmed settlements and extensions wait for a connection.
+const offlineWait = 10 * time.Second
+
 // isClaimable reports whether the lease can outlive its connection.
 func (l *lease) isClaimable() bool { return l.subscription != 0 && l.session.agreed.claims }
 
@@ -29,7 +32,7 @@ func (c *Client) leaseHolder() *session { return cmp.Or(c.session, c.suspended) 
 // session can claim.
 func (s *session) suspend() {
 	s.stopWriting()
-	s.client.suspended = s
+	s.client.suspended, s.client.suspendedAt = s, time.Now()
 	s.recent.trim(time.Now())
 	// Claims replace the automatic renewals.
 	s.notes = slices.DeleteFunc(s.notes, func(n *note) bool { return n.op == opExtendVisibility && n.waiters == nil })
@@ -68,8 +71,27 @@ func (c *Client) hasUnsentSettlements() bool {
 	return c.suspended != nil && slices.ContainsFunc(c.suspended.notes, matters)
 }
 
-// dropClaims gives up the leases and settlements of the suspended session, if any.
+// failOverdueWaiters fails the pending confirmations once an outage has lasted for offlineWait.
+// Their notes stay queued for the next session.
+func (c *Client) failOverdueWaiters() {
+	if c.suspended == nil || time.Since(c.suspendedAt) < offlineWait {
+		return
+	}
+	for _, n := range c.suspended.notes {
+		n.fail(staleLease())
+		for i := range n.waiters {
+			n.waiters[i] = make(chan error, 1) // Each channel takes only one result.
+		}
+	}
+}
+
+// dropClaims gives up the leases and settlements of the suspended session, if any. This does not
+// fail Close, because no message is lost.
 func (c *Client) dropClaims() {
+	if c.hasUnsentSettlements() {
+		const why = "their connection has ended, so their messages may be delivered again"
+		c.sayBeforeClose(line{event: "the last settlements were not sent", why: why})
+	}
 	if c.suspended != nil {
 		c.suspended.end()
 		c.suspended = nil
@@ -82,9 +104,6 @@ func (s *session) resume(now time.Time) {
 	c := s.client
 	old := c.suspended
 	if old == nil || !s.agreed.claims {
-		if c.closing && c.hasUnsentSettlements() {
-			c.unconfirmed = &DisconnectedError{}
-		}
 		c.dropClaims()
 		return
 	}

@@ -57,6 +57,31 @@ func TestAnOfflineConfirmationFailsWhenTheClientEnds(t *testing.T) {
 	}
 }
 
+func TestALongOutageFailsAConfirmationButKeepsItsAck(t *testing.T) {
+	b, d := offlineWithMessage(t, func(*peer, *Delivery) {})
+	confirmed, err := d.client.settle(d.lease, say{op: opAck}, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.client.mu.Lock()
+	d.client.suspendedAt = time.Now().Add(-offlineWait)
+	d.client.mu.Unlock()
+
+	b.acceptBare().conn.Close()
+	if err := <-confirmed; !errors.Is(err, ErrStaleLease) {
+		t.Error(err)
+	}
+	b.accept().settles(opAck, 1)
+}
+
+func TestAnUnsentAckDoesNotFailClose(t *testing.T) {
+	_, d := offlineWithMessage(t, func(*peer, *Delivery) {})
+	d.Ack()
+	if err := d.client.Close(ctx); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestTheMaximumLeaseTimeAppliesWhileOffline(t *testing.T) {
 	b := newScripted(t)
 	b.ack.Claims = true

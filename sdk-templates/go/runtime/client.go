@@ -42,6 +42,7 @@ type Client struct {
 	mu               sync.Mutex
 	session          *session          // nil while there is no connection
 	suspended        *session          // the lost session, until its leases are claimed
+	suspendedAt      time.Time         // when that session was lost
 	excluded         map[exclusion]int // number of survivors that block each message or key
 	out              []*request
 	cancelled        int // upper bound on cancelled requests in out
@@ -213,7 +214,7 @@ func (c *Client) fail(err error) {
 	}
 	asked := c.closing
 	c.beginClosing()
-	unsent, submitted, maybeStored := c.hasUnsentSettlements(), false, false
+	unsent, submitted, maybeStored := false, false, false
 	c.dropClaims()
 	for _, l := range c.listed {
 		for _, b := range l.batches {

@@ -281,6 +281,7 @@ func (c *Client) reconnect(patience *backoff, leader string) (*link, error) {
 	var last error = &DisconnectedError{}
 	for {
 		c.mu.Lock()
+		c.failOverdueWaiters()
 		hasClaims := c.suspended != nil && len(c.suspended.leases) > 0 || c.hasUnsentSettlements()
 		c.mu.Unlock()
 		pause, ok := patience.nextAfter(last, hasClaims)

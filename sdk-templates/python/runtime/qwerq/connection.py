@@ -36,6 +36,9 @@ LOOK_AGAIN = 0.25
 CLOSE_TIMEOUT = 5.0
 """How many seconds a closing client waits for a broker that does not answer."""
 
+OFFLINE_WAIT = 10.0
+"""How many seconds into an outage confirmed settlements and extensions wait for a connection."""
+
 FIRST_PAUSE_MAX = 1.0
 """The longest wait between two attempts to make the first connection."""
 
@@ -328,6 +331,7 @@ class Connection:
     async def _reconnect(self, leader: str) -> Link:
         """Reconnects with backoff, or raises the last error."""
         last: QwerqError = DisconnectedError(False)
+        lost_at = monotonic()
         while (pause := self._next_pause(last)) is not None:
             await asyncio.sleep(pause)
             try:
@@ -335,6 +339,8 @@ class Connection:
             except ConnectError as error:
                 warn(f"waiting for a broker: {error}")
                 last = error
+                if monotonic() - lost_at >= OFFLINE_WAIT:
+                    self.work.leases.fail_waiters()
                 continue
             self._backoff.connected()
             log.info("connected to %s again", link.address)
@@ -455,8 +461,11 @@ class Connection:
         self.closed = error
         work = self.work
         work.window.close(error)
-        is_unsent = work.leases.has_unsent
+        if work.leases.has_unsent:
+            # This is not an error, because no message is lost.
+            warn("the last settlements were not sent, so their messages may be delivered again")
         work.leases.close()
+        is_unsent = False
         for queue in work.publish_queues:
             while (batch := queue.take(FRAME_BYTES_DEFAULT)) is not None:
                 # A batch sent on any earlier connection may have been stored.

@@ -589,6 +589,12 @@ class Leases:
         else:
             note.fail(DisconnectedError(True))
 
+    def fail_waiters(self) -> None:
+        """Fails the pending confirmations with `stale-lease`. Their notes stay queued."""
+        for note in self._notes:
+            if note.leases:
+                note.fail(stale_lease())
+
     def _is_claimable(self, lease: Lease) -> bool:
         is_subscribed = isinstance(lease.grant.source, int)
         return self._has_claims and is_subscribed and monotonic() <= lease.ends_at
@@ -598,7 +604,7 @@ class Leases:
         for lease in list(self._held.values()):
             self._lose(lease, self._closed_because)
         for note in self.take_notes():
-            note.fail(DisconnectedError(False))
+            note.fail(stale_lease() if self._has_claims else DisconnectedError(False))
 
     def _lose(self, lease: Lease, why: str) -> None:
         lease.lost_because = why

@@ -58,8 +58,13 @@ def test_close_waits_for_an_ack_that_was_made_offline(tmp_path: Path, run: Any) 
         run(main(address))
 
 
+@pytest.mark.parametrize("is_long_outage", [False, True])
 def test_close_reports_an_ack_that_no_broker_has_received(
-    tmp_path: Path, run: Any, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path,
+    run: Any,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+    is_long_outage: bool,
 ) -> None:
     async def main() -> None:
         with broker(tmp_path, TAKE_AND_DROP) as address:
@@ -67,10 +72,15 @@ def test_close_reports_an_ack_that_no_broker_has_received(
             message = await client.queue("orders").consume().next()
             assert message is not None
             await disconnect(client)
-        results = await asyncio.gather(
-            message.ack_confirmed(), client.close(), return_exceptions=True
-        )
-        assert [type(result) for result in results] == [qwerq.DisconnectedError] * 2
+        acked = asyncio.ensure_future(message.ack_confirmed())
+        if is_long_outage:
+            monkeypatch.setattr(connection, "OFFLINE_WAIT", 0)
+            await until("the confirmation fails", acked.done)
+
+        await client.close()
+        with pytest.raises(qwerq.RefusedError, match="the lease has ended"):
+            await acked
+        assert "the last settlements were not sent" in caplog.text
 
     monkeypatch.setattr(connection, "CLOSE_TIMEOUT", 0.1)
     run(main())

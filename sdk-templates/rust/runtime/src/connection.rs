@@ -57,6 +57,9 @@ const CLOSING_PAUSE_MAX: Duration = Duration::from_millis(250);
 /// The maximum reconnect delay while the client has leases to claim.
 const CLAIM_PAUSE_MAX: Duration = Duration::from_secs(1);
 
+/// How long into an outage confirmed settlements and extensions wait for a connection.
+const OFFLINE_WAIT: Duration = Duration::from_secs(10);
+
 /// For this long after it has lost its leader, the client waits at most [`FAILOVER_PAUSE_MAX`].
 const FAILOVER: Duration = Duration::from_secs(3);
 const FAILOVER_PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -304,7 +307,11 @@ async fn reconnect(
         electing: None,
         is_slow: false,
     };
+    let lost_at = Instant::now();
     loop {
+        if lost_at.elapsed() >= OFFLINE_WAIT {
+            resumable.carried.iter().for_each(|carried| carried.leases.fail_waiters());
+        }
         let Some(mut pause) = backoff.next() else {
             return Err(last.error);
         };

@@ -98,6 +98,11 @@ impl Resumable {
     /// Gives up the carried leases and settlements.
     pub(crate) fn abandon_claims(&mut self, shared: &Shared) {
         let Some(carried) = self.carried.take() else { return };
+        if carried.leases.has_settlements() {
+            shared.log.warn(format_args!(
+                "the last settlements were not sent, so their messages may be delivered again"
+            ));
+        }
         lose_leases(shared, &carried.leases);
         if carried.awaits_confirmation {
             self.shutdown.iter_mut().for_each(Shutdown::lose);
@@ -176,8 +181,9 @@ impl Resumable {
         let (commands, publish_queues) = shared.end();
         self.commands.extend(commands);
         self.publish_queues.extend(publish_queues);
-        let unsent = self.has_unsent();
+        // Carried settlements do not fail the shutdown, because no message is lost with them.
         self.abandon_claims(shared);
+        let unsent = self.has_unsent();
         for command in std::mem::take(&mut self.commands) {
             match command {
                 Command::Request(request) => drop(request.reply.send(Err(error.clone()))),

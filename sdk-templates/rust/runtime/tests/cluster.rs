@@ -305,6 +305,26 @@ async fn subscriptions_move_to_the_new_leader_and_old_leases_are_stale() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_long_outage_fails_a_confirmed_ack_but_not_the_close() {
+    let (dial, mut broker) = broker();
+    let ack = wire::HelloAck { claims: true, ..node_ack() };
+    let (client, mut peer) =
+        tokio::join!(Client::builder("a:1").dial(dial).connect(), broker.accept_with(ack));
+    let client = client.unwrap();
+    let (subscription, consume) =
+        tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
+    let mut subscription = subscription.unwrap();
+    peer.deliver(consume.subscription, [1]).await;
+    let held = subscription.next().await.unwrap().unwrap();
+    drop((peer, broker));
+    settle_down().await;
+
+    let acked = tokio::time::timeout(Duration::from_secs(30), held.ack_confirmed()).await;
+    assert_eq!(acked.unwrap().unwrap_err().code(), Some(ErrorCode::StaleLease));
+    client.close().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn any_node_answers_about_the_cluster_and_refuses_the_rest() {
     let (dial, mut broker) = broker();
     let (client, (_, mut peer)) =

@@ -33,6 +33,9 @@ const LOOK_AGAIN_MS = 250;
 /** How long a closing client waits for a broker that does not answer. */
 const CLOSE_TIMEOUT_MS = 5_000;
 
+/** How long into an outage confirmed settlements and extensions wait for a connection. */
+const OFFLINE_WAIT_MS = 10_000;
+
 /** The longest wait between two attempts to make the first connection. */
 const FIRST_PAUSE_MS_MAX = 1_000;
 
@@ -289,21 +292,31 @@ export class Connection {
   confirm(publishes: Promise<unknown>): Promise<void> {
     return new Promise((resolve, reject) => {
       let timer: ReturnType<typeof setTimeout> | undefined;
+      let isPublished = false;
+      const published = publishes.then(() => (isPublished = true));
       const watch = (since: number): void => {
         const answered = Math.max(since, this.#session?.answeredAt ?? 0);
         const leftMs = answered + CLOSE_TIMEOUT_MS - performance.now();
         if (leftMs > 0) {
           timer = setTimeout(() => watch(answered), leftMs);
+        } else if (isPublished && this.work.leases.hasUnsent) {
+          this.#warnOfUnsentSettlements();
+          resolve();
         } else {
           reject(new DisconnectedError(this.#session !== undefined));
         }
       };
       watch(performance.now());
-      void Promise.all([publishes, this.#session?.confirm() ?? this.work.leases.confirmUnsent()]).then(() => {
+      void Promise.all([published, this.#session?.confirm() ?? this.work.leases.confirmUnsent()]).then(() => {
         clearTimeout(timer);
         resolve();
       });
     });
+  }
+
+  /** They are not an error, because no message is lost. */
+  #warnOfUnsentSettlements(): void {
+    this.work.log.warn("the last settlements were not sent", { why: "the broker is unreachable, so their messages may be delivered again" });
   }
 
   /** Calls that cross an UNSUBSCRIBE still come until it is answered. Says since when the broker has been silent, if it is. */
@@ -458,6 +471,7 @@ export class Connection {
 
   /** Comes back, or says why not. */
   async #reconnect(leader: string, firstPauseMs?: number): Promise<void> {
+    const lostAt = performance.now();
     let last: QwerqError = new DisconnectedError(false);
     for (let pause = firstPauseMs ?? this.#nextPause(last); pause !== undefined; pause = this.#nextPause(last)) {
       try {
@@ -476,6 +490,9 @@ export class Connection {
           break;
         }
         this.#cannotConnect(last);
+        if (performance.now() - lostAt >= OFFLINE_WAIT_MS) {
+          this.work.leases.failWaiters();
+        }
       }
     }
     this.work.log.warn("the client gives up connecting, and closes", { why: last.message });
@@ -501,7 +518,10 @@ export class Connection {
     this.#closed = error;
     clearTimeout(this.#closeTimer);
     this.stop.abort(error);
-    let unsent = this.work.leases.hasUnsent || this.work.batchers.some(({ empty }) => !empty);
+    if (this.work.leases.hasUnsent) {
+      this.#warnOfUnsentSettlements();
+    }
+    let unsent = this.work.batchers.some(({ empty }) => !empty);
     this.work.leases.close();
     for (const batcher of this.work.batchers.splice(0)) {
       for (let batch = batcher.take(); batch !== undefined; batch = batcher.take()) {

@@ -501,6 +501,11 @@ export class Leases {
     }
   }
 
+  /** Rejects the pending confirmations with `stale-lease`. Their notes stay queued for the next connection. */
+  failWaiters(): void {
+    this.#notes.filter(({ leases }) => leases.length > 0).forEach((note) => failNote(note, staleLease()));
+  }
+
   #isClaimable({ source, renew }: Lease): boolean {
     return this.#claims && renew && typeof source === "number";
   }
@@ -517,7 +522,7 @@ export class Leases {
     }
     this.#byId = undefined;
     for (const note of this.takeNotes()) {
-      failNote(note, new DisconnectedError(false));
+      failNote(note, this.#claims ? staleLease() : new DisconnectedError(false));
     }
   }
 

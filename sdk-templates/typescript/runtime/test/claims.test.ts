@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
 
 import { Backoff } from "../src/backoff.js";
-import { DisconnectedError, Worker } from "../src/index.js";
+import { Worker } from "../src/index.js";
 import * as Opcode from "../src/opcode.js";
 import { RecentSettlements } from "../src/recent_settlements.js";
 import { DeliverSchema } from "../src/wire_broker_pb.js";
@@ -25,12 +25,14 @@ async function deliver(peer: Peer): Promise<void> {
 
 /** Takes a message and loses the connection. The next one waits for its HELLO_ACK. */
 async function offline(context: TestContext) {
-  const { broker, client, peer } = await scene(context, {}, CLAIMS);
+  const logged: unknown[] = [];
+  const logger = { warn: (...line: unknown[]) => void logged.push(line) };
+  const { broker, client, peer } = await scene(context, { logger }, CLAIMS);
   const [{ value: message }] = await Promise.all([client.consume("orders").next(), deliver(peer)]);
   peer.destroy();
   const next = await broker.peers.take();
   assert.ok(message?.held);
-  return { client, message, next };
+  return { broker, client, logged, message, next };
 }
 
 /** Expects a frame about leases, confirms it if asked to, and returns its `claim`. */
@@ -51,10 +53,20 @@ test("close_waits_for_an_ack_that_was_made_offline", async (context) => {
 });
 
 test("close_reports_an_ack_that_no_broker_has_received", async (context) => {
-  const { client, message } = await offline(context);
+  const { client, logged, message } = await offline(context);
   const acked = message.ackConfirmed();
-  await assert.rejects(client.close(), DisconnectedError);
-  await assert.rejects(acked, DisconnectedError);
+  await Promise.all([client.close(), assert.rejects(acked, { code: "stale-lease" })]);
+  assert.match(JSON.stringify(logged), /the last settlements were not sent/);
+});
+
+test("a_long_outage_fails_a_confirmation_but_keeps_its_ack", async (context) => {
+  const { broker, message, next } = await offline(context);
+  const acked = message.ackConfirmed();
+  const now = performance.now.bind(performance);
+  context.mock.method(performance, "now", () => now() + 10_000);
+  next.destroy();
+  await assert.rejects(acked, { code: "stale-lease" });
+  assert.equal(await claimOf(await broker.accept(CLAIMS), Opcode.Ack), 0);
 });
 
 test("an_extend_follows_the_claim", async (context) => {
@@ -66,7 +78,8 @@ test("an_extend_follows_the_claim", async (context) => {
   await extended;
 });
 
-test("a_worker_that_stops_offline_has_its_last_ack_confirmed", async (context) => {
+/** Stops a worker whose handler returns after the connection is lost. */
+async function stopOffline(context: TestContext) {
   const { broker, client, peer } = await scene(context, { graceMs: 60_000 }, CLAIMS);
   const begun = new Mailbox<() => void>();
   const worker = new Worker({ client });
@@ -78,6 +91,16 @@ test("a_worker_that_stops_offline_has_its_last_ack_confirmed", async (context) =
 
   void worker.stop();
   finish();
+  return { next, running };
+}
+
+test("a_worker_stops_without_an_error_if_the_broker_stays_down", async (context) => {
+  const { running } = await stopOffline(context);
+  await assert.doesNotReject(running);
+});
+
+test("a_worker_that_stops_offline_has_its_last_ack_confirmed", async (context) => {
+  const { next, running } = await stopOffline(context);
   await next.hello(CLAIMS);
   assert.equal(await claimOf(next, Opcode.Ack), 0);
   await claimOf(next, Opcode.Ack);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::{Held, Leases, Slot, Stage};
+use crate::error::Error;
 use crate::settlement::{LeaseId, NOTE_LEASES_MAX, Note, Say};
 
 /// The leases and settlements that wait for the next connection.
@@ -47,6 +48,15 @@ impl Leases {
         state.lose(|held| held.subscription.is_none());
         state.give_back(|held| !held.is_claimable());
         std::mem::replace(&mut state.notes, unanswered)
+    }
+
+    /// Fails the pending confirmations with `stale-lease`. Their notes stay queued.
+    pub(crate) fn fail_waiters(&self) {
+        let take = |note: &mut Note| Some((note.outcome.take()?, note.leases.len()));
+        let waiting: Vec<_> = self.state.lock().notes.iter_mut().filter_map(take).collect();
+        for (outcome, count) in waiting {
+            outcome.resolve((0_u32..).take(count).map(|index| (index, Err(Error::stale_lease()))));
+        }
     }
 
     /// Returns the first notes for a new connection, each with the `claim` field of its frame: a
