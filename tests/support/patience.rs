@@ -44,9 +44,18 @@ fn is_building() -> bool {
     let is_ours = |id: u32| {
         std::iter::successors(Some(id), parent).any(|ancestor| ancestor == std::process::id())
     };
-    processes.iter().any(|(id, (name, _))| {
-        (["cargo", "go"].contains(&name.as_str()) || name.starts_with("npm")) && is_ours(*id)
-    })
+    processes.iter().any(|(id, (name, _))| is_ours(*id) && is_build_tool(*id, name))
+}
+
+/// Whether the process with this id and name is a compiler or a package manager.
+fn is_build_tool(id: u32, name: &str) -> bool {
+    if ["cargo", "go"].contains(&name) || name.starts_with("npm") {
+        return true;
+    }
+    // Tools that run in an interpreter can only be recognised by their arguments.
+    let command = fs::read_to_string(format!("/proc/{id}/cmdline")).unwrap_or_default();
+    let mut names = command.split('\0').take(3).filter_map(|argument| argument.rsplit('/').next());
+    names.any(|name| ["pip", "venv", "mypy", "tsc"].contains(&name))
 }
 
 /// Fails the test: it waited in vain until `what`.
@@ -114,11 +123,13 @@ pub async fn awaited<T>(what: &str, wanted: impl Future<Output = T>) -> T {
 /// The next value that another thread sends; `None` when there is no such thread any more.
 #[track_caller]
 pub fn next<T>(what: &str, values: &Receiver<T>) -> Option<T> {
+    const POLL: Duration = Duration::from_secs(1);
+    let mut wait = Wait::default();
     loop {
-        match values.recv_timeout(patience()) {
+        match values.recv_timeout(POLL) {
             Ok(value) => return Some(value),
             Err(RecvTimeoutError::Disconnected) => return None,
-            Err(RecvTimeoutError::Timeout) if is_building() => {}
+            Err(RecvTimeoutError::Timeout) if wait.idles(POLL) => {}
             Err(RecvTimeoutError::Timeout) => give_up(what),
         }
     }
@@ -162,8 +173,12 @@ impl Wait {
 
     /// Counts a time without progress; whether there is patience left.
     fn idles(&mut self, time: Duration) -> bool {
+        // Check throughout the wait. A single check at its end would count a build that has just
+        // finished as silence.
+        const BUILD_CHECK_SECONDS: u64 = 5;
+        let checks_before = self.idle.as_secs() / BUILD_CHECK_SECONDS;
         self.idle += time;
-        if self.idle >= patience() && is_building() {
+        if self.idle.as_secs() / BUILD_CHECK_SECONDS > checks_before && is_building() {
             self.idle = Duration::ZERO;
         }
         self.idle < patience()
