@@ -24,7 +24,7 @@ const TABLES: &[&[&str]] = &[
 /// A broker whose tables are wide.
 fn broker() -> Broker {
     let broker = Broker::start(&[]);
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/orders/proto");
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/orders/rust/proto");
     let proto = format!("{folder}/shop/v1/order.proto");
     done(
         &broker,

@@ -187,12 +187,12 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
 }
 
 #[test]
-fn the_example_bills_orders() {
+fn a_consumer_bills_published_orders_and_retries_a_failure() {
     if go::is_missing() {
         return;
     }
     let programs = tempfile::tempdir().expect("a temporary directory");
-    examples::generate("orders-go", programs.path());
+    examples::generate(&examples::orders_fixture("go"), programs.path());
     let built = Command::new("go")
         .arg("build")
         .arg("-o")
@@ -238,7 +238,7 @@ fn a_worker_survives_every_disturbance_and_loses_nothing() {
         return;
     }
     let module = tempfile::tempdir().expect("a temporary directory");
-    examples::generate("orders-go", module.path());
+    examples::generate(&examples::orders_fixture("go"), module.path());
     fs::copy(root().join("tests/data/go/worker/main.go"), module.path().join("main.go"))
         .expect("copied");
     let built =

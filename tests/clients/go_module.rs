@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::examples::{broker_with_contract, folder};
+use crate::support::examples::{broker_with_contract, orders_fixture};
 use crate::support::go;
 use crate::support::program::Program;
 
@@ -82,8 +82,8 @@ fn a_program_runs_on_the_module_and_does_not_compile_with_one_that_does_not_fit(
     project.pack(&runtime, "v0.1.2");
     for program in ["publisher", "consumer"] {
         let text =
-            fs::read_to_string(folder("orders-go").join("cmd").join(program).join("main.go"))
-                .expect("the example is there");
+            fs::read_to_string(orders_fixture("go").join("cmd").join(program).join("main.go"))
+                .expect("the fixture is there");
         let text =
             text.replace("\"example.com/orders/queues/qwerq\"", &format!("qwerq {MODULE:?}"));
         fs::create_dir(project.path("shop").join(program)).expect("the folder is ours");

@@ -24,7 +24,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
 use crate::support::collector::{Span, collector, export, request};
-use crate::support::examples::{folder, register};
+use crate::support::examples::{orders_fixture, register};
 use crate::support::patience::awaited;
 use crate::support::program::Program;
 use crate::support::{go, http, node};
@@ -45,7 +45,7 @@ const SPANS: [(&str, &str, &str); 6] = [
 /// A broker that sends its spans to this collector and has the contract of `orders`.
 fn broker(collector: SocketAddr) -> Broker {
     let broker = Broker::start(&["--otlp-endpoint", &format!("http://{collector}")]);
-    register(&broker, &folder("orders").join("proto"));
+    register(&broker, &orders_fixture("rust").join("proto"));
     broker
 }
 

@@ -284,10 +284,10 @@ fn the_packed_runtime_works_in_an_empty_project() {
 }
 
 #[test]
-fn the_services_of_the_example_do_what_they_say() {
+fn a_consumer_bills_published_orders_and_retries_a_failure() {
     let Some(modules) = node_modules() else { return };
     let project = project(&modules);
-    examples::generate("orders-typescript", project.path());
+    examples::generate(&examples::orders_fixture("typescript"), project.path());
     compile(&modules, project.path());
     for start in WAYS {
         let broker = with_contract(start);

@@ -8,8 +8,8 @@ use std::process::{Command, Output};
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
 use crate::support::examples::{
-    WAYS, broker_with_contract, copy_sources, folder, generate, register, with_contract,
-    with_service, with_shop,
+    WAYS, broker_with_contract, copy_sources, folder, generate, orders_fixture, register,
+    with_contract, with_service, with_shop,
 };
 use crate::support::patience::until;
 use crate::support::program::Program;
@@ -95,7 +95,7 @@ fn the_consumer_bills_what_the_publisher_sent_and_what_failed_comes_again() {
 }
 
 #[test]
-fn the_readme_s_program_publishes_an_order_and_bills_it() {
+fn the_quickstart_program_publishes_an_order_and_bills_it() {
     let services = services("example-orders");
     for start in WAYS {
         let broker = with_contract(start);
@@ -217,7 +217,7 @@ with TestClient(shop.app) as client:
 "#;
     let Some(python) = python::interpreter() else { return };
     let project = tempfile::tempdir().expect("a temporary directory");
-    generate("orders-python", project.path());
+    generate(&folder("python-fastapi"), project.path());
     for start in WAYS {
         let broker = with_contract(start);
         let service = |rights: &[&str], args: &[&str]| {
@@ -240,7 +240,7 @@ with TestClient(shop.app) as client:
 fn the_services_in_python_pass_their_own_tests() {
     let Some(python) = python::interpreter() else { return };
     let project = tempfile::tempdir().expect("a temporary directory");
-    generate("orders-python", project.path());
+    generate(&folder("python-fastapi"), project.path());
     let tested =
         Command::new(python).args(["-m", "pytest", "--quiet"]).current_dir(project.path()).finish();
     assert!(tested.status.success(), "{}", text(&tested.stdout));
@@ -251,9 +251,9 @@ fn the_pipeline_ships_every_order_though_two_are_too_large() {
     if node::node_modules().is_none() || go::is_missing() {
         return;
     }
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/pipeline/run.sh");
+    let script = folder("dead-letter-repair").join("run.sh");
     // It starts a broker of its own, or uses one that the environment names.
-    let on_its_own = cargo::without_package(Command::new(&script))
+    let on_its_own = Command::new(&script)
         .env("PATH", tool::path())
         .env_remove("QWERQ_BROKER")
         .env_remove("QWERQ_AUTH_TOKEN")
@@ -269,8 +269,7 @@ fn the_pipeline_ships_every_order_though_two_are_too_large() {
         "--manage",
         "orders",
     ];
-    let on_a_network =
-        cargo::without_package(broker.service(&script, &rights)).env("PATH", tool::path()).finish();
+    let on_a_network = broker.service(&script, &rights).env("PATH", tool::path()).finish();
     for ran in [on_its_own, on_a_network] {
         assert!(ran.status.success(), "{ran:?}");
         let said: Vec<&str> = text(&ran.stdout).lines().collect();
@@ -301,7 +300,7 @@ fn the_pipeline_ships_every_order_though_two_are_too_large() {
 #[test]
 fn an_edited_file_is_stale() {
     let copy = tempfile::tempdir().expect("a temporary directory");
-    copy_sources(&folder("orders").join("src/queues"), copy.path());
+    copy_sources(&orders_fixture("rust").join("src/queues"), copy.path());
     let file = copy.path().join("shop/v1/mod.rs");
     let edited = fs::read_to_string(&file).expect("it was copied").replace("i64", "i32");
     fs::write(&file, edited).expect("the copy is writable");
@@ -316,7 +315,7 @@ fn an_edited_file_is_stale() {
 fn code_of_an_older_contract_is_stale() {
     let broker = broker_with_contract();
     let changed = tempfile::tempdir().expect("a temporary directory");
-    copy_sources(&folder("orders").join("proto"), changed.path());
+    copy_sources(&orders_fixture("rust").join("proto"), changed.path());
     let file = changed.path().join("shop/v1/order.proto");
     let proto = fs::read_to_string(&file).expect("it was copied");
     let with_field = proto
@@ -324,7 +323,7 @@ fn code_of_an_older_contract_is_stale() {
     assert_ne!(proto, with_field);
     fs::write(&file, with_field).expect("the copy is writable");
     register(&broker, changed.path());
-    let checked = check(&broker, &folder("orders").join("src/queues"));
+    let checked = check(&broker, &orders_fixture("rust").join("src/queues"));
     assert_eq!(checked.status.code(), Some(1));
     let said = text(&checked.stderr);
     assert!(

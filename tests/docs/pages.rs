@@ -137,10 +137,10 @@ fn the_example_of_value_rules_does_what_its_page_shows() {
 }
 
 #[test]
-fn the_readme_s_rust_program_is_that_of_the_example() {
-    let source = fs::read_to_string(root().join("examples/orders/src/bin/first.rs"))
-        .expect("the example is there");
-    // The example has its generated code elsewhere.
+fn the_rust_quickstart_shows_the_tested_program() {
+    let source = fs::read_to_string(root().join("tests/data/orders/rust/src/bin/first.rs"))
+        .expect("the fixture is there");
+    // The fixture has its generated code elsewhere.
     let (_, program) =
         source.split_once("#[path = \"../queues/mod.rs\"]\n").expect("it says where");
     let blocks = Page::read("docs/getting-started/quickstart-rust.md").code("rust");
@@ -247,11 +247,11 @@ fn bring_packages(folder: &Path, modules: &Path) {
     bring_node_packages(&folder.join("shop"), modules);
     let billing = folder.join("billing");
     fs::create_dir_all(&billing).expect("the folder is ours");
-    let example = root().join("examples/orders-go");
-    let module = fs::read_to_string(example.join("go.mod")).expect("the example is there");
+    let fixture = root().join("tests/data/orders/go");
+    let module = fs::read_to_string(fixture.join("go.mod")).expect("the fixture is there");
     fs::write(billing.join("go.mod"), module.replace("example.com/orders", "example.com/billing"))
         .expect("the folder is ours");
-    fs::copy(example.join("go.sum"), billing.join("go.sum")).expect("the example is there");
+    fs::copy(fixture.join("go.sum"), billing.join("go.sum")).expect("the fixture is there");
 }
 
 #[test]
@@ -262,9 +262,9 @@ fn a_contract_evolves_as_the_example_shows() {
     for start in WAYS {
         let broker = start(&[]);
         broker.limit(&["--contract", "orders", "--publish", "orders", "--consume", "orders"]);
-        let compared = Page::read("examples/evolution/README.md").run(
+        let compared = Page::read("examples/schema-evolution/README.md").run(
             &broker,
-            &root().join("examples/evolution"),
+            &root().join("examples/schema-evolution"),
             |_| {},
         );
         assert!(compared >= 6, "{compared}");
@@ -288,9 +288,9 @@ fn a_stream_is_read_again_as_the_example_shows() {
             "--manage",
             "movements",
         ]);
-        let compared = Page::read("examples/replay/README.md").run(
+        let compared = Page::read("examples/stream-replay/README.md").run(
             &broker,
-            &root().join("examples/replay"),
+            &root().join("examples/stream-replay"),
             |_| {},
         );
         assert!(compared >= 5, "{compared}");

@@ -21,9 +21,10 @@ fn one_program_uses_the_queues_of_two_clusters() {
         (&blocks[at - 1].text, &blocks[at].text, &blocks[at + 1].text);
     let (shop, bank) = (Nodes::formed(3), Nodes::formed(3));
     let project = tempfile::tempdir().expect("a temporary directory");
-    for (example, file) in
-        [("orders/proto/shop/v1", "order.proto"), ("replay/proto/bank/v1", "movement.proto")]
-    {
+    for (example, file) in [
+        ("python-fastapi/proto/shop/v1", "order.proto"),
+        ("stream-replay/proto/bank/v1", "movement.proto"),
+    ] {
         fs::copy(folder(example).join(file), project.path().join(file))
             .expect("the example is there");
     }

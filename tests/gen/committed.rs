@@ -9,7 +9,7 @@ use crate::support::child::Finish;
 use crate::support::cli::{done, stderr, stdout};
 use crate::support::conversation;
 use crate::support::examples::{
-    broker_with_contract, folder, generate, with_service, with_shop, with_stream,
+    broker_with_contract, folder, generate, orders_fixture, with_service, with_shop, with_stream,
 };
 use crate::support::project::NOBODY;
 
@@ -32,24 +32,24 @@ fn gen_in(broker: &Broker, project: &Path, arguments: &[&str]) {
 }
 
 /// An example's code and lock: current without a broker, and its broker has the same contracts.
-fn check(broker: &Broker, example: &str, expected: &str) {
+fn check(broker: &Broker, example: &Path, expected: &str) {
     if bless() {
-        gen_in(broker, &folder(example), &[]);
+        gen_in(broker, example, &[]);
     }
     let checked = Command::new(binary())
         .args(["gen", "--check"])
-        .current_dir(folder(example))
+        .current_dir(example)
         .env("QWERQ_BROKER", NOBODY)
         .finish();
-    assert!(checked.status.success(), "{example}: {}; {NEXT}", stderr(&checked));
-    assert_eq!(stdout(&checked), expected, "{example}");
-    gen_in(broker, &folder(example), &["verify"]);
+    assert!(checked.status.success(), "{}: {}; {NEXT}", example.display(), stderr(&checked));
+    assert_eq!(stdout(&checked), expected, "{}", example.display());
+    gen_in(broker, example, &["verify"]);
 }
 
 /// The same for an example that commits its lock and no code.
-fn check_lock(broker: &Broker, example: &str) {
+fn check_lock(broker: &Broker, example: &Path) {
     if bless() {
-        gen_in(broker, &folder(example), &[]);
+        gen_in(broker, example, &[]);
     }
     let project = tempfile::tempdir().expect("a temporary directory");
     // It fails if the lock is stale.
@@ -61,33 +61,38 @@ fn check_lock(broker: &Broker, example: &str) {
 #[test]
 fn the_code_and_locks_of_the_examples_are_current() {
     const WITH_CODE: &str = "qwerq.lock is up to date\nsrc/queues is up to date\n";
-    check(&broker_with_contract(), "orders", WITH_CODE);
-    check(&with_service(Broker::start), "pricing", WITH_CODE);
-    check(&with_stream(Broker::start), "replay", WITH_CODE);
-    check(&with_shop(Broker::start), "shop-services", "qwerq.lock is up to date\n");
-    for example in ["orders-go", "orders-python", "orders-typescript"] {
-        check_lock(&broker_with_contract(), example);
+    check(&broker_with_contract(), &orders_fixture("rust"), WITH_CODE);
+    check(&with_service(Broker::start), &folder("request-reply"), WITH_CODE);
+    check(&with_stream(Broker::start), &folder("stream-replay"), WITH_CODE);
+    check(&with_shop(Broker::start), &folder("rust-macros"), "qwerq.lock is up to date\n");
+    for example in [
+        folder("dead-letter-repair"),
+        folder("python-fastapi"),
+        orders_fixture("go"),
+        orders_fixture("typescript"),
+    ] {
+        check_lock(&broker_with_contract(), &example);
     }
     check_lock(
         &Broker::start(&[
             "--apply",
             folder("shop").join("qwerq.toml").to_str().expect("a path in UTF-8"),
         ]),
-        "shop",
+        &folder("shop"),
     );
 }
 
 #[test]
 fn the_code_of_an_example_is_what_its_broker_gives() {
     for (broker, example) in [
-        (broker_with_contract(), "orders"),
-        (with_service(Broker::start), "pricing"),
-        (with_stream(Broker::start), "replay"),
+        (broker_with_contract(), orders_fixture("rust")),
+        (with_service(Broker::start), folder("request-reply")),
+        (with_stream(Broker::start), folder("stream-replay")),
     ] {
         let copy = tempfile::tempdir().expect("a temporary directory");
         let out = copy.path().join("queues");
         let copied =
-            Command::new("cp").arg("-R").arg(folder(example).join("src/queues")).arg(&out).finish();
+            Command::new("cp").arg("-R").arg(example.join("src/queues")).arg(&out).finish();
         assert!(copied.status.success(), "{copied:?}");
 
         // Only qwerq.toml tells a strict output that a queue keeps no records.

@@ -1,4 +1,4 @@
-//! The examples, and brokers that have their contracts.
+//! The examples, the `orders` fixtures, and brokers that have their contracts.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,14 +13,20 @@ pub fn folder(name: &str) -> PathBuf {
     crate::root().join("examples").join(name)
 }
 
-/// Copies an example in TypeScript, Go or Python into `project`, and generates its code there from
-/// its lock.
-pub fn generate(name: &str, project: &Path) {
-    copy_sources(&folder(name), project);
+/// The folder of the fixture that publishes and bills orders in `rust`, `go` or `typescript`.
+pub fn orders_fixture(language: &str) -> PathBuf {
+    crate::root().join("tests/data/orders").join(language)
+}
+
+/// Copies a TypeScript, Go or Python project from `sources` into `project`, and generates its code
+/// there from its lock.
+pub fn generate(sources: &Path, project: &Path) {
+    copy_sources(sources, project);
     let generated = Command::new(binary()).args(["gen", "--locked"]).current_dir(project).finish();
     assert!(
         generated.status.success(),
-        "{name}: {generated:?}; if the lock is stale, run `cargo xtask bless`"
+        "{}: {generated:?}; if the lock is stale, run `cargo xtask bless`",
+        sources.display()
     );
 }
 
@@ -55,7 +61,7 @@ pub fn broker_with_contract() -> Broker {
 /// A broker that has the contract of `orders`.
 pub fn with_contract(start: Start) -> Broker {
     let broker = start(&[]);
-    register(&broker, &folder("orders").join("proto"));
+    register(&broker, &orders_fixture("rust").join("proto"));
     broker
 }
 
@@ -77,36 +83,36 @@ pub fn register_reports(broker: &Broker) {
     );
 }
 
-/// A broker that has a contract for each rpc of the service of `pricing`.
+/// A broker that has a contract for each rpc of the service of `request-reply`.
 pub fn with_service(start: Start) -> Broker {
     let broker = start(&["--schema-mode", "strict"]);
     register_file(
         &broker,
-        &folder("pricing").join("proto"),
+        &folder("request-reply").join("proto"),
         "shop/v1/pricing.proto",
         &["--service", "shop.v1.Pricing"],
     );
     broker
 }
 
-/// A broker that has the stream of `replay` and its contract.
+/// A broker that has the stream of `stream-replay` and its contract.
 pub fn with_stream(start: Start) -> Broker {
     let broker = start(&[]);
     done(&broker, &["queue", "create", "movements", "--mode", "stream"]);
     register_file(
         &broker,
-        &folder("replay").join("proto"),
+        &folder("stream-replay").join("proto"),
         "bank/v1/movement.proto",
         &["-q", "movements", "-m", "bank.v1.Movement"],
     );
     broker
 }
 
-/// A broker that has the contracts in the lock of `shop-services`, and takes nothing without a
+/// A broker that has the contracts in the lock of `rust-macros`, and takes nothing without a
 /// contract.
 pub fn with_shop(start: Start) -> Broker {
     let broker = start(&["--schema-mode", "strict"]);
-    let pushed = broker.command(&["gen", "push"]).current_dir(folder("shop-services")).finish();
+    let pushed = broker.command(&["gen", "push"]).current_dir(folder("rust-macros")).finish();
     assert!(pushed.status.success(), "{pushed:?}");
     broker
 }

@@ -149,8 +149,8 @@ pub fn broker_with_orders() -> Broker {
 pub fn broker_with_examples(orders: &str) -> Broker {
     let broker = Broker::start(&[]);
     for (proto, further) in [
-        ("orders/proto/shop/v1/order.proto", &["-q", orders, "-m", "shop.v1.Order"][..]),
-        ("pricing/proto/shop/v1/pricing.proto", &["--service", "shop.v1.Pricing"]),
+        ("python-fastapi/proto/shop/v1/order.proto", &["-q", orders, "-m", "shop.v1.Order"][..]),
+        ("request-reply/proto/shop/v1/pricing.proto", &["--service", "shop.v1.Pricing"]),
     ] {
         let proto = crate::root().join("examples").join(proto);
         let folder = proto.ancestors().nth(3).expect("it is in a folder of protos");

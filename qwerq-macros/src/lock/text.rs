@@ -193,7 +193,7 @@ fn unhex(digits: &str) -> Option<[u8; 32]> {
 mod tests {
     use super::*;
 
-    const LOCK: &str = include_str!("../../../examples/orders/qwerq.lock");
+    const LOCK: &str = include_str!("../../../tests/data/orders/rust/qwerq.lock");
 
     #[test]
     fn a_lock_of_gen_is_read() {
@@ -212,7 +212,10 @@ mod tests {
         // As git leaves it on Windows.
         assert_eq!(read(&LOCK.replace('\n', "\r\n")).unwrap(), lock);
         assert_eq!(
-            read(include_str!("../../../examples/pricing/qwerq.lock")).unwrap().contracts.len(),
+            read(include_str!("../../../examples/request-reply/qwerq.lock"))
+                .unwrap()
+                .contracts
+                .len(),
             1
         );
     }
