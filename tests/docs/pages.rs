@@ -34,7 +34,13 @@ fn every_command_does_what_the_readme_shows() {
     for block in ["proto", "toml", "ts"].into_iter().flat_map(|language| page.code(language)) {
         let (comment, excerpt) = block.text.split_once('\n').expect("it has several lines");
         let (_, name) = comment.split_once(' ').expect("the first line names the file");
-        assert!(unindented(&project.read(name)).contains(&unindented(excerpt)), "{name}");
+        if let Some(name) = name.strip_prefix("add to ") {
+            // The page's `npx tsc` compiles these additions with the rest of the project.
+            let existing = fs::read_to_string(project.path(name)).unwrap_or_default();
+            fs::write(project.path(name), existing + excerpt).expect("the folder is ours");
+        } else {
+            assert!(unindented(&project.read(name)).contains(&unindented(excerpt)), "{name}");
+        }
     }
 
     let folder = project.folder.path();
@@ -45,6 +51,17 @@ fn every_command_does_what_the_readme_shows() {
         compared, 3,
         "the README shows the worker's line, the compiler's error and the refusal"
     );
+}
+
+#[test]
+fn the_rust_code_in_the_readme_comes_from_the_macros_example() {
+    let source = fs::read_to_string(root().join("examples/rust-macros/consumer/src/main.rs"))
+        .expect("the example is there");
+    let blocks = Page::read("README.md").code("rust");
+    let [block] = &blocks[..] else { panic!("the README has one Rust block") };
+    for item in block.text.split("\n\n") {
+        assert!(source.contains(item), "README.md:{}: the example lacks {item}", block.line);
+    }
 }
 
 /// The packages that the pages install with npm. `None`: the test is skipped.
@@ -90,8 +107,9 @@ fn the_recipes_of_flow_control_do_what_their_page_shows() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let (broker, mut began) = (Broker::start(&[]), Vec::new());
     let note = |block: &Block| began.push((block.text.contains("--rate 100/s"), Instant::now()));
-    let compared = Page::read("docs/guides/flow-control.md").run(&broker, folder.path(), note);
+    let compared = Page::read("docs/guides/flow-control.md").run(&broker, folder.path(), |_| {});
     assert!(compared >= 3, "the page shows what its commands print, not only {compared} times");
+    Page::read("docs/guides/rate-limits.md").run(&broker, folder.path(), note);
     let limited = began.iter().position(|(has_rate, _)| *has_rate).expect("a recipe has a rate");
     assert!(
         began[limited + 1].1 - began[limited].1 > Duration::from_secs(1),
@@ -110,11 +128,12 @@ fn the_recipes_of_flow_control_do_what_their_page_shows() {
 }
 
 #[test]
-fn every_recipe_does_what_the_page_on_schedules_shows() {
+fn every_recipe_does_what_the_pages_on_schedules_and_fan_in_show() {
     let folder = tempfile::tempdir().expect("a temporary directory");
-    let compared =
-        Page::read("docs/guides/schedules.md").run(&Broker::start(&[]), folder.path(), |_| {});
-    assert!(compared >= 2, "the page shows what its commands print, not only {compared} times");
+    let broker = Broker::start(&[]);
+    let compared = Page::read("docs/guides/schedules.md").run(&broker, folder.path(), |_| {})
+        + Page::read("docs/guides/fan-in.md").run(&broker, folder.path(), |_| {});
+    assert!(compared >= 3, "the pages show the output of only {compared} blocks");
 }
 
 #[test]
@@ -159,6 +178,7 @@ fn the_code_of_the_rust_page_is_compiled_and_tested() {
         .replace("schema = \"tests/contracts\"", "");
     let compiled = compiled.replace(", schema = \"tests/reports\"", "");
     let compiled = compiled.replace(", schema = \"tests/photos\"", "");
+    let compiled = compiled.replace(", schema = \"tests/payments\"", "");
     let lines: Vec<String> =
         compiled.lines().map(|line| line.trim().replace("pub(super) ", "")).collect();
     let mut compared = 0;

@@ -1,5 +1,5 @@
 //! Contracts through a running broker: a .proto goes in by the command line, and payloads are
-//! checked by the rules of docs/guides/contracts.md.
+//! checked by the rules of docs/reference/protobuf.md.
 
 use std::path::Path;
 
