@@ -136,6 +136,7 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
     }
     let broker = broker_with_examples("orders.created");
     examples::register_reports(&broker);
+    examples::register_payments(&broker);
     crate::routers::apply(&broker);
     let (page, folder) = (Page::read("docs/clients/go.md"), go::module("example.com/shop"));
     page.run(&broker, folder.path(), |_| {});

@@ -11,7 +11,7 @@ use std::process::Command;
 use crate::disturbances;
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::examples::{broker_with_contract, register_reports};
+use crate::support::examples::{broker_with_contract, register_payments, register_reports};
 use crate::support::page::Page;
 use crate::support::project::broker_with_examples;
 use crate::support::python::{check_types, interpreter};
@@ -159,6 +159,7 @@ async def page(
     let page = Page::read("docs/clients/python.md");
     let broker = broker_with_examples("orders");
     register_reports(&broker);
+    register_payments(&broker);
     crate::job_routers::apply(&broker);
     page.run(&broker, folder.path(), |_| {});
     for (at, block) in page.code("python").iter().enumerate() {

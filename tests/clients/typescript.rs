@@ -164,6 +164,7 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
     let Some(modules) = node_modules() else { return };
     let broker = broker_with_examples("orders");
     examples::register_reports(&broker);
+    examples::register_payments(&broker);
     crate::job_routers::apply(&broker);
     let (page, folder) = (Page::read("docs/clients/typescript.md"), project(&modules));
     page.run(&broker, folder.path(), |_| {});

@@ -83,6 +83,13 @@ pub fn register_reports(broker: &Broker) {
     );
 }
 
+/// Registers the `payments` contract, which the client pages use to show field types.
+pub fn register_payments(broker: &Broker) {
+    let protos = crate::root().join("sdk-templates/rust/runtime/tests/payments/proto");
+    let contract = ["-q", "payments", "-m", "shop.v1.Payment"];
+    register_file(broker, &protos, "shop/v1/payment.proto", &contract);
+}
+
 /// A broker that has a contract for each rpc of the service of `request-reply`.
 pub fn with_service(start: Start) -> Broker {
     let broker = start(&["--schema-mode", "strict"]);

@@ -68,13 +68,13 @@ async fn publish(order: Order, new_orders: Vec<Order>) -> Result<(), Box<dyn Err
     let published = orders.publish(&order).await?;
     println!("published {}", published.id);
 
-    // Many messages: each has an ordering key of its own, and all share an idempotency key.
+    // Publish a batch, with an ordering key per message and one idempotency key for the batch.
     let items = new_orders
         .iter()
         .map(|order| (order, PublishOptions::new().ordering_key(&order.customer_id)));
     orders.publish_all_with(items, PublishOptions::new().idempotency_key("import-42")).await?;
 
-    // An urgent message of one tenant, and a reminder that is cancelled.
+    // Publish an urgent message for one tenant. Then schedule a reminder and cancel it.
     orders.publish_with(&order, PublishOptions::new().lane("acme").priority(9)).await?;
     orders
         .publish_with(
@@ -139,12 +139,12 @@ async fn dead_letters(client: Client) -> Result<(), Box<dyn Error>> {
 }
 
 async fn read_a_stream(client: Client) -> Result<(), Box<dyn Error>> {
-    // A reader without a group, from the first message on.
+    // Read from the beginning, without a group.
     let mut orders =
         client.queue::<Order>().consume(ConsumeOptions::new().start_at(StartAt::Beginning)).await?;
     let first = orders.next().await;
 
-    // The group `billing` gets everything again.
+    // Replay the whole stream to the group `billing`.
     client.seek_group("orders.created", "billing", StartAt::Beginning).await?;
     drop(first);
     Ok(())
@@ -393,11 +393,11 @@ mod handlers {
         let request = tea();
         let worker = testing::worker(book).state(Ledger::default());
 
-        // One attempt, with the facts of a delivery.
+        // Run one attempt with custom metadata.
         let handled = worker.deliver(Parcel::of(&order).attempt(3).header("tenant", "acme")).await;
         assert!(!handled.panicked);
 
-        // All attempts of a queue with `max_deliveries` 5. This payload is no order.
+        // Run up to five attempts. This payload is not a valid order.
         let (attempts, end) = worker.deliver_until_settled(Parcel::raw(&b"\xff"[..])).await;
         assert!(attempts[0].undecodable && matches!(end, Fate::Rejected(_)));
 
@@ -529,4 +529,78 @@ mod routers {
             async fn erase(&self, photo: Photo) -> Result<(), std::io::Error>;
         }
     }
+}
+
+mod field_types {
+    use std::time::SystemTime;
+
+    use qwerq::prost_types::{Struct, Timestamp, Value};
+    use qwerq::{Client, Failure};
+
+    #[qwerq::queue("payments", schema = "tests/payments")]
+    #[derive(Clone, PartialEq)]
+    struct Payment {
+        paid_at: Option<Timestamp>,
+        amount_cents: i64,
+        currency: String,
+        note: Option<String>,
+        metadata: Option<Struct>,
+        method: Option<Method>,
+    }
+
+    #[qwerq::oneof("shop.v1.Payment.method", schema = "tests/payments")]
+    #[derive(Clone, PartialEq)]
+    enum Method {
+        CardToken(String),
+        Iban(String),
+    }
+
+    async fn pay(client: &Client) -> Result<(), qwerq::Error> {
+        let mut metadata = Struct::default();
+        metadata.fields.insert("campaign".to_owned(), Value::from("spring"));
+
+        let payment = Payment {
+            paid_at: Some(SystemTime::now().into()),
+            amount_cents: 1999,
+            currency: "EUR".to_owned(),
+            note: None,
+            metadata: Some(metadata),
+            method: Some(Method::CardToken("tok-1".to_owned())),
+        };
+        client.queue::<Payment>().publish(&payment).await?;
+        Ok(())
+    }
+
+    #[qwerq::consumer("payments", schema = "tests/payments")]
+    async fn record(payment: Payment) -> Result<(), Failure> {
+        let paid_at = payment.paid_at.map(SystemTime::try_from).transpose()?;
+        let metadata = payment.metadata.unwrap_or_default();
+        println!("{paid_at:?}: {} cents in {}", payment.amount_cents, payment.currency);
+        println!("{:?}, {:?}", payment.note, metadata.fields.get("campaign"));
+
+        match payment.method {
+            Some(Method::CardToken(token)) => println!("card {token}"),
+            Some(Method::Iban(iban)) => println!("transfer {iban}"),
+            None => return Err(Failure::retry("unknown payment method")),
+        }
+        Ok(())
+    }
+}
+
+async fn shut_down(
+    client: Client,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), Box<dyn Error>> {
+    let app = App::new(client.clone()).state(Ledger::default()).worker(book);
+    app.grace(Duration::from_secs(25)).run_until(shutdown).await?;
+    client.close().await?;
+    Ok(())
+}
+
+async fn create_and_delete(client: Client) -> Result<(), Box<dyn Error>> {
+    let options = qwerq::QueueOptions { max_deliveries: Some(3), ..Default::default() };
+    client.create_queue("imports", options).await?;
+    println!("{} messages", client.queue_info("imports").await?.depth);
+    client.delete_queue("imports").await?;
+    Ok(())
 }
