@@ -1,4 +1,4 @@
-//! The table of queue options in docs/guides/queues.md is made from the one in
+//! The table of queue options in docs/reference/queue-options.md is made from the one in
 //! `src/queue_option.rs`. `cargo xtask bless` rewrites it.
 
 use std::path::Path;
@@ -48,8 +48,8 @@ fn the_page_for_users_has_every_flag() {
         Some(format!("| `--{}` | {values} | {} | {} |\n", option.flag?, option.default, sentence))
     });
     let rows: String = rows.collect();
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/queues.md");
-    let page = std::fs::read_to_string(&path).expect("docs/guides/queues.md is there");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/queue-options.md");
+    let page = std::fs::read_to_string(&path).expect("docs/reference/queue-options.md is there");
     let (before, behind) = page.split_once(MARK).expect("the page marks its table");
     let table: usize =
         behind.split_inclusive('\n').take_while(|line| line.starts_with('|')).map(str::len).sum();
@@ -59,8 +59,7 @@ fn the_page_for_users_has_every_flag() {
     } else {
         assert!(
             page == fresh,
-            "the options in docs/guides/queues.md are stale: run `cargo xtask \
-            bless`"
+            "the options in docs/reference/queue-options.md are stale: run `cargo xtask bless`"
         );
     }
 }
