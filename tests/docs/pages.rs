@@ -34,7 +34,13 @@ fn every_command_does_what_the_readme_shows() {
     for block in ["proto", "toml", "ts"].into_iter().flat_map(|language| page.code(language)) {
         let (comment, excerpt) = block.text.split_once('\n').expect("it has several lines");
         let (_, name) = comment.split_once(' ').expect("the first line names the file");
-        assert!(unindented(&project.read(name)).contains(&unindented(excerpt)), "{name}");
+        if let Some(name) = name.strip_prefix("add to ") {
+            // The page's `npx tsc` compiles these additions with the rest of the project.
+            let existing = fs::read_to_string(project.path(name)).unwrap_or_default();
+            fs::write(project.path(name), existing + excerpt).expect("the folder is ours");
+        } else {
+            assert!(unindented(&project.read(name)).contains(&unindented(excerpt)), "{name}");
+        }
     }
 
     let folder = project.folder.path();
@@ -45,6 +51,17 @@ fn every_command_does_what_the_readme_shows() {
         compared, 3,
         "the README shows the worker's line, the compiler's error and the refusal"
     );
+}
+
+#[test]
+fn the_rust_code_in_the_readme_comes_from_the_macros_example() {
+    let source = fs::read_to_string(root().join("examples/rust-macros/consumer/src/main.rs"))
+        .expect("the example is there");
+    let blocks = Page::read("README.md").code("rust");
+    let [block] = &blocks[..] else { panic!("the README has one Rust block") };
+    for item in block.text.split("\n\n") {
+        assert!(source.contains(item), "README.md:{}: the example lacks {item}", block.line);
+    }
 }
 
 /// The packages that the pages install with npm. `None`: the test is skipped.
@@ -90,8 +107,9 @@ fn the_recipes_of_flow_control_do_what_their_page_shows() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let (broker, mut began) = (Broker::start(&[]), Vec::new());
     let note = |block: &Block| began.push((block.text.contains("--rate 100/s"), Instant::now()));
-    let compared = Page::read("docs/guides/flow-control.md").run(&broker, folder.path(), note);
+    let compared = Page::read("docs/guides/flow-control.md").run(&broker, folder.path(), |_| {});
     assert!(compared >= 3, "the page shows what its commands print, not only {compared} times");
+    Page::read("docs/guides/rate-limits.md").run(&broker, folder.path(), note);
     let limited = began.iter().position(|(has_rate, _)| *has_rate).expect("a recipe has a rate");
     assert!(
         began[limited + 1].1 - began[limited].1 > Duration::from_secs(1),
@@ -110,11 +128,12 @@ fn the_recipes_of_flow_control_do_what_their_page_shows() {
 }
 
 #[test]
-fn every_recipe_does_what_the_page_on_schedules_shows() {
+fn every_recipe_does_what_the_pages_on_schedules_and_fan_in_show() {
     let folder = tempfile::tempdir().expect("a temporary directory");
-    let compared =
-        Page::read("docs/guides/schedules.md").run(&Broker::start(&[]), folder.path(), |_| {});
-    assert!(compared >= 2, "the page shows what its commands print, not only {compared} times");
+    let broker = Broker::start(&[]);
+    let compared = Page::read("docs/guides/schedules.md").run(&broker, folder.path(), |_| {})
+        + Page::read("docs/guides/fan-in.md").run(&broker, folder.path(), |_| {});
+    assert!(compared >= 3, "the pages show the output of only {compared} blocks");
 }
 
 #[test]
@@ -137,10 +156,10 @@ fn the_example_of_value_rules_does_what_its_page_shows() {
 }
 
 #[test]
-fn the_readme_s_rust_program_is_that_of_the_example() {
-    let source = fs::read_to_string(root().join("examples/orders/src/bin/first.rs"))
-        .expect("the example is there");
-    // The example has its generated code elsewhere.
+fn the_rust_quickstart_shows_the_tested_program() {
+    let source = fs::read_to_string(root().join("tests/data/orders/rust/src/bin/first.rs"))
+        .expect("the fixture is there");
+    // The fixture has its generated code elsewhere.
     let (_, program) =
         source.split_once("#[path = \"../queues/mod.rs\"]\n").expect("it says where");
     let blocks = Page::read("docs/getting-started/quickstart-rust.md").code("rust");
@@ -159,6 +178,7 @@ fn the_code_of_the_rust_page_is_compiled_and_tested() {
         .replace("schema = \"tests/contracts\"", "");
     let compiled = compiled.replace(", schema = \"tests/reports\"", "");
     let compiled = compiled.replace(", schema = \"tests/photos\"", "");
+    let compiled = compiled.replace(", schema = \"tests/payments\"", "");
     let lines: Vec<String> =
         compiled.lines().map(|line| line.trim().replace("pub(super) ", "")).collect();
     let mut compared = 0;
@@ -247,11 +267,11 @@ fn bring_packages(folder: &Path, modules: &Path) {
     bring_node_packages(&folder.join("shop"), modules);
     let billing = folder.join("billing");
     fs::create_dir_all(&billing).expect("the folder is ours");
-    let example = root().join("examples/orders-go");
-    let module = fs::read_to_string(example.join("go.mod")).expect("the example is there");
+    let fixture = root().join("tests/data/orders/go");
+    let module = fs::read_to_string(fixture.join("go.mod")).expect("the fixture is there");
     fs::write(billing.join("go.mod"), module.replace("example.com/orders", "example.com/billing"))
         .expect("the folder is ours");
-    fs::copy(example.join("go.sum"), billing.join("go.sum")).expect("the example is there");
+    fs::copy(fixture.join("go.sum"), billing.join("go.sum")).expect("the fixture is there");
 }
 
 #[test]
@@ -262,9 +282,9 @@ fn a_contract_evolves_as_the_example_shows() {
     for start in WAYS {
         let broker = start(&[]);
         broker.limit(&["--contract", "orders", "--publish", "orders", "--consume", "orders"]);
-        let compared = Page::read("examples/evolution/README.md").run(
+        let compared = Page::read("examples/schema-evolution/README.md").run(
             &broker,
-            &root().join("examples/evolution"),
+            &root().join("examples/schema-evolution"),
             |_| {},
         );
         assert!(compared >= 6, "{compared}");
@@ -288,9 +308,9 @@ fn a_stream_is_read_again_as_the_example_shows() {
             "--manage",
             "movements",
         ]);
-        let compared = Page::read("examples/replay/README.md").run(
+        let compared = Page::read("examples/stream-replay/README.md").run(
             &broker,
-            &root().join("examples/replay"),
+            &root().join("examples/stream-replay"),
             |_| {},
         );
         assert!(compared >= 5, "{compared}");
