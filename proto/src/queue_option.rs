@@ -1,5 +1,5 @@
 //! The options of a queue in one table: flags and help, REST and its schema, the dashboard, and the
-//! tables in docs/guides/queues.md and docs/reference/protocol.md are made from it.
+//! tables in docs/reference/queue-options.md and docs/reference/protocol.md are made from it.
 //!
 //! To add an option, add a field to `QueueOptions` in wire.proto and a row here, then implement it
 //! in the broker's core. The table defines only its syntax and description.

@@ -1,4 +1,4 @@
-//! `--json` prints the objects of REST.
+//! Compares the objects that `--json` and REST have in common.
 
 use serde_json::Value;
 

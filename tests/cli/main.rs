@@ -23,7 +23,7 @@ mod error_kinds;
 mod forms;
 // `message`: looking at single messages, and retrying, rejecting or dropping one.
 mod interventions;
-// `--json` prints the objects of REST.
+// The objects that `--json` and REST have in common.
 mod json_objects;
 // `lane`: the list, exceptions and pauses.
 mod lanes;

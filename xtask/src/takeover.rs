@@ -17,8 +17,8 @@ pub(crate) struct Args {
 /// Runs it on a release build.
 ///
 /// # Errors
-/// When a median gap, or more than one gap in a hundred, exceeds what docs/operations/clustering.md
-/// promises.
+/// When a median gap, or more than one gap in a hundred, exceeds what
+/// docs/operations/performance.md promises.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let step = under_load(
         "takeover",

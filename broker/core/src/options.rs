@@ -1,5 +1,5 @@
-//! A queue's options: names, defaults and limits as docs/guides/queues.md states them, one field
-//! each.
+//! A queue's options: one field each, with the names, defaults and limits that
+//! docs/reference/queue-options.md lists.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -96,9 +96,8 @@ impl PartialSchema for QueueOptions {
             options_on_wire(&qwerq_core::QueueOptions::default(), SchemaMode::Permissive);
         let object = ObjectBuilder::new()
             .description(Some(
-                "Options of a queue; one that is left out is the broker's default when a queue is \
-                 made, and stays as it is when one is\nchanged. docs/guides/queues.md says what \
-                 each means.",
+                "Options of a queue. An omitted option gets the broker's default when a queue is \
+                 created, and keeps its value in an update. See docs/reference/queue-options.md.",
             ))
             .additional_properties(Some(AdditionalProperties::FreeForm(false)));
         let object = given(&defaults).into_iter().fold(object, |object, (option, default)| {

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// The registry of crates takes five new crates at once, and then one in ten minutes. So eleven new
-/// crates need about 60 pauses.
+/// The registry of crates takes five new crates at once, and then one in ten minutes. So 19 new
+/// crates need about 140 pauses.
 const PAUSE: Duration = Duration::from_secs(60);
-pub(super) const PAUSES_MAX: u32 = 120;
+pub(super) const PAUSES_MAX: u32 = 240;
 
 /// How cargo, twine, docker, npm and gh report the status 429.
 const LIMITED: [&str; 4] = ["status 429", "429 Too Many Requests", "code E429", "HTTP 429"];
