@@ -3,8 +3,9 @@
 import type { Admin } from "./admin.js";
 import type { Arrival } from "./delivery_decoder.js";
 import { type Decode, StoredMessage } from "./delivery.js";
-import { millis } from "./encode.js";
+import { type Fields, millis } from "./encode.js";
 import { parseId } from "./message_id.js";
+import type { DeadLettersSchema } from "./wire_pb.js";
 
 /** Why a message is a dead letter. A broker that is newer than this client may send other words. */
 export type DeadLetterReason = "max-deliveries" | "rejected" | "invalid" | "expired" | "damaged" | "unmatched" | "parts-failed" | (string & {});
@@ -61,14 +62,9 @@ export class DeadLetter<T> extends StoredMessage<T> {
   }
 }
 
-/** All of them, page by page. */
-export async function* deadLetters<T>(
-  admin: Admin,
-  queue: string,
-  { group, id, reason, since, until }: DeadLetterFilter,
-  decode: Decode<T>,
-): AsyncGenerator<DeadLetter<T>, void, undefined> {
-  const choice = {
+/** Converts a filter to the fields of a request. */
+export function choiceOf(queue: string, { group, id, reason, since, until }: DeadLetterFilter): Fields<typeof DeadLettersSchema> {
+  return {
     queue,
     group,
     id: id === undefined ? undefined : parseId(id),
@@ -76,6 +72,16 @@ export async function* deadLetters<T>(
     sinceMs: millis("since", since?.getTime()),
     untilMs: millis("until", until?.getTime()),
   };
+}
+
+/** All of them, page by page. */
+export async function* deadLetters<T>(
+  admin: Admin,
+  queue: string,
+  filter: DeadLetterFilter,
+  decode: Decode<T>,
+): AsyncGenerator<DeadLetter<T>, void, undefined> {
+  const choice = choiceOf(queue, filter);
   for (let fromSeq: bigint | undefined = 0n; fromSeq !== undefined; ) {
     const page: { arrivals: Arrival[]; nextSeq: bigint | undefined } = await admin.deadLetterPage({ ...choice, fromSeq });
     for (const arrival of page.arrivals) {

@@ -44,7 +44,7 @@ export type { Progress } from "./progress.js";
 export type { HeadersInit, Published, PublishOptions } from "./publish.js";
 export type { OutMessage, Receipt } from "./publisher.js";
 export { type BatchItem, type ContractInfo, Queue, ResultQueue, makeQueue, makeResultQueue } from "./queue.js";
-export type { PauseOptions, QueueCounts, ResumeOptions } from "./queue_controls.js";
+export type { PauseOptions, QueueCounts, RedriveResult, ResumeOptions } from "./queue_controls.js";
 export { type QueueOutbox, makeOutbox } from "./queue_outbox.js";
 export { type CallContext, CallError, Responder, type ServeOptions } from "./responder.js";
 export type { Processed } from "./results.js";

@@ -15,7 +15,7 @@ import { watched } from "./outbox.js";
 import { type PartsOptions, type PublishedParts, publishSet } from "./parts.js";
 import type { Published, PublishOptions } from "./publish.js";
 import { type OutMessage, type Receipt, refusalOf, withPlaces } from "./publisher.js";
-import { type PauseOptions, type QueueCounts, type ResumeOptions, inspectQueue, setPaused } from "./queue_controls.js";
+import { type PauseOptions, type QueueCounts, type RedriveResult, type ResumeOptions, inspectQueue, redrive, setPaused } from "./queue_controls.js";
 import { decodeSubset, partsOf } from "./reads.js";
 import { type Processed, RESULTS, type ResultWriter, returning } from "./results.js";
 import { type Schedule, type ScheduleOptions, Schedules } from "./schedules.js";
@@ -146,6 +146,11 @@ export class Queue<D extends DescMessage, Result = unknown> {
   /** The queue's dead letters, oldest first: `for await (const letter of queue.deadLetters({ group: "billing" }))`. */
   deadLetters(filter: DeadLetterFilter = {}): AsyncGenerator<DeadLetter<MessageShape<D>>, void, undefined> {
     return this.#client.deadLettersAs(this.contract.queue, filter, decoder(this.#schema));
+  }
+
+  /** Sends matching dead letters back to their groups, and resets their attempts. */
+  redrive(filter: DeadLetterFilter = {}): Promise<RedriveResult> {
+    return redrive(this.#client, this.contract.queue, filter);
   }
 
   /** Stops deliveries from the queue, or for one group or lane. Publishing continues, and running handlers finish. */

@@ -1,9 +1,11 @@
-// Pauses and resumes a queue, and counts its messages. These are methods of the typed queue, so a
-// bundle with only the untyped client does not include them.
+// Pauses and resumes a queue, counts its messages and redrives its dead letters. These are methods
+// of the typed queue, so a bundle with only the untyped client does not include them.
 
+import type { DeadLetterChoice } from "./admin.js";
 import type { Client } from "./client.js";
+import { type DeadLetterFilter, choiceOf } from "./dead_letters.js";
 import { millis } from "./encode.js";
-import { invalid, ignoreCode } from "./errors.js";
+import { type QwerqError, fromWire, invalid, ignoreCode } from "./errors.js";
 import type { Need } from "./features.js";
 import { FLOW_CONTROL } from "./flow_control.js";
 import * as Opcode from "./opcode.js";
@@ -119,4 +121,37 @@ function queueInfo(client: Client, name: string): Promise<QueueInfo> {
     QueueInfoSchema,
     true,
   );
+}
+
+/** The outcome of a redrive. */
+export interface RedriveResult {
+  /** The number of dead letters that were sent back. */
+  readonly redriven: number;
+  /** The number that the queue refused, for example because it is full. They stay dead letters. */
+  readonly refused: number;
+  /** The error for the first refused dead letter. */
+  readonly refusal: QwerqError | undefined;
+}
+
+/** Redrives all matching dead letters, which may take several requests. */
+export async function redrive(
+  client: Client,
+  queue: string,
+  filter: DeadLetterFilter,
+): Promise<RedriveResult> {
+  const choice = choiceOf(queue, filter);
+  let redriven = 0;
+  let refused = 0;
+  let refusal: QwerqError | undefined;
+
+  let fromSeq: bigint | undefined = 0n;
+  while (fromSeq !== undefined) {
+    const letters = { ...choice, fromSeq } as DeadLetterChoice;
+    const page = await client.admin.redrive({ letters });
+    redriven += Number(page.redriven);
+    refused += Number(page.refused);
+    refusal ??= page.refusal && fromWire(page.refusal);
+    fromSeq = page.nextSeq;
+  }
+  return { redriven, refused, refusal };
 }

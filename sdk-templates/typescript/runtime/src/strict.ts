@@ -13,7 +13,7 @@ import type { PartsOptions, PublishedParts } from "./parts.js";
 import type { Published, PublishOptions } from "./publish.js";
 import type { Receipt } from "./publisher.js";
 import type { ContractInfo, Queue } from "./queue.js";
-import type { PauseOptions, ResumeOptions } from "./queue_controls.js";
+import type { PauseOptions, RedriveResult, ResumeOptions } from "./queue_controls.js";
 import type { CallContext, Responder, ServeOptions } from "./responder.js";
 import type { Processed } from "./results.js";
 import type { Schedule, ScheduleOptions } from "./schedules.js";
@@ -128,6 +128,8 @@ export interface StrictQueue<in out T extends StrictTypes>
   deadLetters(
     filter?: InGroup<DeadLetterFilter, T["group"]>,
   ): AsyncGenerator<DeadLetter<T["message"]>, void, undefined>;
+  /** Sends matching dead letters back to their groups, and resets their attempts. */
+  redrive(filter?: InGroup<DeadLetterFilter, T["group"]>): Promise<RedriveResult>;
   /** Stops deliveries from the queue, or for one group or lane. */
   pause(options?: InGroup<PauseOptions, T["group"]>): Promise<void>;
   /** Ends the pause of exactly that queue, group or lane. */
