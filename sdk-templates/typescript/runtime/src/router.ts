@@ -28,6 +28,8 @@ export interface RouterControls<Jobs, Group extends string = string> {
   readonly $jobs: Jobs;
   /** The names of the queues. */
   readonly queues: readonly string[];
+  /** Iterates over the typed queues: `for (const queue of q.photos)`. */
+  [Symbol.iterator](): Iterator<Jobs[keyof Jobs]>;
   /** Pauses every queue. This is not atomic: it tries all, and then throws the first error. */
   pause(options?: PauseOptions & { group?: Group }): Promise<void>;
   /** Resumes every queue. Like `pause`, it is not atomic. */
@@ -44,7 +46,8 @@ export function makeRouter<Jobs extends JobQueues<Jobs>>(
   client: Client,
   jobs: Jobs,
 ): JobRouter<Jobs> {
-  const queues = Object.keys(jobs).map((name) => jobs[name as keyof Jobs].contract.queue);
+  const members = Object.keys(jobs).map((name) => jobs[name as keyof Jobs]);
+  const queues = members.map(({ contract }) => contract.queue);
   const setAllPaused = async (isPaused: boolean, options: PauseOptions = {}): Promise<void> => {
     const changes = queues.map((queue) => setPaused(client, queue, isPaused, options));
     await Promise.allSettled(changes);
@@ -54,6 +57,7 @@ export function makeRouter<Jobs extends JobQueues<Jobs>>(
   const controls: RouterControls<Jobs> = {
     $jobs: jobs,
     queues,
+    [Symbol.iterator]: () => members.values(),
     pause: (options) => setAllPaused(true, options),
     resume: (options) => setAllPaused(false, options),
     counts: () => countJobs(client, queues),

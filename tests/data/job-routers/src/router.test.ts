@@ -66,6 +66,14 @@ test("a_router_is_paused_counted_and_implemented", async () => {
   assert.deepEqual([after.dead, after.paused], [1, false], "a shared queue counts once");
 });
 
+test("a_router_iterates_over_its_typed_queues", async () => {
+  await using q = await connect("test", { dial: new TestBroker().dial });
+  const [erase, resize, ...rest] = q.photos;
+  assert.equal(erase, q.photos.erase);
+  assert.equal(resize, q.photos.resize);
+  assert.deepEqual(rest, []);
+});
+
 test("a_failed_pause_still_reaches_the_other_queues", async () => {
   await using q = await connect(BROKER);
   await q.client.admin.deleteQueue("job.constructor");
