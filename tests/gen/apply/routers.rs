@@ -112,6 +112,7 @@ fn a_renamed_rpc_keeps_its_jobs_and_a_rollback_restores_it() {
     let warning = "photos.erase has no rpc any more, but still has 2 waiting jobs and 1 active";
     let plan = ends(4, &broker, &project, &words("apply --dry-run"));
     contains_all(&plan, &[warning, "`photos.erase` matches no rpc", "1 more job type of photos"]);
+    contains_all(&plan, &["stop the old workers and run `qwer-q queue delete photos.erase`"]);
     assert_eq!(jobs(&broker), "erase resize sweep");
 
     project.write("qwerq.toml", ROUTER);

@@ -34,7 +34,7 @@ impl Leftover {
         let parts: Vec<_> = counts.map(|(count, one, many)| counted(count, one, many)).collect();
         format!(
             "{queue} has no rpc any more, but still has {}; keep an old worker running until it \
-             is empty, then run `qwer-q queue delete {queue}`",
+             is empty, then stop the old workers and run `qwer-q queue delete {queue}`",
             parts.join(" and ")
         )
     }
