@@ -651,6 +651,9 @@ class Session(asyncio.Protocol):
         self.leases.lose(number)
         receiver = self.work.receivers.pop(number, None)
         if receiver is not None:
+            if reason is not None and reason.message.endswith("queue was deleted"):
+                # The broker identifies the subscription only by its number.
+                reason.message += f" (queue `{receiver.queue}`)"
             receiver.ended(None if reason is None else from_wire(reason))
 
     def parted(self, receiver: Receiver) -> None:

@@ -226,3 +226,17 @@ def test_a_timeout_says_where_the_handler_hangs(run: Run, is_plain: bool) -> Non
         run(main())
     finally:
         free.set()
+
+
+def test_the_error_for_a_deleted_queue_names_the_queue(run: Run) -> None:
+    async def main() -> None:
+        async with testing.StandIn() as broker:
+            subscription = broker.client.queue("notes").consume()
+            await subscription.ready()
+            reason = wire.Error(1005, "group-not-found", "the group or its queue was deleted")
+            ended = wire.SubscriptionEnded(subscription.number, reason)
+            broker._transport.say(opcode.SUBSCRIPTION_ENDED, None, encode(ended))
+            with pytest.raises(qwerq.RefusedError, match=r"was deleted \(queue `notes`\)"):
+                await subscription.next()
+
+    run(main())
