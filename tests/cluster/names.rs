@@ -23,6 +23,10 @@ fn flags_and_commands_accept_names() {
     until("node-3 means node 3", || succeeds(&["cluster", "add", &third]));
     until("the named node leads", || succeeds(&["cluster", "transfer", "eu-west-a"]));
     contains_all(&done(&first, &["cluster", "status"]), &["node-1 (1)", "eu-west-a ("]);
+    until("the headline names the leader", || {
+        stdout(&first.run(&["cluster", "status"]))
+            .contains("node eu-west-a leads; seen by node eu-west-a")
+    });
 
     until("node-1 is removed", || {
         nodes.run(2, &["cluster", "remove", "node-1", "--yes"]).status.success()

@@ -182,11 +182,15 @@ fn headline(status: &ClusterStatus) -> String {
     } else {
         format!("cluster {}", status.cluster_id)
     };
+    let node = |id: u64| {
+        let named = status.members.iter().find(|member| member.id == id && !member.name.is_empty());
+        named.map_or_else(|| id.to_string(), |member| member.name.clone())
+    };
     let leader = status
         .leader
-        .map_or_else(|| "no leader".to_owned(), |leader| format!("node {leader} leads"));
+        .map_or_else(|| "no leader".to_owned(), |leader| format!("node {} leads", node(leader)));
     let format = crate::commands::status::format_clause(status.data_format, &status.oldest_release);
-    format!("{name}, term {}, {leader}; seen by node {}{format}", status.term, status.node_id)
+    format!("{name}, term {}, {leader}; seen by node {}{format}", status.term, node(status.node_id))
 }
 
 fn table(status: &ClusterStatus, versions: &Versions) -> Table {
