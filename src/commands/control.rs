@@ -103,6 +103,9 @@ pub(super) async fn run(
             return Err(failure(&client, error, queue, group).await);
         }
     };
+    if !matches!(change, Change::Update(_)) {
+        router::warn_if_hidden(&client, queue).await;
+    }
     say(format!("{target} is {}", change.outcome(&reply)))?;
     counts.iter().chain(&reply.notes).try_for_each(say)
 }

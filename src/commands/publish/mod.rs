@@ -23,6 +23,7 @@ use tokio::sync::mpsc;
 
 use crate::broker::contract::JsonContract;
 use crate::broker::{self, BrokerArgs, ReconnectArgs};
+use crate::commands::router;
 use crate::failure::Failure;
 use crate::input::json_texts::Form;
 use crate::input::message_option::{parse_delay_key, parse_lane, parse_priority};
@@ -160,7 +161,10 @@ async fn publish(args: PublishArgs) -> Result<(), Failure> {
     };
     let client = args.broker.builder().reconnect(reconnect).connect().await?;
     let outcome = match (one, body) {
-        (Some(payload), _) => publish_one(&client, &args, payload).await,
+        (Some(payload), _) => {
+            router::check_publish(&client, &args.target.queue).await?;
+            publish_one(&client, &args, payload).await
+        }
         (None, Some(text)) => {
             let encoder = Encoder::fetch(&client, &args.target.queue).await?;
             let payload = encoder.payload(text).map_err(Failure::failed)?;
@@ -478,8 +482,13 @@ fn report_refusal(progress: &ProgressBar, refusals: &mut Refusals, line: u64, fa
 struct Encoder(Option<JsonContract>);
 
 impl Encoder {
+    /// Fetches the queue's contract. Fails if `queue` names only a router.
     async fn fetch(client: &Client, queue: &str) -> Result<Encoder, Failure> {
-        Ok(Encoder(JsonContract::fetch(client, queue, None).await?))
+        let contract = JsonContract::fetch(client, queue, None).await?;
+        if contract.is_none() {
+            router::check_publish(client, queue).await?;
+        }
+        Ok(Encoder(contract))
     }
 
     fn form(&self) -> Form {

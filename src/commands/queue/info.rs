@@ -36,6 +36,7 @@ pub(super) async fn run(args: InfoArgs) -> Result<(), Failure> {
             return router_info::print(&client, &args.queue, &jobs, args.json).await;
         }
     };
+    router::warn_if_hidden(&client, &args.queue).await;
 
     let controls = client.controls(&args.queue).await?;
     let mut output = Output::stdout();

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{all_outputs, apply, ends, export_and_compare, queue};
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, done, fails, json_lines, words};
+use crate::support::cli::{contains_all, done, fails, json_lines, stderr, words};
 use crate::support::project::{NOBODY, Project};
 
 const MESSAGES: &str = "syntax = 'proto3';
@@ -228,10 +228,31 @@ fn commands_pause_resume_and_count_a_whole_router() {
     contains_all(&fails(&broker, 1, &words("group pause photos -g nobody")), &["photos.sweep"]);
 
     done(&broker, &words("queue create photos"));
-    done(&broker, &words("queue resume photos"));
+    for command in ["pause", "info", "resume"] {
+        let output = broker.run(&["queue", command, "photos"]);
+        assert!(output.status.success(), "{output:?}");
+        contains_all(&stderr(&output), &["both a queue and a job router", "--router"]);
+    }
     contains_all(&done(&broker, &words("queue info photos --router")), &["3 of 3 job types"]);
     done(&broker, &words("queue resume photos --router"));
     assert!(!done(&broker, &words("queue info photos --router")).contains("PAUSED"));
+}
+
+#[test]
+fn a_router_in_place_of_a_queue_is_refused_with_its_job_queues() {
+    let broker = Broker::protected(&[]);
+    apply(&broker, &photos(ROUTER), &[]);
+    let token = done(&broker, &words("token create web --publish *"));
+    let as_publisher = format!("publish photos hello --auth-token {}", token.trim());
+    for command in [as_publisher.as_str(), "publish photos --hex 00", "dlq list photos"] {
+        let error = fails(&broker, 1, &words(command));
+        contains_all(&error, &["is a job router", "photos.erase, photos.resize, photos.sweep"]);
+        assert!(!error.contains("queue create"), "{error}");
+    }
+
+    done(&broker, &words("publish photo hello"));
+    done(&broker, &words("queue create photos"));
+    done(&broker, &words(&as_publisher));
 }
 
 #[test]

@@ -1,8 +1,10 @@
-//! Suggests similar names when a queue is not found.
+//! Suggests similar names, or a router's job queues, when a queue is not found.
 //!
 //! clap handles mistyped commands and flags.
 
 use clap::{ArgMatches, FromArgMatches};
+use qwerq_proto::router;
+use qwerq_proto::wire::QueueInfo;
 use similar::get_close_matches;
 
 use crate::broker::{self, BrokerArgs};
@@ -14,18 +16,44 @@ const NAMES_MAX: usize = 3;
 /// How alike, from 0 to 1: one letter of four may be wrong.
 const ALIKE_MIN: f32 = 0.75;
 
-/// Adds similar queue names to a failure about a missing queue. `matches` holds the arguments of
-/// the failed command.
+/// Adds similar names or a router's job queues to a failure about a missing queue. `matches` holds
+/// the arguments of the failed command.
 pub fn add_to(failure: Failure, matches: &ArgMatches) -> Failure {
     let Some(missing) = failure.missing_queue().map(str::to_owned) else {
         return failure;
     };
     // Without an answer the failure stands as it is.
-    let names = queues(matches).unwrap_or_default();
-    match alike(&missing, &names).filter(|_| !names.contains(&missing)) {
+    let queues = queues(matches).unwrap_or_default();
+    let names: Vec<String> = queues.iter().map(|queue| queue.name.clone()).collect();
+    if names.contains(&missing) {
+        return failure;
+    }
+
+    let jobs: Vec<String> = queues
+        .into_iter()
+        .filter(|queue| router::name_of(queue) == Some(missing.as_str()))
+        .map(|queue| queue.name)
+        .collect();
+    if !jobs.is_empty() {
+        // Drop the broker's advice to create the queue, which would hide the router.
+        let failure = failure.reworded(|text| {
+            text.split_once("; create it ").map_or(text, |(cause, _)| cause).to_owned()
+        });
+        return of_router(failure, &missing, &jobs);
+    }
+    match alike(&missing, &names) {
         Some(alike) => failure.context(format!("did you mean {alike}?")),
         None => failure,
     }
+}
+
+/// Points a failure about the missing queue `name` to the job queues of the router with that name.
+pub fn of_router(failure: Failure, name: &str, jobs: &[String]) -> Failure {
+    let mut list = jobs[..jobs.len().min(NAMES_MAX)].join(", ");
+    if jobs.len() > NAMES_MAX {
+        list.push_str(&format!(", ...; `qwer-q queue info {name}` lists them all"));
+    }
+    failure.next_step(format!("`{name}` is a job router; use one of its job queues: {list}"))
 }
 
 /// Adds similar names from `groups` to a failure about a missing group.
@@ -48,12 +76,12 @@ pub fn no_group(queue: &str, missing: &str, groups: &[qwerq::GroupInfo]) -> Fail
     )
 }
 
-fn queues(matches: &ArgMatches) -> Option<Vec<String>> {
+fn queues(matches: &ArgMatches) -> Option<Vec<QueueInfo>> {
     let command = deepest(matches);
     command.try_contains_id("auth_token").ok()?;
     let broker = BrokerArgs::from_arg_matches(command).ok()?;
     let listed = broker::block_on(async { Ok(broker.connect().await?.list_queues().await?) });
-    Some(listed.ok()?.into_iter().map(|queue| queue.name).collect())
+    listed.ok()
 }
 
 /// The matches of the subcommand that was run, which has the flags.
