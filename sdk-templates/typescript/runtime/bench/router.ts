@@ -1,5 +1,6 @@
 // Compares 20 workers on a router of 60 job types with the same workers on a single queue:
 // `QWERQ_BROKER=localhost:9876 npm run bench:router [JOBS] [MILLISECONDS_PER_JOB]`.
+// By default, it measures both 1 ms and 10 ms jobs.
 // The workers share one process, so with very short jobs this measures the CPU time per job.
 
 import { setTimeout as sleep } from "node:timers/promises";
@@ -12,11 +13,11 @@ import { BROKER, compare } from "./rounds.js";
 const TYPES = 60;
 const WORKERS = 20;
 const OPTIONS = { concurrency: 4 };
-const JOBS = Number(process.argv[2] ?? 6_000);
-const JOB_MS = Number(process.argv[3] ?? 50);
+const JOBS = Number(process.argv[2] ?? 36_000);
+const DURATIONS_MS = process.argv[3] === undefined ? [1, 10] : [Number(process.argv[3])];
 
 /** Returns how many jobs a second the workers take from a backlog in this many queues. */
-async function measure(types: number): Promise<number> {
+async function measure(types: number, jobMs: number): Promise<number> {
   const names = Array.from({ length: types }, (_, index) => `bench-${process.pid}.type${index}`);
   const byName = <T>(make: (name: string) => T): Record<string, T> =>
     Object.fromEntries(names.map((name) => [name, make(name)]));
@@ -38,8 +39,8 @@ async function measure(types: number): Promise<number> {
 
   let left = jobs.length * types;
   const handler = async (): Promise<void> => {
-    if (JOB_MS > 0) {
-      await sleep(JOB_MS);
+    if (jobMs > 0) {
+      await sleep(jobMs);
     }
     left -= 1;
   };
@@ -71,4 +72,10 @@ async function measure(types: number): Promise<number> {
   return rate;
 }
 
-await compare(["one queue", () => measure(1)], [`${TYPES} job types`, () => measure(TYPES)]);
+for (const jobMs of DURATIONS_MS) {
+  console.log(`${jobMs} ms per job`);
+  await compare(
+    ["one queue", () => measure(1, jobMs)],
+    [`${TYPES} job types`, () => measure(TYPES, jobMs)],
+  );
+}
