@@ -87,6 +87,7 @@ impl FindHashes {
 }
 
 /// The finalizer of splitmix64. Ids differ in few bits, and so do the hashes of short texts.
+#[inline]
 fn mix(number: u64) -> u64 {
     let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -98,6 +99,7 @@ fn source_bits(source: &str) -> u64 {
     if source.is_empty() { 1 << 48 } else { (mix(key_hash(source)) & SOURCE).max(2 << 48) }
 }
 
+#[inline]
 fn id_bits(id: MessageId) -> u64 {
     let half = |at: usize| u64::from_le_bytes(id.0[at..at + 8].try_into().expect("eight bytes"));
     mix(mix(half(0)) ^ half(8)) & ID

@@ -48,6 +48,7 @@ impl Default for Tags {
 }
 
 impl Tags {
+    #[inline]
     fn set(&mut self, slot: usize, hashes: FindHashes) {
         self.known.insert(slot);
         self.tags[slot] = hashes.id_tag();

@@ -18,6 +18,7 @@ impl Presence {
         self.0[at / 64] >> (at % 64) & 1 == 1
     }
 
+    #[inline]
     pub(crate) fn insert(&mut self, at: usize) {
         self.0[at / 64] |= 1 << (at % 64);
     }

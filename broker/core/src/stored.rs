@@ -167,7 +167,12 @@ impl<'a> Fields<'a> {
 
     /// The message's id.
     #[must_use]
+    #[inline]
     pub fn id(self) -> Option<[u8; 16]> {
+        // The id is the first field unless the message has an attachment.
+        if let Some(rest) = self.0.strip_prefix(&[6 << 3 | 2, 16]) {
+            return rest.first_chunk().copied();
+        }
         self.all().find(|(number, _)| *number == 6)?.1.try_into().ok()
     }
 
