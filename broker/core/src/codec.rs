@@ -35,11 +35,17 @@ pub enum DecodeError {
 
 #[inline]
 pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value.to_le_bytes()[0] | 0x80);
-        value >>= 7;
+    if value < 0x80 {
+        return out.push(value.to_le_bytes()[0]);
     }
-    out.push(value.to_le_bytes()[0]);
+
+    // An iterator of known length checks the capacity once instead of for every byte.
+    let length = crate::stored::varint_len(value);
+    out.extend((0..length).map(move |_| {
+        let byte = value.to_le_bytes()[0];
+        value >>= 7;
+        if value == 0 { byte } else { byte | 0x80 }
+    }));
 }
 
 pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {

@@ -89,8 +89,7 @@ pub fn split_attachment(stored: &[u8]) -> (&[u8], &[u8]) {
 /// Appends a header. Behind a whole stored form it is one more header of that message.
 pub fn header(out: &mut Vec<u8>, name: &str, value: &str) {
     let length = header_field_len(name) + header_field_len(value);
-    tag(out, 9, 2);
-    varint(out, length as u64);
+    tagged_varint(out, 9, 2, length as u64);
     if !name.is_empty() {
         field_bytes(out, 1, name.as_bytes());
     }
@@ -132,25 +131,29 @@ pub fn varint(out: &mut Vec<u8>, value: u64) {
     crate::codec::put_varint(out, value);
 }
 
-/// Appends a tag; the field number is at most 15, so that it takes one byte.
+/// Appends a tag and a value or length. The field number is at most 15, so the tag takes one byte.
 #[inline]
-fn tag(out: &mut Vec<u8>, number: u8, wire_type: u8) {
+fn tagged_varint(out: &mut Vec<u8>, number: u8, wire_type: u8, value: u64) {
     debug_assert!(number < 16, "one-byte tags only");
-    out.push(number << 3 | wire_type);
+    let tag = number << 3 | wire_type;
+    if value < 0x80 {
+        out.extend_from_slice(&[tag, value.to_le_bytes()[0]]);
+    } else {
+        out.push(tag);
+        varint(out, value);
+    }
 }
 
 /// Appends a varint field with a number of at most 15.
 #[inline]
 pub fn field_varint(out: &mut Vec<u8>, number: u8, value: u64) {
-    tag(out, number, 0);
-    varint(out, value);
+    tagged_varint(out, number, 0, value);
 }
 
 /// Appends a length-delimited field with a number of at most 15.
 #[inline]
 pub fn field_bytes(out: &mut Vec<u8>, number: u8, bytes: &[u8]) {
-    tag(out, number, 2);
-    varint(out, bytes.len() as u64);
+    tagged_varint(out, number, 2, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
