@@ -113,12 +113,14 @@ impl GroupDispatch {
         GroupDispatch { cursor: floor, skipped_below: floor, ..GroupDispatch::default() }
     }
 
+    #[inline]
     pub(crate) fn offer(&mut self, key: SubscriptionKey, subscription: &Subscription) {
         if subscription.has_credit() {
             self.offers.insert((subscription.in_flight, subscription.last_lease, key));
         }
     }
 
+    #[inline]
     pub(crate) fn withdraw(&mut self, key: SubscriptionKey, subscription: &Subscription) {
         self.offers.remove((subscription.in_flight, subscription.last_lease, key));
     }

@@ -28,21 +28,37 @@ impl Offers {
         self.first == Some(offer) || self.others.contains(&offer)
     }
 
+    #[inline]
     pub(crate) fn insert(&mut self, offer: Offer) {
         match self.first {
-            Some(first) if first <= offer => {
-                if first < offer {
-                    self.others.insert(offer);
-                }
-            }
-            _ => self.others.extend(self.first.replace(offer)),
+            None => self.first = Some(offer),
+            Some(first) => self.insert_among_several(first, offer),
         }
     }
 
+    #[inline]
     pub(crate) fn remove(&mut self, offer: Offer) {
+        if !self.others.is_empty() {
+            self.remove_among_several(offer);
+        } else if self.first == Some(offer) {
+            self.first = None;
+        }
+    }
+
+    // The tree operations stay out of line, so that the case of a single consumer can be inlined.
+    #[inline(never)]
+    fn insert_among_several(&mut self, first: Offer, offer: Offer) {
+        if offer != first {
+            self.first = Some(first.min(offer));
+            self.others.insert(first.max(offer));
+        }
+    }
+
+    #[inline(never)]
+    fn remove_among_several(&mut self, offer: Offer) {
         if self.first == Some(offer) {
             self.first = self.others.pop_first();
-        } else if !self.others.is_empty() {
+        } else {
             self.others.remove(&offer);
         }
     }
