@@ -50,6 +50,7 @@ struct LeaseSlot {
     lease: Lease,
     /// Its duration at the last grant or extension.
     length_ms: u64,
+    /// Indexed by [`ListKind`].
     links: [Link; 2],
 }
 
@@ -72,14 +73,14 @@ impl LeaseSlots {
         self.0.get_mut(index)?.as_mut().filter(|slot| slot.number == number)
     }
 
-    fn link(&mut self, of: ListKind, list: &mut List, number: u64) {
+    /// Appends a lease to a list, and returns the link that the caller must store in its slot.
+    fn link(&mut self, of: ListKind, list: &mut List, number: u64) -> Link {
         let before = std::mem::replace(&mut list.last, number);
         match self.get_mut(before) {
             Some(slot) => slot.links[of as usize].after = number,
             None => list.first = number,
         }
-        self.get_mut(number).expect("the caller has just found it").links[of as usize] =
-            Link { before, after: 0 };
+        Link { before, after: 0 }
     }
 
     /// Takes a lease out of a list, whose ends only change when it is at one of them.
@@ -203,11 +204,12 @@ impl Leases {
     /// subscription holds.
     pub(crate) fn insert(&mut self, number: u64, lease: Lease, held: &mut List) {
         let (index, length_ms) = (self.slots.index(number), lease.visibility_timeout_ms);
-        self.slots.0[index] =
-            Some(LeaseSlot { number, lease, length_ms, links: [Link::default(); 2] });
+        let links = [
+            self.slots.link(ListKind::Subscription, held, number),
+            self.start_timer(number, lease.deadline, length_ms),
+        ];
+        self.slots.0[index] = Some(LeaseSlot { number, lease, length_ms, links });
         self.count += 1;
-        self.slots.link(ListKind::Subscription, held, number);
-        self.start_timer(number);
     }
 
     /// Removes a lease. If its subscription still exists, [`Leases::leave`] must follow.
@@ -241,23 +243,26 @@ impl Leases {
     /// Restarts the timer of a lease with this duration.
     pub(crate) fn restart(&mut self, now: Millis, number: u64, length_ms: u64) {
         self.stop_timer(number);
-        if let Some(slot) = self.slots.get_mut(number) {
-            slot.lease.deadline = now.saturating_add(length_ms);
-            slot.length_ms = length_ms;
-            self.start_timer(number);
+        if self.slots.get(number).is_none() {
+            return;
         }
+
+        let deadline = now.saturating_add(length_ms);
+        let link = self.start_timer(number, deadline, length_ms);
+        let slot = self.slots.get_mut(number).expect("just found");
+        slot.lease.deadline = deadline;
+        slot.length_ms = length_ms;
+        slot.links[ListKind::Length as usize] = link;
     }
 
-    /// Appends a lease to the timer list of its duration.
+    /// Appends a lease to the timer list of its duration, and returns its link in that list.
     #[inline]
-    fn start_timer(&mut self, number: u64) {
-        let slot = self.slots.get(number).expect("the caller has just found it");
-        let (deadline, length_ms) = (slot.lease.deadline, slot.length_ms);
+    fn start_timer(&mut self, number: u64, deadline: Millis, length_ms: u64) -> Link {
         let timers = self.timers.entry(length_ms).or_insert_with(|| {
             self.deadlines.insert((deadline, length_ms));
             TimerList { leases: List::default(), check_at: deadline }
         });
-        self.slots.link(ListKind::Length, &mut timers.leases, number);
+        self.slots.link(ListKind::Length, &mut timers.leases, number)
     }
 
     #[inline]
