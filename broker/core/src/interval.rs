@@ -31,9 +31,10 @@ impl IntervalSet {
     /// The interval that contains `seq`.
     #[must_use]
     pub fn find(&self, seq: Seq) -> Option<Range<Seq>> {
-        // Most look-ups are beyond the last interval.
-        if seq >= self.end()? {
-            return None;
+        // Most look-ups are in or beyond the last interval.
+        let (&start, &end) = self.intervals.last_key_value()?;
+        if seq >= start {
+            return (seq < end).then_some(start..end);
         }
         let (&start, &end) = self.intervals.range(..=seq).next_back()?;
         (seq < end).then_some(start..end)
