@@ -28,6 +28,9 @@ const FILTER_BYTES: usize = 1_024;
 /// The most candidates that one call returns. A search that is interrupted asks for the rest again.
 const CANDIDATES_MAX: usize = 16;
 
+/// The most chunks that one call skips, which bounds its time.
+const SKIPPED_CHUNKS_MAX: usize = 64;
+
 /// The cached tags of all queues.
 #[derive(Debug, Default)]
 pub struct IdCache {
@@ -56,11 +59,20 @@ impl Tags {
         self.filter[byte] |= mask;
     }
 
+    fn may_contain(&self, wanted: u16) -> bool {
+        let (byte, mask) = filter_bit(wanted);
+        self.filter[byte] & mask != 0
+    }
+
+    /// Whether every slot is known to have another tag.
+    fn rules_out(&self, wanted: u16) -> bool {
+        self.known.is_full() && !(self.may_contain(wanted) && self.tags.contains(&wanted))
+    }
+
     /// Returns the slots that have this tag, and those in `live` that have none.
     fn candidates(&self, live: Presence, wanted: u16) -> Presence {
         let mut slots = live.without(self.known);
-        let (byte, mask) = filter_bit(wanted);
-        if self.filter[byte] & mask == 0 {
+        if !self.may_contain(wanted) {
             return slots;
         }
 
@@ -114,6 +126,7 @@ impl IdCache {
 
     /// Searches the newest chunk that overlaps `numbers` for messages that may have `id`. Returns
     /// `None` if there is no such chunk, or if its messages got their positions before `since`.
+    /// A result without candidates may also cover older chunks.
     pub fn candidates(
         &mut self,
         queue: &Queue,
@@ -126,10 +139,14 @@ impl IdCache {
             Space::Live => queue.messages.newest_chunk(&numbers, since)?,
             Space::Delayed => queue.delayed.newest_block(&numbers)?,
         };
+        let wanted = FindHashes::of_id(id).id_tag();
+        if let Some(oldest) = self.skip_chunks((queue.id, space), chunk, wanted) {
+            return Some(Candidates { from: oldest * CHUNK, seqs: Vec::new() });
+        }
+
         let live = live_slots(queue, space, chunk);
         let mut tags = (live.count() >= CACHED_MESSAGES_MIN)
             .then(|| self.chunks.entry((queue.id, space, chunk)).or_default());
-        let wanted = FindHashes::of_id(id).id_tag();
         let slots = tags.as_ref().map_or(live, |tags| tags.candidates(live, wanted));
 
         let probe = Probe::for_id(id);
@@ -151,6 +168,26 @@ impl IdCache {
         }
         seqs.reverse();
         Some(Candidates { from, seqs })
+    }
+
+    /// Skips consecutive chunks from `newest` downwards while their tags rule out `wanted`. Returns
+    /// the oldest skipped chunk.
+    fn skip_chunks(
+        &self,
+        (queue, space): (QueueId, Space),
+        newest: u64,
+        wanted: u16,
+    ) -> Option<u64> {
+        let mut cached = self.chunks.range((queue, space, 0)..=(queue, space, newest));
+        let mut oldest = None;
+        for chunk in (0..=newest).rev().take(SKIPPED_CHUNKS_MAX) {
+            let Some((&(_, _, number), tags)) = cached.next_back() else { break };
+            if number != chunk || !tags.rules_out(wanted) {
+                break;
+            }
+            oldest = Some(chunk);
+        }
+        oldest
     }
 
     /// Frees the chunks that have few or no messages left.

@@ -30,6 +30,10 @@ impl Presence {
         was_there
     }
 
+    pub(crate) fn is_full(&self) -> bool {
+        self.0 == [u64::MAX; WORDS]
+    }
+
     pub(crate) fn count(&self) -> usize {
         self.0.iter().map(|word| word.count_ones() as usize).sum()
     }
