@@ -94,7 +94,10 @@ pub(crate) struct Dedup {
 
 impl Dedup {
     pub(crate) fn hash(&self, key: &str) -> KeyHash {
-        SipHasher13::new_with_key(&self.secret).hash(key.as_bytes()).as_bytes()
+        // Unlike `new_with_key` and `as_bytes`, these functions are inlined.
+        let halves = self.secret.as_chunks::<8>().0;
+        let [key0, key1] = [halves[0], halves[1]].map(u64::from_le_bytes);
+        SipHasher13::new_with_keys(key0, key1).hash(key.as_bytes()).as_u128().to_le_bytes()
     }
 
     pub(crate) fn get(&self, hash: KeyHash, now: Millis) -> Option<Remembered> {
