@@ -18,6 +18,7 @@ impl Presence {
         self.0[at / 64] >> (at % 64) & 1 == 1
     }
 
+    #[inline]
     pub(crate) fn insert(&mut self, at: usize) {
         self.0[at / 64] |= 1 << (at % 64);
     }
@@ -27,6 +28,10 @@ impl Presence {
         let was_there = self.has(at);
         self.0[at / 64] &= !(1 << (at % 64));
         was_there
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.0 == [u64::MAX; WORDS]
     }
 
     pub(crate) fn count(&self) -> usize {
