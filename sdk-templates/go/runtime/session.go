@@ -165,8 +165,9 @@ func (s *session) transmit() (closed bool, err error) {
 		}
 		done := len(s.buf) == 0 && s.done(now)
 		closed := c.closing && s.finished
+		// Handlers append to s.buf while buf is being written, so the two must not share memory.
 		buf := s.buf
-		s.buf = spare[:0]
+		s.buf, spare = spare[:0], buf
 		deadline := s.deadline()
 		turn, noted := s.turn, s.noted
 		s.turn = nil
@@ -181,7 +182,6 @@ func (s *session) transmit() (closed bool, err error) {
 			return closed && err == nil, err
 		}
 		if len(buf) > 0 {
-			spare = buf
 			continue
 		}
 		timer.Reset(time.Until(deadline))

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -49,6 +50,26 @@ func TestATestSeesTheResultAndTheProgress(t *testing.T) {
 	if plain := broker.Deliver("pages", qwerqtest.Message{}); plain.Result() != nil || plain.Decode(&result) == nil {
 		t.Error(plain)
 	}
+}
+
+// A finishing handler appends its last progress report while the client writes other frames.
+func TestProgressDoesNotOverwriteFramesThatAreBeingSent(t *testing.T) {
+	broker := qwerqtest.NewBroker(t)
+	reporting(t, broker)
+	var senders sync.WaitGroup
+	for range 4 {
+		senders.Add(1)
+		go func() {
+			defer senders.Done()
+			for range 100 {
+				handled := broker.Deliver("reports", qwerqtest.Message{})
+				if handled.Progress == nil || handled.Progress.Percent != 90 {
+					t.Error(handled)
+				}
+			}
+		}()
+	}
+	senders.Wait()
 }
 
 func TestForwardedMessagesEndForWhoeverWaits(t *testing.T) {
