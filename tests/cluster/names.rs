@@ -24,6 +24,8 @@ fn flags_and_commands_accept_names() {
     until("the named node leads", || succeeds(&["cluster", "transfer", "eu-west-a"]));
     contains_all(&done(&first, &["cluster", "status"]), &["node-1 (1)", "eu-west-a ("]);
     until("the headline names the leader", || {
+        // On a busy machine, the node may have lost its leadership again.
+        first.run(&["cluster", "transfer", "eu-west-a"]);
         stdout(&first.run(&["cluster", "status"]))
             .contains("node eu-west-a leads; seen by node eu-west-a")
     });

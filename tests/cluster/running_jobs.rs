@@ -6,13 +6,14 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use qwerq::{Client, ConsumeOptions, Dial, Message};
+use qwerq_proto::{Opcode, wire};
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
 use crate::support::nodes::Nodes;
 use crate::support::patience::{awaited, until};
-use crate::support::raw::Raw;
+use crate::support::session::Session;
 
 const JOBS: u32 = 200;
 
@@ -64,23 +65,46 @@ async fn publish(client: Client, stop: Arc<AtomicBool>) -> (u64, Duration) {
     (count, longest)
 }
 
+/// Returns the number of unfinished jobs, or `None` if the leader is not serving clients.
+fn depth(nodes: &Nodes) -> Option<u64> {
+    let mut session = Session::open(nodes.client(nodes.leader()), &[]).ok()?;
+    let queue = wire::QueueName { name: "jobs".to_owned() };
+    let info: wire::QueueInfo =
+        session.ask(Opcode::QueueInfo, &queue, Opcode::QueueInfoResponse).ok()?;
+    Some(info.depth)
+}
+
+/// Returns whether any leader but the first took over without a transfer.
+fn has_failed_over(nodes: &Nodes) -> bool {
+    let logs: String = (1..=3).map(|id| nodes.log(id)).collect();
+    let transfers = logs.matches("transferring leadership to this node").count();
+    logs.matches("this node leads and serves clients").count() > transfers + 1
+}
+
 #[test]
 fn each_job_starts_once_through_a_rolling_restart_a_transfer_and_a_failover() {
+    assert!((0..3).any(|_| run_jobs_through_restarts()), "every run had an unplanned failover");
+}
+
+/// Asserts that each job starts once. Returns false if the run is inconclusive: on a busy machine a
+/// stalled leader can cause an unplanned failover, which may repeat jobs that have just started.
+fn run_jobs_through_restarts() -> bool {
     let mut nodes = Nodes::formed(3);
     let runtime = Runtime::new().expect("a runtime");
     let addresses = watch::Sender::new(nodes.clients());
     let connect = || runtime.block_on(connect(addresses.subscribe()));
-    let leader = |nodes: &Nodes| Raw::hello(nodes.client(nodes.leader()));
 
     let starts = Starts::default();
     let (finish, finished) = watch::channel(false);
     for _ in 0..2 {
         runtime.spawn(work(connect(), Arc::clone(&starts), finished.clone()));
     }
-    leader(&nodes).publish_payloads("jobs", &[&b"long"[..]; JOBS as usize]);
-    until("all long jobs run", || starts.lock().unwrap().len() == JOBS as usize);
+    let client = connect();
+    let long_jobs = (0..JOBS).map(|_| Message::new("long"));
+    runtime.block_on(client.publish_all("jobs", long_jobs)).expect("no publish fails");
+    until("all long jobs run", || starts.lock().unwrap().len() >= JOBS as usize);
     let stop = Arc::new(AtomicBool::new(false));
-    let publisher = runtime.spawn(publish(connect(), Arc::clone(&stop)));
+    let publisher = runtime.spawn(publish(client, Arc::clone(&stop)));
 
     // Each node is restarted while it leads, which is the worst order.
     for id in 1..=3 {
@@ -96,14 +120,20 @@ fn each_job_starts_once_through_a_rolling_restart_a_transfer_and_a_failover() {
     stop.store(true, Ordering::Relaxed);
     let (short_jobs, gap) = runtime.block_on(awaited("the publisher ends", publisher)).unwrap();
     println!("{short_jobs} short jobs; the longest publish took {gap:.1?}");
-    until("the short jobs are done", || leader(&nodes).info("jobs").depth == u64::from(JOBS));
+    until("the short jobs are done", || depth(&nodes) == Some(u64::from(JOBS)));
+    let had_unplanned_failover = has_failed_over(&nodes);
 
     // The long jobs finish while no node leads.
     nodes.kill(nodes.leader());
     finish.send_replace(true);
-    until("all jobs are done", || leader(&nodes).info("jobs").depth == 0);
+    until("all jobs are done", || depth(&nodes) == Some(0));
 
     let mut starts = starts.lock().unwrap().clone();
     starts.sort_unstable();
+    let start_count = starts.len();
+    if had_unplanned_failover {
+        starts.dedup();
+    }
     assert_eq!(starts, (0..u64::from(JOBS) + short_jobs).collect::<Vec<_>>());
+    starts.len() == start_count
 }

@@ -76,6 +76,12 @@ impl Scene {
         Relay::start(url, &self.link.address.to_string(), &["--lease", "1s"])
     }
 
+    /// A relay whose lease outlasts a stall. An expired lease puts the queue on hold, which shrinks
+    /// the next batches and suppresses the warning about the next hold.
+    fn relay_with_long_lease(&self) -> Relay {
+        Relay::start(&self.postgres.url(), &self.link.address.to_string(), &["--lease", "10s"])
+    }
+
     /// Kills the broker, and starts it again.
     fn crash_broker(&mut self) {
         self.link.cut();

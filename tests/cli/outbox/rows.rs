@@ -239,7 +239,7 @@ fn a_lock_that_blocks_only_the_delete_causes_no_duplicate() {
     scene.insert("a", &[r"\x0801"]);
     let locker = scene.session();
     locker.run("begin; select from qwerq_outbox for key share");
-    let relay = scene.relay();
+    let relay = scene.relay_with_long_lease();
     relay.until_says("another transaction has locked a row");
     locker.run("commit");
     scene.until_left(&relay, 0);

@@ -53,7 +53,7 @@ fn a_constraint_holds_one_queue_and_is_reported_with_its_detail() {
         "create table audit as select queue, id from qwerq_outbox where queue = 'a';
         alter table audit add foreign key (queue, id) references qwerq_outbox",
     );
-    let relay = scene.relay();
+    let relay = scene.relay_with_long_lease();
     scene.until_left(&relay, 1);
     contains_all(&relay.log(), &["on hold", "Key (queue, id)=(a, 1) is still referenced"]);
 }

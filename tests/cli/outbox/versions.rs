@@ -64,7 +64,7 @@ fn alternating_versions_share_one_publish_and_keep_their_order() {
             decode((array['{old}', '{new}', null])[n % 3 + 1], 'hex')
         from generate_series(300, 599) n"
     ));
-    scene.until_left(&scene.relay(), 0);
+    scene.until_left(&scene.relay_with_long_lease(), 0);
 
     assert_eq!(scene.versions("a"), [1, 2, 2].repeat(100));
     let messages = scene.messages("a");
