@@ -44,7 +44,8 @@ test("a whole router is paused and resumed, and stays expanded", async (t) => {
 
     await page.locator(place).getByRole("button", { name: "Resume all" }).click();
     await page.locator("#notices").getByText("Resumed 60 job types.").waitFor();
-    assert.doesNotMatch(await page.locator("main").innerText(), /paused/);
+    // A live update that was sampled while the queues were resuming stays until the next one.
+    await page.locator("main").getByText(/paused/).locator("visible=true").first().waitFor({ state: "hidden" });
     assert.equal(await jobRows(page).count(), 60);
   }
 });
