@@ -19,6 +19,9 @@ use crate::runtime::{now, since};
 /// How long a node waits for the result of an election after it has saved its vote.
 const RESULT_WAIT: Duration = LEADER_HEARTBEAT.saturating_mul(2);
 
+/// The most that a slow disk adds to that wait.
+const SYNC_WAIT_MAX: Duration = ELECTION_MAX.saturating_mul(3);
+
 /// A node's promise to its leader. Clones share the state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Promise(Arc<Mutex<Inner>>);
@@ -35,7 +38,8 @@ struct Inner {
     released_through: u64,
     /// The number of ballots that have begun.
     ballots: u64,
-    last_ballot: Option<Instant>,
+    /// Until when the node waits for the result of its last ballot.
+    result_due: Option<Instant>,
     /// The number of unfinished ballots and appends.
     unfinished: usize,
 }
@@ -85,7 +89,7 @@ impl Promise {
     /// election would only disrupt the current one, however long the disk takes.
     pub(crate) fn is_busy(&self) -> bool {
         let inner = self.lock();
-        inner.unfinished > 0 || inner.last_ballot.is_some_and(|at| since(at) < RESULT_WAIT)
+        inner.unfinished > 0 || inner.result_due.is_some_and(|due| now() < due)
     }
 
     /// Ends the promise to the leader of `term`, which has resigned. Later leaders keep theirs.
@@ -117,7 +121,7 @@ impl Promise {
         inner.unfinished += 1;
         inner.ballots += 1;
         inner.leader = None;
-        Ballot(self.clone())
+        Ballot { promise: self.clone(), began: now() }
     }
 }
 
@@ -149,14 +153,19 @@ impl Drop for Append<'_> {
 }
 
 /// A vote that is being saved, for this node or for another one.
-pub(crate) struct Ballot(Promise);
+pub(crate) struct Ballot {
+    promise: Promise,
+    began: Instant,
+}
 
 impl Drop for Ballot {
     fn drop(&mut self) {
-        let ended = now();
-        let mut inner = self.0.lock();
+        // The winner syncs again before it announces itself, and its disk may be as slow as ours.
+        let sync_wait = (2 * since(self.began)).min(SYNC_WAIT_MAX);
+        let due = now() + RESULT_WAIT + sync_wait;
+        let mut inner = self.promise.lock();
         inner.unfinished -= 1;
-        inner.last_ballot = Some(ended);
+        inner.result_due = Some(due);
     }
 }
 
