@@ -107,7 +107,8 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         steps.extend(in_suite(&tests, suite).iter().flat_map(|test| steps_of(test, None)));
     }
     if args.has(Suite::Quick) && args.has_all_of("docs") {
-        steps.push(Step::cargo("examples in doc comments", &["test", "--doc"]));
+        // `--doc` overrides `doctest = false`, but the macros' examples need the client crate.
+        steps.push(cargo_test("examples in doc comments", &["--doc", "--exclude", "qwerq-macros"]));
     }
     pool::run(steps, &mut report);
 

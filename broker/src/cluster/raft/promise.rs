@@ -160,7 +160,7 @@ pub(crate) struct Ballot {
 
 impl Drop for Ballot {
     fn drop(&mut self) {
-        // The winner syncs again before it announces itself, and its disk may be as slow as ours.
+        // The result also depends on the disks of other nodes, which may be as slow as ours.
         let sync_wait = (2 * since(self.began)).min(SYNC_WAIT_MAX);
         let due = now() + RESULT_WAIT + sync_wait;
         let mut inner = self.promise.lock();

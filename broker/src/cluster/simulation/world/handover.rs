@@ -154,7 +154,7 @@ fn a_killed_leader_is_replaced_soon_after_the_promises_expire() {
 #[test]
 fn slow_disks_elect_a_leader() {
     // The latency applies to every job of the log, so a much higher one counts as a hung disk.
-    for (every, latency_ms) in [(1, 600), (2, 1_200)] {
+    for (every, latency_ms) in [(1, 600), (2, 1_200), (1, 2_400)] {
         on_idle_clusters(|world, leader, term| {
             world.nodes[leader].crash(false);
             for node in world.nodes.iter_mut().filter(|node| node.up.is_some()).step_by(every) {
