@@ -102,7 +102,7 @@ fn run_jobs_through_restarts() -> bool {
     let client = connect();
     let long_jobs = (0..JOBS).map(|_| Message::new("long"));
     runtime.block_on(client.publish_all("jobs", long_jobs)).expect("no publish fails");
-    until("all long jobs run", || starts.lock().unwrap().len() >= JOBS as usize);
+    until("all long jobs run", || starts.lock().expect("no panic").len() >= JOBS as usize);
     let stop = Arc::new(AtomicBool::new(false));
     let publisher = runtime.spawn(publish(client, Arc::clone(&stop)));
 
@@ -118,7 +118,8 @@ fn run_jobs_through_restarts() -> bool {
         nodes.until_members_are(&[1, 2, 3]);
     }
     stop.store(true, Ordering::Relaxed);
-    let (short_jobs, gap) = runtime.block_on(awaited("the publisher ends", publisher)).unwrap();
+    let (short_jobs, gap) =
+        runtime.block_on(awaited("the publisher ends", publisher)).expect("no publish fails");
     println!("{short_jobs} short jobs; the longest publish took {gap:.1?}");
     until("the short jobs are done", || depth(&nodes) == Some(u64::from(JOBS)));
     let had_unplanned_failover = has_failed_over(&nodes);
@@ -128,7 +129,7 @@ fn run_jobs_through_restarts() -> bool {
     finish.send_replace(true);
     until("all jobs are done", || depth(&nodes) == Some(0));
 
-    let mut starts = starts.lock().unwrap().clone();
+    let mut starts = starts.lock().expect("no panic").clone();
     starts.sort_unstable();
     let start_count = starts.len();
     if had_unplanned_failover {
