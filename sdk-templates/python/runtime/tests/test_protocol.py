@@ -1,4 +1,4 @@
-"""The messages are those of docs/reference/protocol.md, and frames are those of the test vectors."""
+"""Checks the messages against docs/reference/protocol.md, and the frames against test vectors."""
 
 from __future__ import annotations
 
