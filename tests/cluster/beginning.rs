@@ -144,3 +144,18 @@ fn a_node_that_has_begun_a_cluster_alone_stops_when_it_is_a_member_of_another() 
     nodes.start(1);
     nodes.until_members_are(&[1, 2, 3]);
 }
+
+#[test]
+fn repeated_commands_do_not_keep_peers_from_joining() {
+    let mut nodes = Nodes::new(2, 2);
+    nodes.start_with(1, &["--cluster-bootstrap"]);
+    nodes.start(2);
+
+    // The command is refused until node 2 votes. Like a setup script, this retries it more often
+    // than the leader looks for peers to add.
+    nodes.until("node 2 accepts the leadership", |nodes| {
+        nodes.run(1, &["cluster", "transfer", "2"]).status.success()
+    });
+
+    assert_eq!(nodes.voters(2), [1, 2]);
+}

@@ -14,7 +14,6 @@ use super::known_members::KnownMembers;
 use super::voters;
 use crate::cluster::link::NodeFlags;
 use crate::cluster::network::{Delegation, Identity, Members, delegate, probe};
-use crate::cluster::node::INVITED_POLL_INTERVAL;
 use crate::cluster::raft::apply_queue::ApplyQueue;
 use crate::cluster::raft::lease::Lease;
 use crate::cluster::raft::log::{Log, chain};
@@ -37,6 +36,10 @@ const BAD_DISK_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause after a transfer that failed.
 const TRANSFER_RETRY: Duration = Duration::from_secs(30);
 
+/// The pause between rounds of maintenance, in which a node saves the list of members, adds the
+/// nodes that the bootstrap has named, and checks its disk.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(500);
+
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(crate) struct MembershipManager {
@@ -58,6 +61,9 @@ type Requests = mpsc::UnboundedReceiver<(Change, oneshot::Sender<Result<(), Clus
 pub(crate) async fn change_members(manager: &MembershipManager, requests: &mut Requests) {
     let mut said = BTreeSet::new();
     let mut bad_since = None;
+    // Requests must not postpone this deadline. A script may retry a command that can only succeed
+    // after the next round of maintenance.
+    let mut maintenance_due = Instant::now() + MAINTENANCE_INTERVAL;
     loop {
         tokio::select! {
             request = requests.recv() => {
@@ -66,10 +72,11 @@ pub(crate) async fn change_members(manager: &MembershipManager, requests: &mut R
                 // The caller may have stopped waiting.
                 let _ = answer.send(outcome);
             }
-            () = tokio::time::sleep(INVITED_POLL_INTERVAL) => {
+            () = tokio::time::sleep_until(maintenance_due.into()) => {
                 manager.note_members().await;
                 manager.add_invited(&mut said).await;
                 manager.transfer_if_disk_is_bad(&mut bad_since).await;
+                maintenance_due = Instant::now() + MAINTENANCE_INTERVAL;
             }
         }
     }
