@@ -46,8 +46,6 @@ pub(crate) struct NodeFlags {
     pub(crate) draining: AtomicBool,
     /// It is transferring the leadership, and must not serve.
     pub(crate) yielding: AtomicBool,
-    /// Its heartbeats are paused, so that another node can be elected.
-    pub(crate) silent: AtomicBool,
     /// Its disk is low.
     pub(crate) low: AtomicBool,
     /// The [`Shortage`] of its disk, as a number.
@@ -93,12 +91,6 @@ impl NodeFlags {
         let has_drained =
             self.draining.load(Ordering::Acquire) && self.serving.load(Ordering::Acquire) == 0;
         (term > 0 && !has_drained && !self.yielding.load(Ordering::Acquire)).then_some(term)
-    }
-
-    /// Pauses or resumes all heartbeats: openraft's and those of `network/heartbeat.rs`.
-    pub(crate) fn pause_heartbeats(&self, raft: &openraft::Raft<Raft>, silent: bool) {
-        raft.runtime_config().heartbeat(!silent);
-        self.silent.store(silent, Ordering::Release);
     }
 
     /// Whether a connection of the last leadership still has replies to write.

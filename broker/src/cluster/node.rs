@@ -7,7 +7,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use openraft::ServerState;
 use qwerq_core::Format;
@@ -615,7 +615,6 @@ impl Task {
             identity: Arc::clone(&self.identity),
             log: self.log.clone(),
             lease: Arc::clone(&self.lease),
-            flags: Arc::clone(&self.flags),
         });
         let everything = async {
             tokio::join!(
@@ -807,6 +806,3 @@ fn unknown(node_id: u64, waits: Option<&BootstrapWait>) -> ClusterStatus {
         details: Details::default(),
     }
 }
-
-/// How often the leader tries to add the nodes that the bootstrap has named.
-pub(crate) const INVITED_POLL_INTERVAL: Duration = Duration::from_millis(500);

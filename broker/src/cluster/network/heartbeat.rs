@@ -17,7 +17,6 @@ use super::append;
 use super::frames::{Appended, kind};
 use super::identity::Identity;
 use super::peer::replication_wire;
-use crate::cluster::link::NodeFlags;
 use crate::cluster::raft::lease::Lease;
 use crate::cluster::raft::log::Log;
 use crate::cluster::raft::moment::Moment;
@@ -33,7 +32,6 @@ pub(crate) struct Heartbeats<F: Files> {
     pub(crate) identity: Arc<Identity>,
     pub(crate) log: Log<F>,
     pub(crate) lease: Arc<Lease>,
-    pub(crate) flags: Arc<NodeFlags>,
 }
 
 /// Heartbeats to one node; dropping it ends them.
@@ -68,7 +66,7 @@ impl<F: Files> Heartbeats<F> {
     }
 
     fn vote(&self) -> Option<Vote> {
-        rpc::heartbeat_vote(&self.log, &self.flags, &self.lease)
+        rpc::heartbeat_vote(&self.log, &self.lease)
     }
 
     async fn beat_for(self: Arc<Heartbeats<F>>, node: u64, address: String) {

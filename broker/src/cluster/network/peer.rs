@@ -408,6 +408,10 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
         mut request: AppendEntriesRequest<Raft>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, Failure<RaftError<u64>>> {
+        if self.lease.is_renewal_paused() {
+            let error = io::Error::other("not sending log entries while this node's disk hangs");
+            return Err(failure(self.target, &error));
+        }
         if !rpc::is_whole(&request) {
             return Err(failure(
                 self.target,
@@ -552,10 +556,8 @@ mod tests {
     use crate::cluster::tests::{home, open_log};
     use crate::metrics::Metrics;
 
-    #[tokio::test]
-    async fn an_entry_does_not_wait_for_the_answer_to_a_commit_index() {
-        let home = home();
-        let mut log = open_log(home.path());
+    /// Returns node 1's connection to node 2, and node 2's end of it.
+    async fn connect<F: Files>(log: &Log<F>) -> (Peer<F>, Wire) {
         let identity = Arc::new(Identity {
             node_id: 1,
             address: Address::default(),
@@ -572,16 +574,40 @@ mod tests {
         let mut peer = dialler.new_client(2, &Address::default()).await;
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let mut follower = Wire::new(Stream::Left(listener.accept().await.unwrap().0));
-        let vote = Vote::new_committed(1, 1);
         peer.wire = Some(Wire::new(Stream::Left(socket)));
+        (peer, Wire::new(Stream::Left(listener.accept().await.unwrap().0)))
+    }
+
+    #[tokio::test]
+    async fn no_entry_is_sent_while_lease_renewal_is_paused() {
+        let home = home();
+        let log = open_log(home.path());
+        let (mut peer, mut follower) = connect(&log).await;
+        let entries = vec![Entry { log_id: log_id(1, 1), payload: EntryPayload::Blank }];
+        let request = AppendEntriesRequest { entries, ..rpc::heartbeat(Vote::new_committed(1, 1)) };
+
+        peer.lease.pause_renewal(true);
+        let answer = peer.append_entries(request, RPCOption::new(APPEND)).await;
+        assert!(matches!(answer, Err(RPCError::Unreachable(_))), "{answer:?}");
+
+        drop(peer);
+        assert!(follower.expect(kind::APPEND).await.is_err(), "the follower received the entry");
+        log.stop();
+    }
+
+    #[tokio::test]
+    async fn an_entry_does_not_wait_for_the_answer_to_a_commit_index() {
+        let home = home();
+        let mut log = open_log(home.path());
+        let (mut peer, mut follower) = connect(&log).await;
+        let vote = Vote::new_committed(1, 1);
         peer.matched = Some((vote, None));
         let entry = Entry { log_id: log_id(1, 1), payload: EntryPayload::Blank };
 
         let lead = async {
             let empty = peer.append_entries(rpc::heartbeat(vote), RPCOption::new(APPEND)).await;
             assert_eq!(empty.unwrap(), AppendEntriesResponse::Success);
-            assert_eq!(dialler.lease.last_contact(2), None, "the follower has not answered");
+            assert_eq!(peer.lease.last_contact(2), None, "the follower has not answered");
 
             let request =
                 AppendEntriesRequest { entries: vec![entry.clone()], ..rpc::heartbeat(vote) };

@@ -20,7 +20,7 @@ use openraft::AsyncRuntime;
 
 use super::fan_out::until_enough;
 use super::lease::Lease;
-use super::log::{Log, chain};
+use super::log::{Log, WriteProgress, chain};
 use super::rpc;
 use super::types::Runtime;
 use super::types::{Address, LogId, Raft};
@@ -99,7 +99,7 @@ pub(crate) async fn watch<F: Files, A>(
         if let Err(error) = healing::look(log).await {
             tracing::warn!(error = %chain(&error), "cannot record that this node has caught up");
         }
-        // A leader whose disk hangs stops its heartbeats, so that the others elect a new one.
+        // A leader whose disk hangs lets its lease expire, so that the others elect a new one.
         let hangs = disk.hangs(log);
         if hangs != hung {
             if hangs {
@@ -110,7 +110,8 @@ pub(crate) async fn watch<F: Files, A>(
             } else {
                 tracing::info!("this node's disk works again");
             }
-            flags.pause_heartbeats(raft, hangs);
+            raft.runtime_config().heartbeat(!hangs);
+            lease.pause_renewal(hangs);
             hung = hangs;
         }
         let state = State::of(log, flags, lease);
@@ -165,7 +166,11 @@ fn may_campaign<F: Files>(
 ) -> bool {
     // Nothing can be published while a node with a low disk leads.
     let goes_last = flags.low.load(Ordering::Acquire) && waited < LOW_WAITS;
-    let awaits_successor = flags.transfer.recent().is_some_and(|notice| notice.has_resigned);
+    // During a leadership transfer, the other nodes let the chosen successor campaign first. They
+    // stop waiting once they have heard from a new leader, so they can replace it without delay.
+    let awaits_successor = flags.transfer.recent().is_some_and(|notice| {
+        notice.has_resigned && !flags.promise.has_followed_after(notice.term)
+    });
     State::of(log, flags, lease).rights().campaigns
         && !flags.promise.is_busy()
         && !flags.rivals.go_first(waited)
@@ -176,21 +181,17 @@ fn may_campaign<F: Files>(
 /// Detects a disk that hangs.
 #[derive(Default)]
 struct DiskWatchdog {
-    synced: Option<LogId>,
-    /// Since when entries have waited for a sync without progress.
-    waits_since: Option<Instant>,
+    /// The log's progress while a write is waiting, and since when it has not changed.
+    waiting: Option<(WriteProgress, Instant)>,
 }
 
 impl DiskWatchdog {
     fn hangs<F: Files>(&mut self, log: &Log<F>) -> bool {
-        let last = log.last();
-        let synced = log.at_most_synced(last);
-        if synced == last || synced != self.synced {
-            *self = DiskWatchdog { synced, waits_since: None };
+        let progress = log.progress_while_writing();
+        if progress != self.waiting.map(|(progress, _)| progress) {
+            self.waiting = progress.map(|progress| (progress, now()));
         }
-        synced != last
-            && now().saturating_duration_since(*self.waits_since.get_or_insert_with(now))
-                > DISK_HANG_TIMEOUT
+        self.waiting.is_some_and(|(_, began)| since(began) > DISK_HANG_TIMEOUT)
     }
 }
 

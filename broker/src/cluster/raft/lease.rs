@@ -37,6 +37,8 @@ struct Inner {
     term: u64,
     /// This node never serves again in this or an earlier term.
     ended_through: u64,
+    /// Whether this node has stopped renewing the lease, so that another node can be elected.
+    is_renewal_paused: bool,
     /// When the first request of the term was sent that was answered.
     since: Option<Moment>,
     /// When the last request was sent that the member has answered.
@@ -150,6 +152,17 @@ impl Lease {
     /// Whether the lease of `term` has ended permanently.
     pub(crate) fn has_ended(&self, term: u64) -> bool {
         term <= self.lock().ended_through
+    }
+
+    /// Pauses or resumes the requests that renew the lease. These include log entries as well as
+    /// heartbeats, because a follower refuses its vote after either.
+    pub(crate) fn pause_renewal(&self, is_paused: bool) {
+        self.lock().is_renewal_paused = is_paused;
+    }
+
+    /// Whether this node must send neither heartbeats nor log entries.
+    pub(crate) fn is_renewal_paused(&self) -> bool {
+        self.lock().is_renewal_paused
     }
 
     /// Records the health of a member's disk.

@@ -68,6 +68,13 @@ pub(crate) enum Synced {
     Failed,
 }
 
+/// A value that changes whenever the log finishes a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct WriteProgress {
+    synced: Option<LogId>,
+    jobs_finished: u64,
+}
+
 /// A Raft log; clones are the same one.
 pub(crate) struct Log<F: Files> {
     shared: Arc<Shared>,
@@ -92,6 +99,10 @@ struct Shared {
     /// Signals that entries were appended, which may not be synced yet.
     grown: Notify,
     disk_bytes: AtomicU64,
+    /// The number of truncations, purges and hard state changes that were requested.
+    jobs_requested: AtomicU64,
+    /// How many of those the writer has finished.
+    jobs_finished: AtomicU64,
     /// The disk is low, so the journal keeps no spare segments.
     is_low: AtomicBool,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -219,6 +230,8 @@ impl<F: Files> Log<F> {
             synced: watch::Sender::new(Synced::Through(last)),
             grown: Notify::new(),
             disk_bytes: AtomicU64::new(journal.disk_bytes()),
+            jobs_requested: AtomicU64::default(),
+            jobs_finished: AtomicU64::default(),
             is_low: AtomicBool::default(),
             thread: Mutex::default(),
             lagging_nodes: LaggingNodes::default(),
@@ -335,6 +348,16 @@ impl<F: Files> Log<F> {
         self.shared.disk_bytes.load(Ordering::Relaxed)
     }
 
+    /// Returns the progress so far if any write is waiting for the disk. Unsynced entries alone do
+    /// not show that, because openraft appends nothing while it waits for a purge.
+    pub(crate) fn progress_while_writing(&self) -> Option<WriteProgress> {
+        let last = self.last();
+        let synced = self.at_most_synced(last);
+        let jobs_finished = self.shared.jobs_finished.load(Ordering::Relaxed);
+        let has_jobs = jobs_finished < self.shared.jobs_requested.load(Ordering::Relaxed);
+        (has_jobs || synced != last).then_some(WriteProgress { synced, jobs_finished })
+    }
+
     /// Changes the hard state; durable on return.
     pub(crate) async fn change_hard_state(
         &self,
@@ -345,6 +368,7 @@ impl<F: Files> Log<F> {
 
     async fn job(&self, job: impl FnOnce(Done) -> Job<F>) -> Result<(), LogError> {
         let (done, outcome) = oneshot::channel();
+        self.shared.jobs_requested.fetch_add(1, Ordering::Relaxed);
         self.jobs.send(job(done)).map_err(|_| LogError::Stopped)?;
         outcome.await.map_err(|_| LogError::Stopped)?
     }
@@ -622,6 +646,7 @@ impl<F: Files> Writer<F> {
         if outcome.is_err() {
             self.fail();
         }
+        self.shared.jobs_finished.fetch_add(1, Ordering::Relaxed);
         // The caller may have stopped waiting.
         let _ = done.send(outcome);
     }

@@ -85,6 +85,11 @@ impl Promise {
         self.lock().heard.map(|(_, at)| since(at))
     }
 
+    /// Returns whether this node has answered a leader of a term after `term`.
+    pub(crate) fn has_followed_after(&self, term: u64) -> bool {
+        self.lock().heard.is_some_and(|(heard, _)| heard > term)
+    }
+
     /// Returns whether the node is saving a vote or a leader's entries, or has just voted. Another
     /// election would only disrupt the current one, however long the disk takes.
     pub(crate) fn is_busy(&self) -> bool {

@@ -76,15 +76,11 @@ pub(crate) fn heartbeat(vote: Vote) -> AppendEntriesRequest<Raft> {
 
 /// The vote that this node's heartbeats carry. `None`: it does not lead, has resigned, or has
 /// paused its heartbeats.
-pub(crate) fn heartbeat_vote<F: Files>(
-    log: &Log<F>,
-    flags: &NodeFlags,
-    lease: &Lease,
-) -> Option<Vote> {
+pub(crate) fn heartbeat_vote<F: Files>(log: &Log<F>, lease: &Lease) -> Option<Vote> {
     let hard_state = log.hard_state();
     let vote = hard_state.vote?;
     let is_elected = vote.committed && vote.leader_id.voted_for == Some(hard_state.node_id);
-    let is_silent = lease.has_ended(vote.leader_id.term) || flags.silent.load(Ordering::Acquire);
+    let is_silent = lease.has_ended(vote.leader_id.term) || lease.is_renewal_paused();
     (is_elected && !is_silent).then_some(vote)
 }
 

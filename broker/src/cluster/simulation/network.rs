@@ -241,7 +241,7 @@ impl Net {
     pub(super) async fn send_heartbeats(self, node: u64, end: End) {
         loop {
             sleep(LEADER_HEARTBEAT).await;
-            let Some(vote) = rpc::heartbeat_vote(&end.log, &end.flags, &end.lease) else {
+            let Some(vote) = rpc::heartbeat_vote(&end.log, &end.lease) else {
                 continue;
             };
             for target in end.lease.members().into_keys().filter(|id| *id != node) {
@@ -420,6 +420,9 @@ impl RaftNetwork<Raft> for Peer {
         mut request: AppendEntriesRequest<Raft>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, Failure> {
+        if self.lease.is_renewal_paused() {
+            return Err(failed(&io::Error::other("this node's disk hangs")));
+        }
         request.leader_commit = rpc::committed(&self.log, request.leader_commit);
         let bytes = append::encode(&request).concat();
         let sent = Moment::now();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::{Finish, Return, World, dice, runtime, spawn_on, up_to};
+use super::{Finish, Return, WORLD, World, dice, runtime, spawn_on, up_to};
 use crate::cluster::raft::moment::Moment;
 use crate::cluster::raft::transfer::Transfer;
 use crate::cluster::simulation::network::Sender;
@@ -128,6 +128,41 @@ fn a_leader_with_a_hung_disk_has_no_lease_after_it_resigns() {
     });
 }
 
+/// Each publish is a new log entry, which would keep the followers from voting if it reached them.
+#[test]
+fn a_leader_with_a_hung_disk_is_replaced_while_clients_keep_publishing() {
+    on_idle_clusters(|world, leader, term| {
+        world.nodes[leader].hangs = true;
+        for publisher in 1..=30 {
+            let clients = world.clients.clone();
+            clients.publishing.fetch_add(1, Ordering::Relaxed);
+            spawn_on(WORLD, async move {
+                runtime::sleep(Duration::from_millis(300 * publisher)).await;
+                clients.publish(publisher, publisher * 1_000, 1).await;
+            });
+        }
+
+        let (successor, _) = world.next_leader(term, 6 * ELECTION_MAX);
+        assert_ne!(successor, world.nodes[leader].id);
+    });
+}
+
+#[test]
+fn a_leader_is_replaced_if_its_disk_hangs_while_all_entries_are_synced() {
+    on_idle_clusters(|world, leader, term| {
+        world.pass(ELECTION_MAX);
+        let id = world.nodes[leader].id;
+        let log = world.net.end(id).expect("it runs").log;
+        assert_eq!(log.progress_while_writing(), None);
+
+        // A purge waits for the same write.
+        world.nodes[leader].hangs = true;
+        spawn_on(id, async move { drop(log.change_hard_state(|_| ()).await) });
+
+        assert_ne!(world.next_leader(term, 6 * ELECTION_MAX).0, id);
+    });
+}
+
 #[test]
 fn an_election_follows_if_the_successor_fails_after_the_resignation() {
     on_idle_clusters(|world, _, term| {
@@ -148,6 +183,16 @@ fn a_killed_leader_is_replaced_soon_after_the_promises_expire() {
     on_idle_clusters(|world, leader, term| {
         world.nodes[leader].crash(false);
         assert_eq!(world.next_leader(term, ELECTION_MAX * 3 / 2).1, term + 1);
+    });
+}
+
+#[test]
+fn a_finished_transfer_does_not_delay_the_next_election() {
+    on_idle_clusters(|world, _, term| {
+        world.begin_transfer().expect("a node leads");
+        let (successor, term) = world.next_leader(term, LEADER_LEASE);
+        world.nodes.iter_mut().find(|node| node.id == successor).unwrap().crash(false);
+        assert_eq!(world.next_leader(term, Duration::from_millis(1_300)).1, term + 1);
     });
 }
 
