@@ -97,7 +97,7 @@ impl Watcher {
                         // A scrape that fails costs the broker less; the run itself tells when it
                         // is gone.
                         let _ = scrape(&address);
-                        std::thread::park_timeout(SCRAPE_PAUSE);
+                        pause(SCRAPE_PAUSE, &first);
                     }
                 }),
                 std::thread::spawn(move || read_until(events, || second.load(Ordering::Relaxed))),
@@ -124,6 +124,18 @@ impl Drop for Watcher {
             // It has nothing to report.
             let _ = thread.join();
         }
+    }
+}
+
+/// Waits for `duration`, or until `stop` is set and this thread is unparked.
+fn pause(duration: Duration, stop: &AtomicBool) {
+    let deadline = Instant::now() + duration;
+    // Parking can end early. It always does after an HTTP request, whose scoped thread unparks this
+    // one when it exits.
+    while !stop.load(Ordering::Relaxed)
+        && let Some(remaining) = deadline.checked_duration_since(Instant::now())
+    {
+        std::thread::park_timeout(remaining);
     }
 }
 
@@ -205,5 +217,14 @@ mod tests {
             assert_eq!(frame.len(), head + 4 + length, "{length}");
         }
         assert_eq!(text_message("ab"), [0x81, 0x82, 0, 0, 0, 0, b'a', b'b']);
+    }
+
+    #[test]
+    fn a_stray_wakeup_does_not_shorten_a_pause() {
+        let duration = Duration::from_millis(20);
+        let started = Instant::now();
+        std::thread::current().unpark();
+        pause(duration, &AtomicBool::new(false));
+        assert!(started.elapsed() >= duration);
     }
 }

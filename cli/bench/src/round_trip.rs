@@ -1,5 +1,5 @@
-//! Publish, deliver and acknowledge, all at once: each lease is settled individually, and the last
-//! of each batch of acks is confirmed.
+//! Publish, deliver and acknowledge, all at once: each lease is settled individually, and a message
+//! counts once the broker has confirmed its ack or a later one.
 
 use std::time::{Duration, Instant};
 
@@ -109,7 +109,14 @@ async fn consume(
     let mut subscription = client.consume(&queue, options).await?;
     let (sender, mut confirmations) = mpsc::unbounded_channel::<(u64, Delivery)>();
     let confirming = async {
-        while let Some((count, last)) = confirmations.recv().await {
+        while let Some((mut count, mut last)) = confirmations.recv().await {
+            // One confirmation covers all earlier acks. With `--rate`, batches can arrive faster
+            // than the disk syncs, so confirming each one in turn would fall further and further
+            // behind.
+            while let Ok((more, newer)) = confirmations.try_recv() {
+                std::mem::replace(&mut last, newer).ack()?;
+                count += more;
+            }
             last.ack_confirmed().await?;
             if settled.send(count).is_err() {
                 break;
