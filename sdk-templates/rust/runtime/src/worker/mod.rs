@@ -6,7 +6,7 @@
 //! traces.
 
 use std::fmt;
-use std::panic::Location;
+use std::panic::{Location, RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 
 use crate::contract::ContractInfo;
@@ -65,6 +65,11 @@ pub struct Worker {
     pub(crate) check: fn(&States) -> Result<(), MissingState>,
     pub(crate) handle: Box<dyn Fn(Ctx) -> Attempting + Send + Sync>,
 }
+
+// Programs may use a `Worker` inside `catch_unwind`, but the compiler does not infer unwind safety
+// for a boxed closure. A worker stays usable after a handler panics: only that attempt fails.
+impl UnwindSafe for Worker {}
+impl RefUnwindSafe for Worker {}
 
 impl Worker {
     /// The constructor used by generated code.
@@ -211,5 +216,17 @@ impl fmt::Debug for Worker {
             .field("queue", &self.queue)
             .field("options", &self.options)
             .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_worker_can_be_used_inside_catch_unwind() {
+        let worker = Worker::new("bill", "orders", |_| Ok(()), |_| unreachable!());
+        assert_eq!(std::panic::catch_unwind(|| worker.queue()).unwrap(), "orders");
+        assert_eq!(std::panic::catch_unwind(move || worker.name()).unwrap(), "bill");
     }
 }
