@@ -17,7 +17,7 @@ pub mod bank;
 pub use clients::{Queues, connect, contracts, outbox};
 
 // The qwerq macros compare these fields with the lock file of the crate that uses the types.
-#[rustfmt::skip]
+#[cfg_attr(rustfmt, rustfmt_skip)]
 const OUTLINE: ::qwerq::__private::Outline = &[
     ("bank.v1.Movement", &[
         (1, "account", "string"),

@@ -20,7 +20,7 @@ pub mod nasty;
 pub use clients_2::{Queues, connect, contracts, outbox};
 
 // The qwerq macros compare these fields with the lock file of the crate that uses the types.
-#[rustfmt::skip]
+#[cfg_attr(rustfmt, rustfmt_skip)]
 const OUTLINE: ::qwerq::__private::Outline = &[
     ("Mod", &[
         (1, "self", "Mod.Self"),

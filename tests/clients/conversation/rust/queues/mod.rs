@@ -17,7 +17,7 @@ pub mod conversation;
 pub use clients::{Queues, connect, contracts, outbox};
 
 // The qwerq macros compare these fields with the lock file of the crate that uses the types.
-#[rustfmt::skip]
+#[cfg_attr(rustfmt, rustfmt_skip)]
 const OUTLINE: ::qwerq::__private::Outline = &[
     ("conversation.v1.Color", &[
         (0, "COLOR_UNSPECIFIED", ""),

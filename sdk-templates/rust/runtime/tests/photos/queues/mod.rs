@@ -17,7 +17,7 @@ pub mod photos;
 pub use clients::{Queues, connect, contracts, outbox, routers};
 
 // The qwerq macros compare these fields with the lock file of the crate that uses the types.
-#[rustfmt::skip]
+#[cfg_attr(rustfmt, rustfmt_skip)]
 const OUTLINE: ::qwerq::__private::Outline = &[
     ("photos.v1.Event", &[
         (1, "user", "string"),
