@@ -101,13 +101,14 @@ fn a_program_runs_on_the_module_and_does_not_compile_with_one_that_does_not_fit(
     consumer.interrupt();
     assert_eq!(consumer.rest(), ["stopped"]);
 
-    // A later one that has given up this generation of generated code.
+    // A later runtime that no longer supports this version of generated code.
     let later = project.path("later");
     let copied = Command::new("cp").arg("-r").arg(&runtime).arg(&later).finish();
     assert!(copied.status.success());
     let text = fs::read_to_string(later.join("generation.go")).expect("copied");
     let changed = text
-        .replace("GeneratedMin = 1\n\tGeneratedMax = 2", "GeneratedMin = 3\n\tGeneratedMax = 3");
+        .replace("GeneratedMin = ", "GeneratedMin = 100 + ")
+        .replace("GeneratedMax = ", "GeneratedMax = 100 + ");
     assert_ne!(text, changed);
     fs::write(later.join("generation.go"), changed).expect("written");
     project.pack(&later, "v0.2.0");

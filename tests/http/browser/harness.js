@@ -29,6 +29,12 @@ export const broker = {
 /** How long a test waits for something that does not come, in milliseconds. */
 const WAIT_TIMEOUT_MS = 60_000;
 
+/**
+ * How long a page may stay open, in milliseconds. Calls such as `page.evaluate` have no timeout.
+ * Closing the page makes a stuck call fail, so that the report names its test and line.
+ */
+const PAGE_TIMEOUT_MS = 8 * 60_000;
+
 let running;
 
 /** The one browser of a test file. Its profile is new and empty; it goes with the file. */
@@ -66,7 +72,17 @@ after(async () => {
  */
 export async function newPage(t, options = {}) {
   const { width = 1280, height = 800, scheme = "light", refusals = [], ...others } = options;
-  const context = await (await browser()).newContext({ viewport: { width, height }, colorScheme: scheme, baseURL: broker.origin, ...others });
+  const context = await (await browser()).newContext({
+    viewport: { width, height },
+    colorScheme: scheme,
+    // This turns off CSS transitions, during which axe would measure intermediate colours. We cannot
+    // wait for them instead, because a transition inside a closed <details> may never finish.
+    reducedMotion: "reduce",
+    baseURL: broker.origin,
+    ...others,
+  });
+  const reason = `the test did not finish within ${PAGE_TIMEOUT_MS / 1000} s`;
+  const watchdog = setTimeout(() => context.close({ reason }), PAGE_TIMEOUT_MS).unref();
   context.setDefaultTimeout(WAIT_TIMEOUT_MS);
   const page = await context.newPage();
   const problems = [];
@@ -90,6 +106,7 @@ export async function newPage(t, options = {}) {
     }
   });
   t.after(async () => {
+    clearTimeout(watchdog);
     await context.close();
     assert.deepEqual(problems, [], "the page has problems");
   });
@@ -111,8 +128,6 @@ export async function leads(page, act) {
 
 /** What axe-core finds wrong with the page as it is now: one line for each place. Without `rules` it checks all. */
 export async function axeViolations(page, rules) {
-  // Colours that are on their way to others are nobody's.
-  await page.evaluate(() => Promise.allSettled(document.getAnimations().map((animation) => animation.finished)));
   // By way of the debugger, which the page's content security policy does not concern.
   if (await page.evaluate(() => globalThis.axe === undefined)) await page.evaluate(await readFile(require.resolve("axe-core/axe.min.js"), "utf8"));
   // Describing and sending the elements that pass would take most of the time.

@@ -113,6 +113,13 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     pool::run(steps, &mut report);
 
     if args.has(Suite::Slow) {
+        // Tests that invoke cargo run one at a time. Cargo locks the target directory, so in
+        // parallel a test could time out while it waits for another test's build.
+        for step in
+            tests.iter().filter(|test| runs_cargo(test)).flat_map(|test| steps_of(test, None))
+        {
+            report.add(step.run_tests());
+        }
         let steps = slow_steps(args, &tests, &mut report)?;
         pool::run(steps, &mut report);
         if args.has_all_of("contracts") {
@@ -224,10 +231,14 @@ fn load_steps(tests: &[&Test], report: &mut Report) -> Result<Vec<Step>> {
     Ok(tests.iter().flat_map(|test| steps_of(test, Some(&release))).collect())
 }
 
-/// The steps of the suite `slow`. Those that run cargo come first, because each is long.
+fn runs_cargo(test: &Test) -> bool {
+    suites::slow(test) == Some(Slow::Cargo)
+}
+
+/// Returns the steps of the `slow` suite that run in parallel: all except [`Slow::Cargo`] tests.
 fn slow_steps(args: &Args, tests: &[&Test], report: &mut Report) -> Result<Vec<Step>> {
     let mut slow = in_suite(tests, Suite::Slow);
-    slow.sort_by_key(|test| suites::slow(test) != Some(Slow::Cargo));
+    slow.retain(|test| !runs_cargo(test));
     let mut steps: Vec<Step> = slow.iter().flat_map(|test| steps_of(test, None)).collect();
     for (name, seeds) in simulate::NEW_SEEDS {
         let simulations = tests.iter().filter(|test| test.name() == name);

@@ -47,7 +47,7 @@ pub(super) enum Slow {
     Failures,
     /// It waits until a fixed time limit of the broker has passed.
     Waits,
-    /// It runs cargo.
+    /// It runs cargo. Such tests run one at a time, because cargo locks the target directory.
     Cargo,
     /// It packs a client and installs the package.
     Packages,
