@@ -128,6 +128,7 @@ fn paths_that_released_versions_print_redirect_to_their_pages() {
         "clustering",
         "compatibility",
         "events",
+        "kubernetes",
         "operating",
         "protocol",
         "queues",
