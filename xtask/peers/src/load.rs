@@ -57,7 +57,8 @@ impl Kind {
     }
 }
 
-pub const LOADS: [Load; 8] = [
+/// The loads in the order of the report: first all throughputs, then all latencies.
+pub const LOADS: [Load; 9] = [
     Load { name: "publish, 1 in flight", kind: Kind::Publish, window: 1, payload_bytes: 256 },
     Load { name: "publish, 256 in flight", kind: Kind::Publish, window: 256, payload_bytes: 256 },
     Load {
@@ -88,6 +89,12 @@ pub const LOADS: [Load; 8] = [
     Load {
         name: "to delivery at 1,000 a second",
         kind: Kind::Delivery(1_000),
+        window: 1_024,
+        payload_bytes: 256,
+    },
+    Load {
+        name: "to delivery at 20,000 a second",
+        kind: Kind::Delivery(20_000),
         window: 1_024,
         payload_bytes: 256,
     },
@@ -140,8 +147,9 @@ pub async fn run_all<B: Broker>(
     let mut figures = Vec::new();
     // The latencies come first: a broker may still be freeing the files of a large backlog when the
     // next load begins.
-    let [rates @ .., latency, delivery] = &LOADS;
-    for (index, load) in [latency, delivery].into_iter().chain(rates).enumerate() {
+    let (rates, latencies) =
+        LOADS.split_at(LOADS.partition_point(|load| load.kind.rate().is_none()));
+    for (index, load) in latencies.iter().chain(rates).enumerate() {
         if plan.len() == index {
             plan.push(load.best_batches::<B>(port).await.context(load.name)?);
         }
@@ -155,7 +163,7 @@ pub async fn run_all<B: Broker>(
         );
         figures.push(figure);
     }
-    figures.rotate_left(2);
+    figures.rotate_left(latencies.len());
     Ok(figures)
 }
 
