@@ -155,7 +155,8 @@ fn a_leader_is_replaced_if_its_disk_hangs_while_all_entries_are_synced() {
         let log = world.net.end(id).expect("it runs").log;
         assert_eq!(log.progress_while_writing(), None);
 
-        // A purge waits for the same write.
+        // This hard state change stands in for a log purge. Both wait for the disk without
+        // appending an entry.
         world.nodes[leader].hangs = true;
         spawn_on(id, async move { drop(log.change_hard_state(|_| ()).await) });
 
