@@ -15,8 +15,8 @@ use crate::source_copy::copy_sources;
 use crate::step::{Step, output_of, root, run_all, target_dir};
 use crate::typescript;
 
-/// The commit of the last release, 0.1.1.
-const COMMIT: &str = "836edd62";
+/// The commit of the last release, 0.1.2.
+const COMMIT: &str = "4d5bd948";
 
 /// Git pathspecs for the client tests and their data.
 const CLIENT_TESTS: [&str; 5] = [
@@ -79,8 +79,6 @@ impl ClientTests {
             .filter(|file| file.exists())
             .try_for_each(fs::remove_file)?;
         extract(&CLIENT_TESTS, &tree)?;
-        // The release's tests read the protocol page at its former path.
-        fs::copy(tree.join("docs/reference/protocol.md"), tree.join("docs/protocol.md"))?;
         let modules = Path::new(typescript::RUNTIME).join("node_modules");
         symlink(root().join(&modules), tree.join(&modules))?;
 
