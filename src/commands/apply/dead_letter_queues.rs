@@ -4,8 +4,9 @@
 //! It changes nothing. The broker has the same rules, and also compares the versions of two
 //! contracts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use qwerq_codegen::diagnostic::Diagnostic;
 use qwerq_core::QueueOptions;
 use qwerq_core::options::Mode;
 use qwerq_proto::{ErrorCode, queue_option, wire};
@@ -62,16 +63,33 @@ async fn look_up(broker: Registry<'_>, name: &str) -> Result<Option<Link>, Failu
             Err(error) if error.code() == Some(ErrorCode::Forbidden) => Ok(Some(Link::default())),
             Err(error) => Err(error.into()),
         },
-        // Without an earlier revision, nothing is known about the broker.
-        Registry::Offline([]) => Ok(Some(Link::default())),
-        Registry::Offline(base) => {
-            let mentions = |queue: &wanted::Queue| {
-                let mut values = queue.options.iter().filter_map(|(_, given)| given.value.as_ref());
-                queue.name == name || values.any(|value| value.dead_letter_queue() == name)
-            };
-            Ok(base.iter().any(mentions).then(Link::default))
-        }
+        // Another team may own the queue. `undeclared` warns about it.
+        Registry::Offline(_) => Ok(Some(Link::default())),
     }
+}
+
+/// Returns a warning for each dead letter queue that `queues` neither declare nor inherit from the
+/// earlier revision `base`. Only a broker can tell whether such a queue exists.
+pub(super) fn undeclared(base: &[wanted::Queue], queues: &[wanted::Queue]) -> Vec<Diagnostic> {
+    let declared = base.iter().chain(queues).map(|queue| queue.name.as_str());
+    let known: BTreeSet<&str> = declared.chain(base.iter().filter_map(target_of)).collect();
+
+    let warning = |queue: &wanted::Queue| {
+        let target = target_of(queue).filter(|target| !known.contains(target))?;
+        let place = queue.place_of("dead_letter_queue").unwrap_or(&queue.place);
+        let warning = Diagnostic::warning(format!(
+            "`{target}` is not declared here, so `apply` will fail unless the broker has that queue"
+        ))
+        .help("check the name, or declare the queue with `[[queue]]`");
+        Some(Diagnostic { place: Some(place.clone()), ..warning })
+    };
+    queues.iter().filter_map(warning).collect()
+}
+
+/// Returns the dead letter queue that the file sets for a queue.
+fn target_of(queue: &wanted::Queue) -> Option<&str> {
+    let values = queue.options.iter().filter_map(|(_, given)| given.value.as_ref());
+    values.map(|value| value.dead_letter_queue()).find(|target| !target.is_empty())
 }
 
 /// Notes the dead letter queues that the broker would refuse. `plans` has one for each of `queues`.

@@ -46,7 +46,7 @@ impl Declared {
             return Ok(self.mistakes.sorted());
         }
         let lock = Lock::of_earlier_run(folder);
-        let mut warnings = Vec::new();
+        let mut warnings = super::dead_letter_queues::undeclared(&base.queues, &self.queues);
         for queue in &mut base.queues {
             add_locked_contract(queue, &lock);
             remove_unchecked(queue);

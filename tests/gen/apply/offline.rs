@@ -29,7 +29,6 @@ fn the_offline_check_reports_the_same_errors_as_apply() {
         ("qwerq.toml", "0 3 *", "0 25 *", 1, "25"),
         ("qwerq.toml", "'close'", "''", 1, "would refuse the message"),
         ("qwerq.toml", "'stream'", "'queue'", 1, "cannot become a queue"),
-        ("qwerq.toml", "'failed'", "'faild'", 1, "there is no such queue"),
         ("order.proto", "Customer customer = 2;", WITHOUT_CUSTOMER, 1, "lane_by cannot be"),
         ("order.proto", "min_len = 1", "min_len = 2", 1, "breaks publishers"),
     ] {
@@ -38,6 +37,29 @@ fn the_offline_check_reports_the_same_errors_as_apply() {
         contains_all(&ends(1, &broker, &branch, &check), &[says, "::error file=qwerq.toml,line="]);
         contains_all(&ends(exit, &broker, &branch, &["apply"]), &[says]);
     }
+}
+
+#[test]
+fn an_undeclared_dead_letter_queue_is_a_warning_because_another_team_may_own_it() {
+    let broker = Broker::start(&[]);
+    let base = project();
+    let branch = project();
+    branch.edit("qwerq.toml", "dead_letter_queue = 'failed'", "dead_letter_queue = 'shared'");
+    let against = base.path("").display().to_string();
+    let check = ["contract", "breaking", "--against", &against, "--annotations", "github"];
+
+    contains_all(
+        &ends(0, &broker, &branch, &check),
+        &["`shared` is not declared here", "::warning file=qwerq.toml,line="],
+    );
+    contains_all(&ends(1, &broker, &branch, &["apply"]), &["there is no such queue"]);
+
+    ends(0, &broker, &branch, &["queue", "create", "shared"]);
+    apply(&broker, &branch, &[]);
+
+    // The file alone shows that a stream cannot take dead letters.
+    branch.edit("qwerq.toml", "'shared'", "'log'");
+    contains_all(&ends(1, &broker, &branch, &check), &["it is a stream"]);
 }
 
 #[test]
