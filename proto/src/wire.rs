@@ -197,8 +197,9 @@ pub struct Parts {
 }
 /// One part of a set. The broker binds it to the message that holds `delay_key` at the publish. It stays bound through a delay, retries, a
 /// dead letter and a redrive. Each index counts once, and an ack wins over a failure. A part that is purged, skipped or filtered out is missing.
-/// From `0.1.2` on, a part is a duplicate if its index is stored or has ended. It is refused if its queue, payload, ordering key or lane
-/// differs from the first publish of that index, and so are the new parts that come with it.
+/// From `0.1.2` on, a part is a duplicate if its index is stored or acknowledged with the same queue, payload, ordering key and lane. From
+/// 0.1.3 on, a failed or changed part is stored again unless its idempotency key is known. It is refused, along with the new parts that come
+/// with it, if the set has its content under another index, or if the waiting message was repeated with another payload.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Part {
     /// The queue of the waiting message. The publish needs the `publish` permission there too. Empty

@@ -30,12 +30,20 @@ fn rows(letters: &str, id: &Bytes) -> Vec<PublishItem> {
         .collect()
 }
 
+/// Gives each part the idempotency key that `publish_parts` derives from its index.
+fn with_keys(mut parts: Vec<PublishItem>) -> Vec<PublishItem> {
+    for item in &mut parts {
+        item.idempotency_key = format!("k/{}", item.part.as_ref().expect("it is a part").index);
+    }
+    parts
+}
+
 fn status(broker: &Broker) -> String {
     String::from_utf8(broker.run(&["status"]).stdout).expect("it prints text")
 }
 
 #[test]
-fn a_repeat_skips_acknowledged_failed_and_stored_parts_after_a_restart_and_in_a_full_queue() {
+fn a_repeat_stores_only_failed_and_missing_parts_after_a_restart_and_in_a_full_queue() {
     let mut broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     run(&broker, "queue create pages --max-messages 3");
@@ -52,20 +60,121 @@ fn a_repeat_skips_acknowledged_failed_and_stored_parts_after_a_restart_and_in_a_
 
     let mut raw = Raw::hello(broker.address);
     let again = publish(&mut raw, "pages", rows("abcd", &id));
-    assert_eq!(outcomes(&again), ["duplicate", "duplicate", "duplicate", "new"]);
-    assert!(
-        first
-            .iter()
-            .zip(&again)
-            .take(3)
-            .all(|(first, again)| (&first.id, first.seq) == (&again.id, again.seq))
-    );
-    run(&broker, "consume pages -n 2");
-    assert_eq!(tally(&mut raw), "4 3 1 0");
+    assert_eq!(outcomes(&again), ["duplicate", "new", "duplicate", "new"]);
+    for index in [0, 2] {
+        assert_eq!((&first[index].id, first[index].seq), (&again[index].id, again[index].seq));
+    }
+    run(&broker, "consume pages -n 3");
+    assert_eq!(tally(&mut raw), "4 4 0 0");
 }
 
 #[test]
-fn a_repeat_with_different_content_stores_nothing_however_it_is_split() {
+fn a_set_waits_for_a_failed_part_that_is_published_again() {
+    for second_try in ["a", "x"] {
+        let mut broker = Broker::start(&[]);
+        let mut raw = Raw::hello(broker.address);
+        let id = open(&mut raw, strict(2));
+        publish(&mut raw, "pages", rows("ab", &id));
+        run(&broker, "consume pages -n 1 --reject broken");
+
+        for expected in ["new", "duplicate"] {
+            assert_eq!(outcomes(&publish(&mut raw, "pages", rows(second_try, &id))), [expected]);
+        }
+        broker.kill();
+        broker.restart();
+
+        run(&broker, "consume pages -n 1");
+        contains_all(&run(&broker, "message show reports --delay-key k"), &["1 of 2 parts"]);
+        run(&broker, "consume pages -n 1");
+        assert_eq!(tally(&mut Raw::hello(broker.address)), "2 2 0 0");
+    }
+}
+
+#[test]
+fn a_failed_part_is_a_duplicate_while_its_idempotency_key_is_known_or_it_is_redriven() {
+    let broker = Broker::start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    let id = open(&mut raw, opening(2, ""));
+    publish(&mut raw, "pages", with_keys(rows("a", &id)));
+    run(&broker, "consume pages -n 1 --reject broken");
+
+    assert_eq!(outcomes(&publish(&mut raw, "pages", with_keys(rows("a", &id)))), ["duplicate"]);
+    run(&broker, "dlq redrive pages");
+    assert_eq!(outcomes(&publish(&mut raw, "pages", rows("a", &id))), ["duplicate"]);
+}
+
+#[test]
+fn a_retry_with_changed_parts_completes_the_set() {
+    for (has_keys, changed, queued) in [(false, "new", 5), (true, "duplicate", 3)] {
+        let keyed = |items| if has_keys { with_keys(items) } else { items };
+        let broker = Broker::start(&[]);
+        let mut raw = Raw::hello(broker.address);
+        let id = open(&mut raw, opening(4, ""));
+        publish(&mut raw, "pages", keyed(rows("ab", &id)));
+        run(&broker, "consume pages -n 1");
+
+        // Upper case stands for the same row with a later timestamp.
+        assert_eq!(open(&mut raw, opening(4, "")), id);
+        assert_eq!(outcomes(&publish(&mut raw, "pages", keyed(rows("A", &id)))), [changed]);
+        assert_eq!(
+            outcomes(&publish(&mut raw, "pages", keyed(rows(".BCD", &id)))),
+            [changed, "new", "new"]
+        );
+
+        assert_eq!(raw.stored("pages").len(), queued);
+        run(&broker, &format!("consume pages -n {queued}"));
+        assert_eq!(tally(&mut raw), "4 4 0 0");
+    }
+}
+
+#[test]
+fn a_retry_whose_waiting_message_has_changed_too_is_refused() {
+    let mut broker = Broker::start(&[]);
+    let waiting = |text: &'static str| PublishItem { payload: text.into(), ..opening(3, "") };
+    let mut raw = Raw::hello(broker.address);
+    let id = open(&mut raw, waiting("May"));
+    publish(&mut raw, "pages", rows("a", &id));
+    broker.kill();
+    broker.restart();
+
+    open(&mut Raw::hello(broker.address), waiting("June"));
+    let mut raw = Raw::hello(broker.address);
+    let refused = publish(&mut raw, "pages", rows("xyz", &id));
+    assert_eq!(outcomes(&refused), [REFUSED; 3]);
+    contains_all(&format!("{:?}", refused[2].error), &["part 0", "so was the waiting message"]);
+
+    // Either change alone is a retry.
+    assert_eq!(outcomes(&publish(&mut raw, "pages", rows("ab", &id))), ["duplicate", "new"]);
+    open(&mut raw, waiting("May"));
+    assert_eq!(outcomes(&publish(&mut raw, "pages", rows("ABC", &id))), ["new"; 3]);
+}
+
+#[test]
+fn reordered_rows_are_refused_when_they_reach_an_index_that_was_free() {
+    for has_keys in [false, true] {
+        let keyed = |items| if has_keys { with_keys(items) } else { items };
+        let broker = Broker::start(&[]);
+        let mut raw = Raw::hello(broker.address);
+        let id = open(&mut raw, opening(4, ""));
+        publish(&mut raw, "pages", keyed(rows("ab", &id)));
+
+        assert_eq!(outcomes(&publish(&mut raw, "pages", keyed(rows("cdab", &id)))), [REFUSED; 4]);
+
+        // On their own, the first two rows look like a retry with new timestamps.
+        open(&mut raw, opening(4, ""));
+        let changed = if has_keys { "duplicate" } else { "new" };
+        assert_eq!(outcomes(&publish(&mut raw, "pages", keyed(rows("cd", &id)))), [changed; 2]);
+        assert_eq!(outcomes(&publish(&mut raw, "pages", keyed(rows("..ab", &id)))), [REFUSED; 2]);
+
+        assert_eq!(
+            outcomes(&publish(&mut raw, "pages", keyed(rows("abcd", &id)))),
+            ["duplicate", "duplicate", "new", "new"]
+        );
+    }
+}
+
+#[test]
+fn a_repeat_with_a_row_under_another_index_stores_nothing_however_it_is_split() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let id = open(&mut raw, opening(4, ""));
@@ -86,7 +195,11 @@ fn a_repeat_with_different_content_stores_nothing_however_it_is_split() {
         [REFUSED],
         "a moved row on another connection"
     );
-    assert_eq!(outcomes(&publish(&mut raw, "other", rows(".b", &id))), [REFUSED], "another queue");
+    assert_eq!(
+        outcomes(&publish(&mut Raw::hello(broker.address), "pages", rows(".cb.", &id))),
+        [REFUSED; 2],
+        "two stored rows that have changed places"
+    );
     assert_eq!(
         outcomes(&publish(
             &mut raw,
@@ -120,8 +233,8 @@ fn the_order_of_map_entries_is_no_different_content_but_that_of_a_list_is() {
     for (keys, rows, expected) in [
         ([1, 2], b"ab", "new"),
         ([2, 1], b"ab", "duplicate"),
-        ([1, 2], b"ba", REFUSED),
-        ([1, 3], b"ab", REFUSED),
+        ([1, 2], b"ba", "new"),
+        ([1, 3], b"ab", "new"),
     ] {
         let payload = vec![
             0x1a, 14, 0x0a, 2, 0x08, keys[0], 0x0a, 2, 0x08, keys[1], 0x12, 1, rows[0], 0x12, 1,

@@ -22,7 +22,7 @@ fn finish(broker: &Broker) {
         &run(broker, "message show reports --delay-key may"),
         &["2 of 4 parts have ended, 1 of them failed"],
     );
-    for index in 0..4 {
+    for index in [0, 2, 3] {
         contains_all(
             &run(broker, &format!("publish pages page --part-of reports/may --part {index}")),
             &["the part is known"],

@@ -57,7 +57,8 @@ mod unpack;
 mod wall_clock;
 
 pub use admit::{
-    Admission, Holder, KeyMemory, KnownPart, NewMessage, PartVerdict, Pending, SetRetries,
+    Admission, Holder, KeyMemory, KnownPart, NewMessage, PartConflict, PartVerdict, Pending,
+    SetRetries,
 };
 pub use audit::Audited;
 pub use calls::{CallId, Caller, Calls};

@@ -1,8 +1,8 @@
 //! [`Rosters`]: for each open set, the parts that were published so far.
 //!
-//! A roster lets the broker skip a repeated part, refuse one with different content, and notice a
-//! part that has disappeared. It is deleted with its waiting message. `admit/parts.rs` has the
-//! rules for a repeat.
+//! A roster lets the broker skip a repeated part, recognize a row that has moved to another index,
+//! and notice a part that has disappeared. It is deleted with its waiting message.
+//! `admit/parts.rs` has the rules for a repeat.
 
 use std::ops::RangeInclusive;
 
@@ -67,12 +67,19 @@ impl Slot {
     fn key(self) -> DelayedKey {
         DelayedKey { due: self.set, number: self.index.into() }
     }
+
+    /// Sorts the slots of a set by the lower half of their digest, and then by index.
+    fn content_key(self, digest: u64) -> DelayedKey {
+        DelayedKey { due: self.set, number: digest << 32 | u64::from(self.index) }
+    }
 }
 
 /// The rosters of the sets that wait in one queue, in the bytes of their rows.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Rosters {
     rows: Packed,
+    /// The [content key](Slot::content_key) of each row. It is derived from the rows, not stored.
+    contents: Packed,
 }
 
 impl Rosters {
@@ -90,8 +97,22 @@ impl Rosters {
         for number in [member.queue.0.into(), member.place.due, member.place.number] {
             put_varint(&mut row, number);
         }
-        self.rows.remove(slot.key(), |_| ());
+
+        if let Some(former) = self.get(slot) {
+            self.rows.remove(slot.key(), |_| ());
+            self.contents.remove(slot.content_key(former.identity.digest), |_| ());
+        }
         self.rows.insert(slot.key(), &row);
+        self.contents.insert(slot.content_key(member.identity.digest), &[]);
+    }
+
+    /// Returns the indexes in `set` that may have this digest. Only half of the digest is compared,
+    /// so the caller must check each of them.
+    pub(crate) fn candidates(&self, set: u64, digest: u64) -> impl Iterator<Item = u32> {
+        let first = Slot { set, index: 0 }.content_key(digest);
+        let keys = self.contents.since(first).map(|(key, _)| key);
+        keys.take_while(move |key| key.due == set)
+            .map_while(move |key| u32::try_from(key.number - first.number).ok())
     }
 
     /// The sets that have a member, from the number `from` on.
@@ -111,6 +132,7 @@ impl Rosters {
         if had_roster {
             let slots = Slot::all_of(set);
             self.rows.remove_range(slots.start().key(), slots.end().key());
+            self.contents.remove_range(slots.start().key(), slots.end().content_key(u64::MAX));
         }
         had_roster
     }
@@ -144,5 +166,23 @@ mod tests {
         slots().for_each(|slot| rosters.put(slot, MEMBER));
         assert!(rosters.remove(1) && !rosters.remove(1));
         assert!(slots().all(|slot| rosters.get(slot) == (slot.set != 1).then_some(MEMBER)));
+        assert_eq!([0, 1, 2].map(|set| rosters.candidates(set, 1).count()), [300, 0, 300]);
+    }
+
+    #[test]
+    fn a_part_is_found_by_its_current_digest() {
+        let digest = |number: u32| u64::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let mut rosters = Rosters::default();
+        for number in 0..2_000 {
+            let identity = PartIdentity { digest: digest(number), ..MEMBER.identity };
+            for set in [4, 5] {
+                rosters.put(Slot { set, index: number % 1_000 }, Member { identity, ..MEMBER });
+            }
+        }
+
+        for number in 0..2_000_u32 {
+            let found: Vec<u32> = rosters.candidates(4, digest(number)).collect();
+            assert_eq!(found, Vec::from_iter(number.checked_sub(1_000)), "{number}");
+        }
     }
 }

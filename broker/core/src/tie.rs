@@ -169,6 +169,20 @@ impl Set {
         true
     }
 
+    /// Counts a failed part as missing again. Returns `false` if the part has not failed.
+    pub(crate) fn reopen(&mut self, index: u32) -> bool {
+        if self.outcome(index) != Some(false) {
+            return false;
+        }
+
+        self.ended[index as usize / 4] ^= FAILED << (index % 4 * 2);
+        self.tally.failed = self.tally.failed.saturating_sub(1);
+        while self.ended.last() == Some(&0) {
+            self.ended.pop();
+        }
+        true
+    }
+
     fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.id.0);
         put_bytes(out, self.group.as_bytes());

@@ -126,13 +126,20 @@ impl<S: Send + Sync> FromRequest<S> for NoBody {
 }
 
 /// A body as it is: JSON whose lists are within their limits, or a payload.
-#[derive(Debug)]
+///
+/// Middleware that has read the body leaves it in the request's extensions, so that its memory is
+/// reserved only once.
+#[derive(Debug, Clone)]
 pub(crate) struct RawBody(pub(crate) Bytes);
 
 impl<S: Send + Sync> FromRequest<S> for RawBody {
     type Rejection = Problem;
 
-    async fn from_request(request: Request, _: &S) -> Result<RawBody, Problem> {
+    async fn from_request(mut request: Request, _: &S) -> Result<RawBody, Problem> {
+        if let Some(body) = request.extensions_mut().remove::<RawBody>() {
+            return Ok(body);
+        }
+
         let Some(kind) = BodyKind::of(request.headers()) else {
             let what = "POST, PUT and PATCH take application/json, application/x-protobuf or \
                 application/octet-stream";

@@ -43,7 +43,7 @@ pub(crate) struct RetryArgs {
 }
 
 pub(crate) async fn run(args: &RetryArgs) -> Result<(), Failure> {
-    let database = Database::open(&args.database.settings()?, NEEDS, STATEMENT_TIMEOUT).await?;
+    let database = Database::open_for_command(&args.database, NEEDS, STATEMENT_TIMEOUT).await?;
     let Tables { outbox, refused, .. } = &database.tables;
     // A JSON row keeps its time, which selects the contract version that reads it.
     let statement = format!(

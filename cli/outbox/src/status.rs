@@ -70,7 +70,7 @@ struct Queue {
 }
 
 pub(crate) async fn run(args: &StatusArgs) -> Result<(), Failure> {
-    let database = Database::open(&args.database.settings()?, NEEDS, STATEMENT_TIMEOUT).await?;
+    let database = Database::open_for_command(&args.database, NEEDS, STATEMENT_TIMEOUT).await?;
     if !shape::is_migrated(&database).await? {
         note(format!("warning: {}", shape::NOT_MIGRATED));
     }

@@ -41,6 +41,7 @@ impl Admission {
                 reason: "shows no certificate".to_owned(),
                 remedy: "start it with a certificate signed by the same CA (--tls-cluster-cert)"
                     .to_owned(),
+                is_unsupported: false,
             });
         };
         let now = UnixTime::now();

@@ -27,6 +27,9 @@ pub struct CertificateRefused {
     pub reason: String,
     /// A suggested fix.
     pub remedy: String,
+    /// Whether the certificate's format or algorithm kept it from being checked. Other TLS
+    /// libraries may accept such a certificate, for example one of X.509 version 1.
+    pub is_unsupported: bool,
 }
 
 impl CertificateRefused {
@@ -58,6 +61,7 @@ impl CertificateRefused {
             None => format!("the certificate that {name} shows"),
         };
         let is_self_signed = facts.as_ref().is_some_and(Facts::is_self_signed);
+        let mut is_unsupported = false;
         let (reason, remedy) = match error {
             CertificateError::Expired
             | CertificateError::ExpiredContext { .. }
@@ -136,9 +140,12 @@ impl CertificateRefused {
                  with `qwer-q cert`"
                     .to_owned(),
             ),
-            other => flaw(other),
+            other => {
+                is_unsupported = true;
+                flaw(other)
+            }
         };
-        CertificateRefused { subject, reason, remedy }
+        CertificateRefused { subject, reason, remedy, is_unsupported }
     }
 }
 

@@ -317,7 +317,8 @@ impl ServerCertVerifier for ExplainingVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.ca_verifier.verify_tls12_signature(message, cert, dss)
+        let verified = self.ca_verifier.verify_tls12_signature(message, cert, dss);
+        verified.map_err(|error| explain_signature(cert, error))
     }
 
     fn verify_tls13_signature(
@@ -326,11 +327,23 @@ impl ServerCertVerifier for ExplainingVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.ca_verifier.verify_tls13_signature(message, cert, dss)
+        let verified = self.ca_verifier.verify_tls13_signature(message, cert, dss);
+        verified.map_err(|error| explain_signature(cert, error))
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.ca_verifier.supported_verify_schemes()
+    }
+}
+
+/// Explains a handshake signature that could not be checked. A certificate that is pinned, or
+/// accepted without a CA, is not parsed before this point.
+fn explain_signature(certificate: &CertificateDer<'_>, error: Error) -> Error {
+    match error {
+        Error::InvalidCertificate(flaw) if flaw != CertificateError::BadSignature => {
+            CertificateRefused::new(certificate, &[], "the server", &flaw).into()
+        }
+        other => other,
     }
 }
 
@@ -364,7 +377,8 @@ impl ServerCertVerifier for AnyServerCertificate {
                 cert,
                 dss,
                 &provider().signature_verification_algorithms,
-            ),
+            )
+            .map_err(|error| explain_signature(cert, error)),
             false => Ok(HandshakeSignatureValid::assertion()),
         }
     }
@@ -381,7 +395,8 @@ impl ServerCertVerifier for AnyServerCertificate {
                 cert,
                 dss,
                 &provider().signature_verification_algorithms,
-            ),
+            )
+            .map_err(|error| explain_signature(cert, error)),
             false => Ok(HandshakeSignatureValid::assertion()),
         }
     }

@@ -146,8 +146,9 @@ func (c *Client) PublishParts(ctx context.Context, queue string, parts []Outgoin
 // options apply to the parts, as in [Queue.PublishAll].
 //
 // After a failure, repeat the call with the same parts in the same order. The broker skips parts
-// that it already has and refuses parts that differ. After a [*BatchError], the follow-up message
-// is already stored, and is delivered at its deadline unless you repeat the call.
+// that it already has. A part that has changed or failed runs again, unless its idempotency key is
+// known. After a [*BatchError], the follow-up message is already stored, and is delivered at its
+// deadline unless you repeat the call.
 func (q *Queue[M]) PublishParts(ctx context.Context, parts []M, after AfterParts, options ...PublishOption) (PublishedParts, error) {
 	outgoing, err := encodeAll(parts, options)
 	if err != nil {

@@ -11,7 +11,7 @@ use crate::support::relay::outbox_command;
 
 /// Runs `status` with one variable, checks its exit code, and returns its stderr.
 #[track_caller]
-fn status_with(url: &str, (name, value): (&str, &str), exit: i32) -> String {
+pub(super) fn status_with(url: &str, (name, value): (&str, &str), exit: i32) -> String {
     let output = outbox_command(url, &["status"]).env(name, value).finish();
     assert_eq!(output.status.code(), Some(exit), "{url} with {name}: {output:?}");
     stderr(&output)
@@ -26,7 +26,10 @@ fn the_password_file_and_the_service_file_complete_a_url() {
     let passwords = postgres.write(".pgpass", &lines);
     postgres.write(
         ".pg_service.conf",
-        &format!("[shop]\nhost=db.test\nhostaddr=127.0.0.1\nport={port}\n[other]\nport=1\n"),
+        // The first value of a repeated key wins.
+        &format!(
+            "[other]\nport=1\n[shop]\nhost=db.test\nhostaddr=127.0.0.1\nport={port}\nport=2\n"
+        ),
     );
     let home = ("HOME", postgres.socket_folder().to_str().expect("UTF-8"));
 

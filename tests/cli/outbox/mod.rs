@@ -7,6 +7,8 @@ mod binding;
 mod commands;
 // TLS, PgBouncer, failovers, silent sockets, and a cluster.
 mod connections;
+// Certificates that cannot be verified or used, and fallbacks to plain text.
+mod fallbacks;
 // libpq's files, variables and parameters.
 mod libpq;
 // Many writers with kills, large backlogs, and the benchmark.

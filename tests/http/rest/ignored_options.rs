@@ -1,7 +1,7 @@
-//! A mutating route refuses selectors and options that it would ignore, and accepts harmless
-//! parameters.
+//! A mutating route refuses an option that contradicts the request, or without which it would
+//! change too much. It accepts all other parameters.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{ORDER, get, post, send};
 use crate::support::broker::Broker;
@@ -34,19 +34,98 @@ fn assert_refused(answer: &Answer, name: &str) {
 }
 
 #[test]
-fn every_mutating_route_refuses_selectors_and_options_in_its_query() {
+fn every_mutating_route_refuses_a_dry_run_or_a_condition_in_its_query() {
     let broker = Broker::start(&[]);
     for (method, path) in mutating_routes(&broker) {
-        for name in [
-            "where", "group", "lane", "dry_run", "dryRun", "ids[]", "until", "limit", "version",
-            "delay", "if-empty",
-        ] {
+        for name in ["dry_run", "dryRun", "preview", "if-empty"] {
             assert_refused(
                 &send(&broker, &method, &format!("{path}?_=1&{name}=1"), &json!({})),
                 name,
             );
         }
     }
+}
+
+#[test]
+fn a_route_that_changes_many_messages_refuses_selectors_in_its_query() {
+    let broker = Broker::start(&[]);
+    let routes = mutating_routes(&broker).into_iter().filter(|(method, path)| {
+        let is_bulk = ["/purge", "/redrive", "/pause", "/resume", "/seek", "/cancel"]
+            .iter()
+            .any(|action| path.ends_with(action));
+        let is_in_queue = path.contains("/queues/") || path.contains("/schemas/");
+        is_in_queue && (is_bulk || method != "POST")
+    });
+    for (method, path) in routes {
+        for name in ["where", "filter", "group", "lane", "ids[]", "until", "limit", "version"] {
+            assert_refused(&send(&broker, &method, &format!("{path}?{name}=1"), &json!({})), name);
+        }
+    }
+}
+
+#[test]
+fn a_consumer_may_name_its_group_in_every_request() {
+    let broker = Broker::start(&[]);
+    let call = |action: &str, body: Value| {
+        let path = format!("/api/v1/queues/orders/{action}?group=billing&consumer=w1");
+        let answer = post(&broker, &path, &body);
+        assert!(answer.status < 300, "{action}: {}", answer.text());
+        answer
+    };
+    let fetch = || {
+        let fetched = call("fetch", json!({"group": "billing", "wait_ms": 60_000})).ok();
+        fetched["messages"][0]["lease_id"].clone()
+    };
+    call("messages", json!([{"payload_text": "a"}, {"payload_text": "b"}]));
+
+    let lease = fetch();
+    call("progress", json!({"lease_id": lease, "percent": 50}));
+    call("extend", json!({"lease_ids": [lease], "visibility_timeout_ms": 60_000}));
+    call("release", json!({"lease_ids": [lease]}));
+    call("nack", json!({"lease_ids": [fetch()], "delay_ms": 0}));
+    call("reject", json!({"lease_ids": [fetch()]}));
+    call("ack", json!({"lease_ids": [fetch()]}));
+
+    assert_eq!(get(&broker, "/api/v1/queues/orders").ok()["depth"], 0);
+    assert_eq!(call("dlq/purge", json!({"group": "billing"})).ok()["purged"], 1);
+}
+
+#[test]
+fn a_parameter_is_refused_only_if_it_contradicts_the_request_or_would_restrict_it() {
+    let broker = Broker::start(&[]);
+    let queue = "/api/v1/queues/orders";
+    post(&broker, &format!("{queue}/messages"), &json!({"payload_text": "a"})).ok();
+    let first = "01KBCS6XTW0000000000000005";
+    let second = "01KBCS6XTW0000000000000006";
+    let ids = json!({"ids": [first, second]});
+
+    for (request, body, refused) in [
+        ("fetch?group=default&max=10&wait_ms=5", json!({}), None),
+        ("fetch?limit=2&queue=orders", json!({"max": 2}), None),
+        ("fetch?max=1", json!({"max": 2}), Some("max")),
+        ("fetch?group=billing", json!({}), Some("group")),
+        ("fetch?group=billing", json!({"group": "crm"}), Some("group")),
+        ("fetch?where=true", json!({}), Some("where")),
+        ("ack?queue=other", json!({"lease_ids": []}), Some("queue")),
+        ("messages?delay=1", json!({"payload_text": "b"}), Some("delay")),
+        ("messages?delay_ms=1", json!({"payload_text": "b", "delay_ms": 1}), None),
+        ("messages/purge?lane=a%20b&dry_run", json!({"lane": "a b", "dry_run": true}), None),
+        ("messages/purge?dry_run=true", json!({"lane": "", "dry_run": false}), Some("dry_run")),
+        (&format!("dlq/purge?ids={second},{first}"), ids.clone(), None),
+        (&format!("dlq/purge?ids={first}"), ids.clone(), Some("ids")),
+        ("dlq/purge?reason=rejected", json!({}), Some("reason")),
+        ("pause?for_ms=1000", json!({}), Some("for_ms")),
+        ("pause?reason=deploy&force=true", json!({}), None),
+    ] {
+        let answer = post(&broker, &format!("{queue}/{request}"), &body);
+        match refused {
+            Some(name) => assert_refused(&answer, name),
+            None => assert!(answer.status < 300, "{request}: {}", answer.text()),
+        }
+    }
+
+    let deleted = send(&broker, "DELETE", &format!("{queue}?force=1"), &json!({"queue": "orders"}));
+    assert_eq!(deleted.status, 204);
 }
 
 #[test]

@@ -92,6 +92,28 @@ fn a_part_needs_both_rights_also_beside_a_message_that_breaks_the_contract() {
 }
 
 #[test]
+fn a_retry_may_change_its_parts_but_not_their_order() {
+    let broker = Broker::start(&[]);
+    let waiting =
+        json!({"body": 1, "delay_key": "may", "delay_ms": 86_400_000, "parts": {"count": 3}});
+    post(&broker, "/api/v1/queues/reports/messages", &waiting).ok();
+    let publish = |text: &str, index: u32| {
+        let part = json!({"queue": "reports", "delay_key": "may", "index": index});
+        post(&broker, "/api/v1/queues/pages/messages", &json!({"payload_text": text, "part": part}))
+    };
+    publish("north at 1", 0).ok();
+    publish("south at 1", 1).ok();
+
+    publish("south at 1", 0).problem(400, "invalid-argument");
+    publish("north at 1", 2).problem(400, "invalid-argument");
+
+    post(&broker, "/api/v1/queues/reports/messages", &waiting).ok();
+    for (index, text) in (0..).zip(["north at 2", "south at 2", "west at 2"]) {
+        assert_eq!(publish(text, index).ok()["duplicate"], false);
+    }
+}
+
+#[test]
 fn a_released_set_that_requires_success_becomes_a_dead_letter() {
     let broker = Broker::start(&[]);
     let waiting = json!({"body": 1, "delay_key": "may", "delay_ms": 86_400_000, "parts": {"count": 1, "require_success": true}});
@@ -104,7 +126,7 @@ fn a_released_set_that_requires_success_becomes_a_dead_letter() {
         )
     };
     assert_eq!([&part(1).ok()["duplicate"], &part(1).ok()["duplicate"]], [false, true]);
-    part(2).problem(400, "invalid-argument");
+    assert_eq!(part(2).ok()["duplicate"], false);
 
     let release =
         || post(&broker, "/api/v1/queues/reports/delayed/release", &json!({"delay_key": "may"}));

@@ -5,12 +5,12 @@
 
 use rustc_hash::FxHashMap;
 
+use super::parts::PendingParts;
 use super::{Holder, Pending};
 use crate::delayed::DelayedMessage;
 use crate::ids::{Millis, QueueId};
 use crate::lane_counts::LaneCounts;
 use crate::queue::Queue;
-use crate::roster::PartIdentity;
 
 /// What one batch does to the delay keys of one queue.
 #[derive(Debug, Clone, Default)]
@@ -19,9 +19,8 @@ pub(super) struct PendingDelayKeys {
     holders: FxHashMap<Box<str>, Option<(Millis, DelayedMessage)>>,
     /// The ties of those that have one.
     ties: FxHashMap<Box<str>, Holder>,
-    /// The parts that the batch publishes for the last holder of each key, by index, each with its
-    /// queue.
-    pub(super) parts: FxHashMap<Box<str>, FxHashMap<u32, (QueueId, PartIdentity)>>,
+    /// The parts that the batch publishes for the last holder of each key.
+    pub(super) parts: FxHashMap<Box<str>, PendingParts>,
     /// The messages that the batch removes.
     pub(super) freed_messages: u64,
     /// Their bytes.

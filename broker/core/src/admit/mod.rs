@@ -25,7 +25,7 @@ use crate::stored::key_hash;
 
 pub use key_memory::KeyMemory;
 pub use parts::{KnownPart, PartVerdict};
-pub use set_retries::SetRetries;
+pub use set_retries::{PartConflict, SetRetries};
 pub use ties::Holder;
 
 /// What admission examines of a message that wants in.

@@ -1,6 +1,10 @@
 //! Decides whether a part repeats one that its set already has, counting the parts of batches that
 //! are not applied yet.
 
+use std::collections::BTreeSet;
+
+use rustc_hash::FxHashMap;
+
 use super::Pending;
 use crate::ids::{MessageId, Millis, QueueId, Seq};
 use crate::queue::Queue;
@@ -27,8 +31,18 @@ pub enum PartVerdict {
     Store,
     /// Answer that it is a duplicate.
     Skip,
-    /// Refuse it, because its content differs.
-    Conflict,
+    /// Its content differs. It is a duplicate if its idempotency key is known, and is stored
+    /// otherwise, unless [`SetRetries`](super::SetRetries) refuses it.
+    Changed,
+}
+
+/// The parts that one batch publishes for one set.
+#[derive(Debug, Clone, Default)]
+pub(super) struct PendingParts {
+    /// The queue and the identity of each index.
+    by_index: FxHashMap<u32, (QueueId, PartIdentity)>,
+    /// The digest and index of each part, including parts that the batch has replaced since.
+    contents: BTreeSet<(u64, u32)>,
 }
 
 impl KnownPart {
@@ -36,6 +50,23 @@ impl KnownPart {
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.status == PartStatus::Lost
+    }
+
+    /// Whether it has failed or is lost, so that another publish takes its place.
+    #[must_use]
+    pub fn is_replaceable(&self) -> bool {
+        matches!(self.status, PartStatus::Failed | PartStatus::Lost)
+    }
+
+    /// Returns the digest that the roster records when this index is stored again. The arguments
+    /// are those of [`KnownPart::verdict`].
+    ///
+    /// Content that has run or will run stays on record, so that the set still recognizes it under
+    /// another index.
+    #[must_use]
+    pub fn next_digest(&self, queue: QueueId, id: Option<MessageId>, digest: u64) -> u64 {
+        let is_changed = self.verdict(queue, id, digest) == PartVerdict::Changed;
+        if is_changed && !self.is_replaceable() { self.identity.digest } else { digest }
     }
 
     /// Judges another publish of this index to `queue`. `id` is the message id that the publisher
@@ -48,9 +79,9 @@ impl KnownPart {
         match self.status {
             PartStatus::Failed | PartStatus::Lost if is_copy => PartVerdict::Store,
             PartStatus::Queued if is_copy && queue != self.queue => PartVerdict::Store,
-            _ if digest != self.identity.digest => PartVerdict::Conflict,
-            PartStatus::Lost => PartVerdict::Store,
-            PartStatus::Queued | PartStatus::Acknowledged | PartStatus::Failed => PartVerdict::Skip,
+            _ if digest != self.identity.digest => PartVerdict::Changed,
+            PartStatus::Failed | PartStatus::Lost => PartVerdict::Store,
+            PartStatus::Queued | PartStatus::Acknowledged => PartVerdict::Skip,
         }
     }
 }
@@ -60,7 +91,9 @@ impl Pending {
     pub fn add_part(&mut self, queue: QueueId, part: &Part<Box<str>>) {
         let Some(identity) = part.identity else { return };
         let sets = &mut self.queues.entry(part.queue).or_default().delay_keys.parts;
-        sets.entry(part.waiting.clone()).or_default().insert(part.index, (queue, identity));
+        let parts = sets.entry(part.waiting.clone()).or_default();
+        parts.by_index.insert(part.index, (queue, identity));
+        parts.contents.insert((identity.digest, part.index));
     }
 }
 
@@ -78,7 +111,7 @@ impl Queue {
     ) -> Option<KnownPart> {
         for batch in pending.of(self.id).rev() {
             if let Some(&(queue, identity)) =
-                batch.delay_keys.parts.get(delay_key).and_then(|parts| parts.get(&index))
+                batch.delay_keys.parts.get(delay_key).and_then(|parts| parts.by_index.get(&index))
             {
                 return Some(KnownPart { identity, seq: None, queue, status: PartStatus::Queued });
             }
@@ -91,6 +124,32 @@ impl Queue {
             state.member(self, self.delayed.holder(delay_key, now)?, set, index)?;
         let seq = (member.place.due == 0).then_some(member.place.number);
         Some(KnownPart { identity: member.identity, seq, queue: member.queue, status })
+    }
+
+    /// Returns an index under which `set` has the content with this digest.
+    #[must_use]
+    pub fn index_of_content(
+        &self,
+        state: &State,
+        pending: &Pending,
+        now: Millis,
+        delay_key: &str,
+        set: &Set,
+        digest: u64,
+    ) -> Option<u32> {
+        let batches = pending.of(self.id).filter_map(|batch| batch.delay_keys.parts.get(delay_key));
+        let unapplied = batches
+            .flat_map(|parts| parts.contents.range((digest, 0)..=(digest, u32::MAX)))
+            .map(|(_, index)| *index);
+        let waiting = self.delayed.holder(delay_key, now);
+        let applied =
+            waiting.into_iter().flat_map(|key| self.rosters.candidates(key.number, digest));
+
+        // A pending batch may have replaced a candidate, or the whole set.
+        unapplied.chain(applied).find(|index| {
+            let known = self.known_part(state, pending, now, delay_key, set, *index);
+            known.is_some_and(|known| known.identity.digest == digest)
+        })
     }
 
     /// Whether the roster of the set that holds `delay_key` has a part.

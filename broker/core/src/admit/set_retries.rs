@@ -1,9 +1,9 @@
 //! [`SetRetries`]: the leader's state for a fan-in set that a publisher is resending, possibly
 //! across many requests.
 //!
-//! Comparing each part with its own index is not enough in two cases. A retry with the rows in
-//! another order must not fill the free indexes with rows that have already run. And a set may
-//! complete before its retry has ended, which deletes the roster.
+//! Comparing each part with its own index is not enough. Changed content is normal if the parts
+//! carry a timestamp, but it is a mistake if the rows come in another order or belong to another
+//! run. Also, a set may complete before its retry has ended, which deletes the roster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::roster::PartIdentity;
 use crate::state::State;
 use crate::state::rosters::PartStatus;
 
-/// How long a retry is remembered after its opening or its last conflict.
+/// How long a retry is remembered after its opening or its last changed part.
 const KEPT_MS: u64 = 10 * 60_000;
 
 /// The time between two searches for retries to forget.
@@ -30,13 +30,32 @@ pub struct SetRetries {
     next_tidy: Millis,
 }
 
+/// Why the new and changed parts of a retry are refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PartConflict {
+    /// The rows are in another order.
+    Moved {
+        /// The index under which the set has the content.
+        from: u32,
+        /// The index under which the retry has it.
+        to: u32,
+    },
+    /// Both the waiting message and a part have changed, so this is another run with the same name.
+    OtherRun {
+        /// The index of the changed part.
+        index: u32,
+    },
+}
+
 #[derive(Debug, Default)]
 struct Retry {
     until: Millis,
+    /// The last repeat of the waiting message differed from the stored one.
+    has_other_opening: bool,
     /// The digest and index of each stored part whose last repeat had different content.
-    disputed: BTreeSet<(u64, u32)>,
-    /// The sessions that have sent such a repeat.
-    blocked: BTreeSet<SessionId>,
+    displaced: BTreeSet<(u64, u32)>,
+    /// The sessions whose current attempt has caused a conflict.
+    blocked: BTreeMap<SessionId, PartConflict>,
     /// The id of the waiting message and its parts, once it has fallen due.
     closed: Option<(MessageId, BTreeMap<u32, PartIdentity>)>,
 }
@@ -49,61 +68,100 @@ impl SetRetries {
     }
 
     /// Notes that a session has published the waiting message of an open set again, which begins a
-    /// new attempt.
-    pub fn reopened(&mut self, now: Millis, queue: QueueId, delay_key: &str, session: SessionId) {
-        self.renew(now, queue, delay_key).blocked.remove(&session);
-    }
-
-    /// Notes that a new set takes the delay key. The conflicts of earlier sets do not concern it.
-    pub fn opened(&mut self, queue: QueueId, delay_key: &str) {
-        if let Some(retry) = self.retries.get_mut(&(queue, delay_key.into())) {
-            retry.disputed.clear();
-            retry.blocked.clear();
-        }
-    }
-
-    /// Notes that a session has sent different content for the part at `index`, whose stored
-    /// content has `digest`.
-    pub fn dispute(
+    /// new attempt. `is_changed` tells whether the message differs from the stored one.
+    pub fn reopened(
         &mut self,
         now: Millis,
         queue: QueueId,
         delay_key: &str,
         session: SessionId,
+        is_changed: bool,
+    ) {
+        let retry = self.renew(now, queue, delay_key);
+        retry.has_other_opening = is_changed;
+        retry.blocked.remove(&session);
+    }
+
+    /// Notes that a new set takes the delay key. The conflicts of earlier sets do not concern it.
+    pub fn opened(&mut self, queue: QueueId, delay_key: &str) {
+        if let Some(retry) = self.retries.get_mut(&(queue, delay_key.into())) {
+            retry.has_other_opening = false;
+            retry.displaced.clear();
+            retry.blocked.clear();
+        }
+    }
+
+    /// Whether the last repeat of the set's waiting message differed from the stored one.
+    #[must_use]
+    pub fn has_other_opening(&self, queue: QueueId, delay_key: &str) -> bool {
+        self.retries.get(&(queue, delay_key.into())).is_some_and(|retry| retry.has_other_opening)
+    }
+
+    /// Notes that the part at `index`, whose stored content has `digest`, was repeated with
+    /// different content.
+    pub fn displace(
+        &mut self,
+        now: Millis,
+        queue: QueueId,
+        delay_key: &str,
         index: u32,
         digest: u64,
     ) {
-        let retry = self.renew(now, queue, delay_key);
-        retry.disputed.insert((digest, index));
-        if retry.blocked.len() == BLOCKED_MAX && !retry.blocked.contains(&session) {
-            retry.blocked.pop_first();
-        }
-        retry.blocked.insert(session);
+        self.renew(now, queue, delay_key).displaced.insert((digest, index));
     }
 
-    /// Notes that the part at `index` was repeated with its stored content.
+    /// Notes that the part at `index` was repeated with its stored content. Once that is true of
+    /// all displaced parts, the publisher has returned to the original rows and is not blocked.
     pub fn confirm(&mut self, queue: QueueId, delay_key: &str, index: u32, digest: u64) {
-        if let Some(retry) = self.retries.get_mut(&(queue, delay_key.into())) {
-            retry.disputed.remove(&(digest, index));
+        if let Some(retry) = self.retries.get_mut(&(queue, delay_key.into()))
+            && retry.displaced.remove(&(digest, index))
+            && retry.displaced.is_empty()
+        {
+            retry.blocked.clear();
         }
     }
 
-    /// Returns the index of a disputed part that forbids storing a new part: the session has caused
-    /// a conflict in this attempt, or the new part has the content of the disputed one.
-    pub fn obstacle(
+    /// Returns the index of a displaced part with the content of a new part. Equal content alone
+    /// proves nothing, because a set may contain the same row twice.
+    pub fn displaced_index(
+        &self,
+        queue: QueueId,
+        delay_key: &str,
+        digest: impl FnOnce() -> u64,
+    ) -> Option<u32> {
+        let displaced = &self.retries.get(&(queue, delay_key.into()))?.displaced;
+        displaced.first()?;
+
+        let digest = digest();
+        displaced.range((digest, 0)..=(digest, u32::MAX)).next().map(|(_, index)| *index)
+    }
+
+    /// Refuses the new and changed parts of a session until it begins a new attempt. The first
+    /// conflict of an attempt is kept as the reason.
+    pub fn block(
+        &mut self,
+        now: Millis,
+        queue: QueueId,
+        delay_key: &str,
+        session: SessionId,
+        conflict: PartConflict,
+    ) {
+        let blocked = &mut self.renew(now, queue, delay_key).blocked;
+        if blocked.len() == BLOCKED_MAX && !blocked.contains_key(&session) {
+            blocked.pop_first();
+        }
+        blocked.entry(session).or_insert(conflict);
+    }
+
+    /// Returns the conflict that blocks a session.
+    #[must_use]
+    pub fn conflict(
         &self,
         queue: QueueId,
         delay_key: &str,
         session: SessionId,
-        digest: impl FnOnce() -> u64,
-    ) -> Option<u32> {
-        let retry = self.retries.get(&(queue, delay_key.into()))?;
-        let (_, any_index) = retry.disputed.first()?;
-        if retry.blocked.contains(&session) {
-            return Some(*any_index);
-        }
-        let digest = digest();
-        retry.disputed.range((digest, 0)..=(digest, u32::MAX)).next().map(|(_, index)| *index)
+    ) -> Option<PartConflict> {
+        self.retries.get(&(queue, delay_key.into()))?.blocked.get(&session).copied()
     }
 
     /// Keeps the roster of a message that is about to fall due, if its set is being retried.
@@ -116,12 +174,14 @@ impl SetRetries {
         };
         let parts = (0..set.tally().count).filter_map(|index| {
             let (member, status) = state.member(queue, waiting, &set, index)?;
-            (status != PartStatus::Lost).then_some((index, member.identity))
+            matches!(status, PartStatus::Queued | PartStatus::Acknowledged)
+                .then_some((index, member.identity))
         });
         retry.closed = Some((set.id, parts.collect()));
     }
 
-    /// Looks up a part of the set `id`, whose message fell due during a retry.
+    /// Looks up a queued or acknowledged part of the set `id`, whose message fell due during a
+    /// retry.
     #[must_use]
     pub fn closed_part(
         &self,

@@ -9,10 +9,10 @@ use std::ops::Range;
 use super::State;
 use crate::delayed::DelayedKey;
 use crate::entry::{Endings, Origin};
-use crate::ids::{GroupId, Millis, QueueId, Seq};
+use crate::ids::{GroupId, MessageId, Millis, QueueId, Seq};
 use crate::queue::Queue;
 use crate::record::Outcome;
-use crate::roster::Member;
+use crate::roster::{Member, Slot};
 use crate::row::{self, RowChange};
 use crate::tie::{NewTie, Part, Set, Tie};
 
@@ -38,16 +38,37 @@ impl State {
             })
         });
         if let Some((part, identity)) = part.zip(new.identity()) {
+            self.reopen_part(&part, identity.id);
             self.put_member(&part, Member { identity, queue: id, place });
         }
         self.put_tie(id, place, &Tie { latest: new.latest, set: new.set.clone(), part });
+    }
+
+    /// Makes a set wait for a failed part that is published again as the message `id`. A message
+    /// with the id of the failed one comes from a dump and may be a dead letter, so nothing waits
+    /// for it.
+    fn reopen_part(&mut self, part: &Part, id: MessageId) {
+        let Some(queue) = self.queue(part.queue) else { return };
+        let member = queue.rosters.get(Slot { set: part.waiting.number, index: part.index });
+        if member.is_none_or(|member| member.identity.id == id) {
+            return;
+        }
+
+        let Some(mut tie) = queue.ties.get(part.waiting) else { return };
+        if tie.set.as_mut().is_some_and(|set| set.reopen(part.index)) {
+            self.put_tie(part.queue, part.waiting, &tie);
+        }
     }
 
     fn put_tie(&mut self, id: QueueId, place: DelayedKey, tie: &Tie) {
         let Some(queue) = self.queues.get_mut(&id).filter(|_| !tie.is_none()) else { return };
         queue.ties.put(place, tie);
         self.dirty.ties.insert((id, place));
-        self.completed.extend((!queue.ties.complete().is_empty()).then_some(id));
+        if queue.ties.complete().is_empty() {
+            self.completed.remove(&id);
+        } else {
+            self.completed.insert(id);
+        }
     }
 
     /// Tells the sets of the parts among messages that end. `ending` has the indexes of those

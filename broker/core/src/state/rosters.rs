@@ -38,8 +38,9 @@ impl State {
         let part = Part { queue: queue.id, waiting, index, is_dead_letter: false, identity: None };
         let status = match set.outcome(index) {
             Some(true) => PartStatus::Acknowledged,
+            // This includes a failed part that was redriven.
+            _ if self.is_queued(&part, set, member) => PartStatus::Queued,
             Some(false) => PartStatus::Failed,
-            None if self.is_queued(&part, set, member) => PartStatus::Queued,
             None => PartStatus::Lost,
         };
         Some((member, status))

@@ -6,23 +6,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::http::Method;
 use serde_json::Value;
 
+use super::route::Route;
+
 /// Options that no route takes, but that users know from the command line or from other APIs.
 /// Normalized.
 const FOREIGN_OPTIONS: &[&str] = &[
     "check",
     "consumer",
-    "consumergroup",
-    "count",
     "delayed",
     "except",
     "exclude",
-    "filter",
     "ifempty",
     "ifunused",
     "keep",
     "match",
     "messageid",
-    "n",
     "newerthan",
     "noop",
     "olderthan",
@@ -61,12 +59,6 @@ const HARMLESS: &[&str] = &[
     "v",
 ];
 
-/// The names that one route takes.
-pub(super) struct Route {
-    pub(super) query: BTreeSet<String>,
-    pub(super) body: BTreeSet<String>,
-}
-
 /// The names that the REST API takes.
 pub(super) struct Vocabulary {
     /// By lower-case method and path template.
@@ -86,18 +78,16 @@ impl Vocabulary {
         {
             for (method, operation) in entries(item) {
                 let contents = entries(&operation["requestBody"]["content"]);
-                let body = contents
+                let body: BTreeSet<String> = contents
                     .flat_map(|(_, content)| properties(document, &content["schema"]))
+                    .map(|name| normalized(&name))
                     .collect();
-                let route = Route { query: parameters(operation, "query"), body };
-                options.extend(
-                    route
-                        .query
-                        .iter()
-                        .chain(&route.body)
-                        .chain(&parameters(operation, "path"))
-                        .map(|name| normalized(name)),
-                );
+                let query = parameters(operation, "query");
+                let in_path = parameters(operation, "path");
+
+                options.extend(query.iter().chain(&in_path).map(|name| normalized(name)));
+                options.extend(body.iter().cloned());
+                let route = Route::new(method, path, query, body);
                 routes.insert((method.clone(), path.clone()), route);
             }
         }
@@ -130,15 +120,22 @@ pub(super) fn is_harmless(name: &str, value: &str) -> bool {
 }
 
 /// Removes case, separators, an index, a unit and a plural, so that `dryRun`, `ids[0]` and `delay`
-/// match `dry_run`, `id` and `delay_ms`.
-fn normalized(name: &str) -> String {
+/// match `dry_run`, `id` and `delay_ms`. A common synonym becomes the name that bodies use.
+pub(super) fn normalized(name: &str) -> String {
     let base = name.split(['[', '.']).next().unwrap_or_default();
     let letters: String = base
         .chars()
         .filter(char::is_ascii_alphanumeric)
         .map(|letter| letter.to_ascii_lowercase())
         .collect();
-    letters.trim_end_matches("ms").trim_end_matches('s').to_owned()
+
+    match letters.trim_end_matches("ms").trim_end_matches('s') {
+        "consumergroup" => "group",
+        "count" | "limit" | "n" => "max",
+        "filter" => "where",
+        other => other,
+    }
+    .to_owned()
 }
 
 fn parameters(operation: &Value, place: &str) -> BTreeSet<String> {

@@ -10,6 +10,7 @@ mod parts;
 mod refusals;
 pub(super) mod rules;
 pub(super) mod scheduled;
+mod set_review;
 pub(super) mod ties;
 mod upgrades;
 
@@ -82,7 +83,7 @@ impl Shard {
         }
         let has_ties = command.publish.items.iter().any(ties::are_used);
         if has_ties {
-            self.review_parts(queue, &mut command);
+            self.review_parts(queue, &mut command)?;
         }
         let mut items = Vec::with_capacity(command.publish.items.len());
         // An atomic publish is checked and stored at one time. Otherwise a message that it replaces

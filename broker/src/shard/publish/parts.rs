@@ -1,14 +1,14 @@
 //! Admits the waiting message and the parts of a set, so that publishing the whole set again is
 //! safe.
 //!
-//! The rules are in the core: `admit/parts.rs` judges one part, and `admit/set_retries.rs` a whole
-//! retry. This file computes the digests and words the refusals.
+//! The core's `admit/parts.rs` has the rules for one part, and this file computes the digests that
+//! they compare. `set_review.rs` checks a request as a whole before any of its parts is admitted.
 
-use std::collections::BTreeSet;
+use std::borrow::Cow;
 
 use qwerq_core::{
-    Admission, Format, MessageId, Millis, Part, PartIdentity, PartVerdict, Pending, Queue, QueueId,
-    RetryKey, SessionId, Set, State,
+    Admission, Format, MessageId, Millis, Part, PartIdentity, PartVerdict, Pending, Queue,
+    RetryKey, Set, State,
 };
 use qwerq_proto::wire::{self, PublishItem};
 use qwerq_proto::{ErrorCode, excerpt};
@@ -16,90 +16,15 @@ use sha2::{Digest, Sha256};
 
 use super::given_id;
 use super::ties::invalid;
-use crate::shard::command::PublishCommand;
 use crate::shard::context::RequestContext;
 use crate::shard::lookup::group_of;
 use crate::shard::{Parts, Shard};
 
-/// Ends each refusal of different content.
-const ADVICE: &str = "repeat the set with the same parts in the same order, or cancel its waiting \
-    message to start over";
+/// Ends each refusal of a retry.
+pub(super) const ADVICE: &str = "repeat the set with the same parts in the same order, or cancel \
+    its waiting message to start over";
 
 impl Shard {
-    /// Compares all parts of a request with their sets before any part is stored. If one conflicts,
-    /// the new parts of that set are refused too: they may be rows that have already run under
-    /// another index.
-    #[cold]
-    pub(super) fn review_parts(&mut self, queue: QueueId, command: &mut PublishCommand) {
-        let session = command.requester.session;
-        let new_parts = self.note_retries(queue, session, &command.publish.items);
-
-        let queue = self.state.queue(queue).expect("just found or created");
-        for (position, waits_in, part) in new_parts {
-            let digest = || digest(&self.parts, queue, &command.publish.items[position]);
-            if let Some(index) =
-                self.leader.set_retries.obstacle(waits_in, &part.delay_key, session, digest)
-            {
-                command.violations.push((position, conflict(part, index)));
-            }
-        }
-        command.violations.sort_by_key(|(position, _)| *position);
-        command.violations.dedup_by_key(|(position, _)| *position);
-    }
-
-    /// Records the openings and the repeated parts of a request. Returns the other parts, each with
-    /// its position in the request and the queue of its waiting message.
-    fn note_retries<'a>(
-        &mut self,
-        queue: QueueId,
-        session: SessionId,
-        items: &'a [PublishItem],
-    ) -> Vec<(usize, QueueId, &'a wire::Part)> {
-        let now = self.clock.now();
-        let queue = self.state.queue(queue).expect("just found or created");
-        let pending = &self.leader.pending;
-        let retries = &mut self.leader.set_retries;
-        let mut new_parts = Vec::new();
-        let mut replaced = BTreeSet::new();
-
-        for (position, item) in items.iter().enumerate() {
-            if opening(item).is_some() && queue.has_known_parts(pending, now, &item.delay_key) {
-                retries.reopened(now, queue.id, &item.delay_key, session);
-            } else if !item.delay_key.is_empty() {
-                retries.opened(queue.id, &item.delay_key);
-                replaced.insert((queue.id, &item.delay_key));
-            }
-
-            let Some(part) = item.part.as_deref() else { continue };
-            let Some((waits_in, set)) = awaiting(&self.state, pending, queue, part, now) else {
-                continue;
-            };
-            if replaced.contains(&(waits_in.id, &part.delay_key)) {
-                continue;
-            }
-            let Some(known) =
-                waits_in.known_part(&self.state, pending, now, &part.delay_key, &set, part.index)
-            else {
-                new_parts.push((position, waits_in.id, part));
-                continue;
-            };
-            match known.verdict(queue.id, given_id(&item.id), digest(&self.parts, queue, item)) {
-                PartVerdict::Conflict => retries.dispute(
-                    now,
-                    waits_in.id,
-                    &part.delay_key,
-                    session,
-                    part.index,
-                    known.identity.digest,
-                ),
-                PartVerdict::Skip | PartVerdict::Store => {
-                    retries.confirm(waits_in.id, &part.delay_key, part.index, known.identity.digest)
-                }
-            }
-        }
-        new_parts
-    }
-
     /// Returns the id of the waiting message that an item repeats. `by_key` is the message that has
     /// the item's idempotency key.
     ///
@@ -166,13 +91,12 @@ impl Shard {
             waits_in.known_part(&self.state, pending, now, &part.delay_key, &set, part.index)
         {
             match known.verdict(queue.id, given_id(&item.id), digest(&self.parts, queue, item)) {
-                PartVerdict::Conflict => return Err(conflict(part, part.index)),
                 _ if by_key == Some(known.identity.id) && !known.is_lost() => return plain,
                 // A duplicate needs no room, so this also holds if the queue is full.
                 PartVerdict::Skip => {
                     return Ok(Admission::Duplicate { id: known.identity.id, seq: known.seq });
                 }
-                PartVerdict::Store => {}
+                PartVerdict::Store | PartVerdict::Changed => {}
             }
         }
         let Some(id) = by_key else { return plain };
@@ -244,8 +168,14 @@ impl Shard {
         id: MessageId,
     ) -> Option<Part<Box<str>>> {
         let (waits_in, set) = awaiting(&self.state, pending, queue, part, now)?;
-        let identity =
-            set.has_roster.then(|| PartIdentity { id, digest: digest(&self.parts, queue, item) });
+        let identity = set.has_roster.then(|| {
+            let own = digest(&self.parts, queue, item);
+            let known =
+                waits_in.known_part(&self.state, pending, now, &part.delay_key, &set, part.index);
+            let digest =
+                known.map_or(own, |known| known.next_digest(queue.id, given_id(&item.id), own));
+            PartIdentity { id, digest }
+        });
         Some(Part {
             queue: waits_in.id,
             waiting: part.delay_key.as_str().into(),
@@ -265,12 +195,12 @@ pub(super) fn duplicate_id(decision: &Result<Admission, wire::Error>) -> Option<
 }
 
 /// The set that an item opens, unless it restores one from a dump.
-fn opening(item: &PublishItem) -> Option<&wire::Parts> {
+pub(super) fn opening(item: &PublishItem) -> Option<&wire::Parts> {
     item.parts.as_deref().filter(|parts| parts.ended.is_empty())
 }
 
 /// The set that waits for a part of `queue`, and the queue of its message.
-fn awaiting<'a>(
+pub(super) fn awaiting<'a>(
     state: &'a State,
     pending: &Pending,
     queue: &'a Queue,
@@ -284,16 +214,12 @@ fn awaiting<'a>(
 
 /// Hashes the content of a part. Headers are left out, because a trace context differs with each
 /// attempt. The result is stored, so this function must not change.
-fn digest(deps: &Parts, queue: &Queue, item: &PublishItem) -> u64 {
-    let sorted = deps
-        .registry
-        .get(&queue.name)
-        .and_then(|contract| Some(contract.active()?.contract.with_sorted_maps(&item.payload)));
-    let payload = sorted.as_deref().unwrap_or(&item.payload);
+pub(super) fn digest(deps: &Parts, queue: &Queue, item: &PublishItem) -> u64 {
+    let payload = comparable(deps, queue, &item.payload);
 
     let mut hash = Sha256::new();
     for field in
-        [queue.name.as_bytes(), item.ordering_key.as_bytes(), item.lane.as_bytes(), payload]
+        [queue.name.as_bytes(), item.ordering_key.as_bytes(), item.lane.as_bytes(), &*payload]
     {
         hash.update((field.len() as u64).to_le_bytes());
         hash.update(field);
@@ -301,14 +227,14 @@ fn digest(deps: &Parts, queue: &Queue, item: &PublishItem) -> u64 {
     u64::from_le_bytes(hash.finalize()[..8].try_into().expect("eight bytes"))
 }
 
-/// The refusal of `part` because the part at `index` of its set was repeated with different
-/// content.
-fn conflict(part: &wire::Part, index: u32) -> wire::Error {
-    let key = excerpt(&part.delay_key);
-    let text = format!(
-        "part {index} of the set `{key}` was first published with different content; {ADVICE}"
-    );
-    invalid(text).detail("delay_key", key).detail("index", index)
+/// Sorts the maps in a payload if its queue has a contract, because encoders write map entries in
+/// any order.
+pub(super) fn comparable<'a>(deps: &Parts, queue: &Queue, payload: &'a [u8]) -> Cow<'a, [u8]> {
+    let sorted = deps
+        .registry
+        .get(&queue.name)
+        .and_then(|contract| Some(contract.active()?.contract.with_sorted_maps(payload)));
+    sorted.map_or(Cow::Borrowed(payload), Cow::Owned)
 }
 
 /// Checks a part of `queue` against the set that waits for it.

@@ -92,7 +92,12 @@ fn find_service(name: &str, variable: Variables<'_>) -> Option<Parameters> {
         let mut lines = text.lines().map(str::trim).filter(|line| !line.starts_with('#'));
         lines.find(|line| *line == heading)?;
         let section = lines.take_while(|line| !line.starts_with('['));
-        let pairs = section.filter_map(|line| line.split_once('='));
-        Some(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+
+        // As in libpq, the first value of a repeated key wins.
+        let mut service = Parameters::new();
+        for (name, value) in section.filter_map(|line| line.split_once('=')) {
+            service.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+        }
+        Some(service)
     })
 }

@@ -3,10 +3,13 @@
 //! connection.
 //!
 //! `url.rs` reads the address, which `environment.rs` and `passfile.rs` complete as libpq does.
-//! `target.rs` selects a host, and `tls.rs` encrypts. `tables.rs` finds the tables and checks
-//! privileges, `shape.rs` checks their columns, and `problem.rs` formats errors.
+//! `target.rs` selects a host, `dial.rs` reaches its addresses, `login.rs` applies `sslmode`, and
+//! `tls.rs` encrypts. `tables.rs` finds the tables and checks privileges, `shape.rs` checks their
+//! columns, and `problem.rs` formats errors.
 
+mod dial;
 mod environment;
+mod login;
 mod passfile;
 mod problem;
 pub(crate) mod shape;
@@ -22,17 +25,16 @@ use qwerq_cli_support::failure::Failure;
 use qwerq_cli_support::output;
 use qwerq_proto::secret::Secret;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, UnixStream};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use tokio_postgres::config::SslMode;
-use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Row, SimpleQueryMessage, SimpleQueryRow};
 
+use login::Session;
 pub(crate) use problem::Problem;
 pub(crate) use tables::{Needs, Table, Tables, quote_identifier};
-use tls::{Encryption, Mode};
+use target::Target;
+use tls::Encryption;
 use url::Server;
 pub(crate) use url::Settings;
 
@@ -110,6 +112,8 @@ pub(crate) struct Database {
     encryption: Encryption,
     statement_timeout: Duration,
     pub(crate) tables: Tables,
+    /// Why the connection is less secure than `sslmode` prefers. The caller must report them.
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Database {
@@ -126,19 +130,16 @@ impl Database {
             .flat_map(|target| settings.servers.iter().map(move |server| (target, server)));
         for (target, server) in attempts {
             let opened = async {
-                let connected = timeout(
-                    settings.connect_timeout,
-                    Database::connect(settings, server, statement_timeout),
-                )
-                .await;
+                let limit = settings.connect_timeout;
+                let resolved = timeout(limit, server.resolve()).await;
+                let addresses = resolved.map_err(|_| Problem::silent(limit))??;
+
                 let mut database =
-                    connected.map_err(|_| Problem::silent(settings.connect_timeout))??;
-                target.check(&database).await?;
-                if settings.schema.is_none() && !settings.search_path.is_empty() {
-                    database.tables = tables::find(&database, &settings.search_path).await?;
+                    Database::connect(settings, addresses, statement_timeout).await?;
+                match database.prepare(settings, *target, needs).await {
+                    Ok(()) => Ok(database),
+                    Err(problem) => Err(problem.with_context(database.warnings.clone())),
                 }
-                tables::check(&database, needs).await?;
-                Ok::<Database, Problem>(database)
             };
             match opened.await {
                 Ok(database) => return Ok(database),
@@ -148,46 +149,67 @@ impl Database {
         Err(problems.into_iter().reduce(Problem::and).expect("a URL has a server"))
     }
 
-    /// Tries with and without TLS, as far as `sslmode` allows it and in the order of libpq.
+    /// Like [`Database::open`], for a command that has no log. It prints the warnings to stderr.
+    pub(crate) async fn open_for_command(
+        args: &DatabaseArgs,
+        needs: Needs,
+        statement_timeout: Duration,
+    ) -> Result<Database, Failure> {
+        let database = Database::open(&args.settings()?, needs, statement_timeout).await?;
+        for warning in &database.warnings {
+            output::note(format!("warning: {warning}"));
+        }
+        Ok(database)
+    }
+
+    /// Tries each address of a host until one logs the user in or refuses for a lasting reason. As
+    /// in libpq, `connect_timeout` applies to each address.
     async fn connect(
         settings: &Settings,
-        server: &Server,
+        addresses: Vec<Server>,
         statement_timeout: Duration,
     ) -> Result<Database, Problem> {
-        let mode = if server.is_socket() { Mode::Disable } else { settings.tls.mode };
-        let (first, second) = match mode {
-            Mode::Disable => (SslMode::Disable, None),
-            Mode::Allow => (SslMode::Disable, Some(SslMode::Require)),
-            Mode::Prefer => (SslMode::Prefer, Some(SslMode::Disable)),
-            Mode::Require | Mode::VerifyCa | Mode::VerifyFull => (SslMode::Require, None),
-        };
-        let encryption = Encryption::new(&settings.tls, mode, server)?;
-        let mut config = settings.config.clone();
-        if let Some(path) = &settings.passfile
-            && let Some(password) = passfile::password(path, server, &config)
-        {
-            config.password(password);
-        }
-        let mut connected =
-            config.ssl_mode(first).connect_raw(server.dial().await?, encryption.clone()).await;
-        let other_way_may_do = |error: &tokio_postgres::Error| {
-            error.code().is_none_or(|code| {
-                [SqlState::INVALID_AUTHORIZATION_SPECIFICATION, SqlState::PROTOCOL_VIOLATION]
-                    .contains(code)
-            })
-        };
-        if let Some(second) = second.filter(|_| connected.as_ref().is_err_and(other_way_may_do)) {
-            let again =
-                config.ssl_mode(second).connect_raw(server.dial().await?, encryption.clone()).await;
-            if !again.as_ref().is_err_and(other_way_may_do) {
-                connected = again;
+        let limit = settings.connect_timeout;
+        let mut problems = Vec::new();
+        for server in addresses {
+            let login = timeout(limit, login::log_in(settings, &server)).await;
+            match login.unwrap_or_else(|_| Err(Problem::silent(limit))) {
+                Ok(Session { client, connection, encryption, warnings }) => {
+                    // When it fails, the statements fail too.
+                    let task = tokio::spawn(async move { drop(connection.await) });
+                    let tables = Tables::of(settings.schema.as_deref());
+                    return Ok(Database {
+                        client,
+                        task,
+                        server,
+                        encryption,
+                        statement_timeout,
+                        tables,
+                        warnings,
+                    });
+                }
+                Err(problem) if problem.lasts => return Err(problem),
+                Err(problem) => problems.push(problem),
             }
         }
-        let (client, connection) = connected?;
-        // When it fails, the statements fail too.
-        let task = tokio::spawn(async move { drop(connection.await) });
-        let tables = Tables::of(settings.schema.as_deref());
-        Ok(Database { client, task, server: server.clone(), encryption, statement_timeout, tables })
+
+        problems.dedup_by(|a, b| a.failure == b.failure);
+        let combined = problems.into_iter().reduce(Problem::and);
+        Err(combined.unwrap_or_else(|| Problem::unreachable(&"its host name has no address")))
+    }
+
+    /// Checks that the server meets `target`, finds the tables, and checks the user's privileges.
+    async fn prepare(
+        &mut self,
+        settings: &Settings,
+        target: Target,
+        needs: Needs,
+    ) -> Result<(), Problem> {
+        target.check(self).await?;
+        if settings.schema.is_none() && !settings.search_path.is_empty() {
+            self.tables = tables::find(self, &settings.search_path).await?;
+        }
+        tables::check(self, needs).await
     }
 
     /// The host and the port.
@@ -257,16 +279,31 @@ impl Drop for Database {
     }
 }
 
-impl Server {
-    async fn dial(&self) -> Result<Box<dyn Socket>, Problem> {
-        if self.is_socket() {
-            let socket = UnixStream::connect(format!("{}/.s.PGSQL.{}", self.host, self.port)).await;
-            return Ok(Box::new(socket.map_err(|error| Problem::unreachable(&error))?));
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_silent_address_does_not_use_up_the_timeout_of_the_next_one() {
+        let mut settings = Settings::parse("postgres://u@db.test/shop", &|_| None).unwrap();
+        settings.connect_timeout = Duration::from_millis(20);
+        let first = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let second = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addresses = [&first, &second].map(|listener| Server {
+            host: "db.test".to_owned(),
+            address: Some("127.0.0.1".to_owned()),
+            port: listener.local_addr().unwrap().port(),
+        });
+
+        let connected = Database::connect(&settings, addresses.into(), Duration::MAX).await;
+
+        let problem = connected.err().expect("neither address answers");
+        assert!(problem.failure.sentence().contains("did not respond") && !problem.lasts);
+        for listener in [first, second] {
+            let accepted = timeout(Duration::from_secs(60), listener.accept()).await;
+            assert!(accepted.is_ok(), "each address is tried");
         }
-        let socket = TcpStream::connect((self.address.as_deref().unwrap_or(&self.host), self.port))
-            .await
-            .map_err(|error| Problem::unreachable(&error))?;
-        socket.set_nodelay(true).map_err(|error| Problem::unreachable(&error))?;
-        Ok(Box::new(socket))
     }
 }

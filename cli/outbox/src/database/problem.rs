@@ -57,6 +57,11 @@ impl Problem {
         Problem { failure: self.failure.context(format!("server: {server}")), ..self }
     }
 
+    /// Adds lines of context to the problem.
+    pub(super) fn with_context(self, lines: impl IntoIterator<Item = String>) -> Problem {
+        Problem { failure: lines.into_iter().fold(self.failure, Failure::context), ..self }
+    }
+
     /// The problems of two servers as one.
     pub(super) fn and(self, other: Problem) -> Problem {
         Problem {
@@ -99,16 +104,27 @@ impl From<tokio_postgres::Error> for Problem {
                 Failure::failed(format!("cannot use the database: {cause}")).next_step(step),
             );
         };
-        match cause.get_ref().and_then(|inner| inner.downcast_ref::<CertificateRefused>()) {
-            Some(refused) => Problem::lasting(
-                Failure::failed(format!("{} {}", refused.subject, refused.reason)).next_step(
-                    "add sslrootcert=FILE with the CA certificate to the URL (the default is \
-                 ~/.postgresql/root.crt), and use a host that the certificate names",
-                ),
-            ),
-            None => Problem::unreachable(cause),
-        }
+        let Some(refused) = refused_certificate(&error) else { return Problem::unreachable(cause) };
+        let step = if refused.is_unsupported {
+            &refused.remedy
+        } else {
+            "add sslrootcert=FILE with the CA certificate to the URL (the default is \
+             ~/.postgresql/root.crt), and use a host that the certificate names"
+        };
+        Problem::lasting(
+            Failure::failed(format!("{} {}", refused.subject, refused.reason)).next_step(step),
+        )
     }
+}
+
+/// Returns the I/O error, including a TLS error, that has ended a connection.
+pub(super) fn io_cause(error: &tokio_postgres::Error) -> Option<&io::Error> {
+    error.source()?.downcast_ref()
+}
+
+/// Returns the reason if the server's certificate was refused.
+pub(super) fn refused_certificate(error: &tokio_postgres::Error) -> Option<&CertificateRefused> {
+    io_cause(error)?.get_ref()?.downcast_ref()
 }
 
 /// The server has answered with an error.

@@ -1,14 +1,17 @@
 //! TLS to PostgreSQL: what each `sslmode` checks, and the stream that the driver gets. `qwerq-tls`
 //! reads and verifies the certificates.
 
+use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 
 use qwerq_cli_support::failure::Failure;
-use qwerq_tls::{FileError, Identity, Trust};
+use qwerq_tls::{Identity, Trust};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -29,8 +32,14 @@ pub(super) enum Mode {
     VerifyFull,
 }
 
-/// The paths of a certificate and its key.
-pub(super) type IdentityFiles = (PathBuf, PathBuf);
+/// The paths of a client certificate and its key.
+#[derive(Debug, Clone)]
+pub(super) struct IdentityFiles {
+    pub(super) certificate: PathBuf,
+    pub(super) key: PathBuf,
+    /// They were found in `~/.postgresql`, so they may be meant for another database.
+    pub(super) is_default: bool,
+}
 
 /// The TLS parameters of the URL.
 #[derive(Debug)]
@@ -44,55 +53,57 @@ pub(super) struct TlsSettings {
     pub(super) binds_channel: bool,
 }
 
-/// How one server is spoken to.
+/// The TLS configuration for one server.
 #[derive(Clone)]
 pub(super) struct Encryption {
     config: Arc<ClientConfig>,
     host: String,
+    /// Set when the server has agreed to TLS.
+    has_started: Arc<AtomicBool>,
 }
 
 impl Encryption {
-    /// Reads the files each time, so that a new connection uses renewed ones.
+    /// Builds the configuration. `trust` verifies the server, including its host name if the mode
+    /// is `verify-full`. Without it, any certificate is accepted.
     pub(super) fn new(
         settings: &TlsSettings,
-        mode: Mode,
         server: &Server,
+        trust: Option<&Trust>,
+        identity: Option<&Identity>,
     ) -> Result<Encryption, Problem> {
-        let unusable = |why: String| {
-            Problem::lasting(
-                Failure::usage(why).next_step("check sslrootcert, sslcert and sslkey of the URL"),
-            )
-        };
-        let of_file = |error: FileError| unusable(error.to_string());
-        let files = settings.identity.as_ref().filter(|_| mode != Mode::Disable);
-        let identity = files
-            .map(|(certificate, key)| Identity::read(certificate, key))
-            .transpose()
-            .map_err(of_file)?;
-        let trust = || match &settings.authorities {
-            Some(file) => Trust::file(file).map_err(of_file),
-            None => Trust::system().map_err(|_| {
-                let failure = Failure::usage(
-                    "this system has no CA certificates to verify the database's certificate",
-                );
-                Problem::lasting(
-                    failure.next_step("add sslrootcert=FILE with the CA certificate to the URL"),
-                )
-            }),
-        };
-        let config = match mode {
-            Mode::VerifyFull => trust()?.client(identity.as_ref()).map_err(of_file)?,
-            Mode::VerifyCa => trust()?.client_of_any_name(identity.as_ref()).map_err(of_file)?,
-            Mode::Allow | Mode::Prefer if settings.authorities.is_some() => {
-                trust()?.client_of_any_name(identity.as_ref()).map_err(of_file)?
+        let config = match trust {
+            Some(trust) if settings.mode == Mode::VerifyFull => {
+                trust.client(identity).map_err(unusable)?
             }
-            Mode::Disable | Mode::Allow | Mode::Prefer | Mode::Require => {
-                Trust::any_certificate(identity.as_ref(), settings.binds_channel)
-                    .map_err(|error| unusable(error.to_string()))?
-            }
+            Some(trust) => trust.client_of_any_name(identity).map_err(unusable)?,
+            None => Trust::any_certificate(identity, settings.binds_channel).map_err(unusable)?,
         };
-        Ok(Encryption { config, host: server.host.clone() })
+        Ok(Encryption { config, host: server.host.clone(), has_started: Arc::default() })
     }
+
+    /// Whether a handshake has begun. With `sslmode=prefer`, the driver continues in plain text if
+    /// the server declines TLS, and does not report it.
+    pub(super) fn has_started(&self) -> bool {
+        self.has_started.load(Relaxed)
+    }
+}
+
+/// Loads the system's CA certificates.
+pub(super) fn system_trust() -> Result<Trust, Problem> {
+    Trust::system().map_err(|_| {
+        let failure = Failure::usage(
+            "this system has no CA certificates to verify the database's certificate",
+        );
+        Problem::lasting(
+            failure.next_step("add sslrootcert=FILE with the CA certificate to the URL"),
+        )
+    })
+}
+
+/// The problem of a certificate or key file that cannot be used.
+pub(super) fn unusable(why: impl Display) -> Problem {
+    let failure = Failure::usage(why.to_string());
+    Problem::lasting(failure.next_step("check sslrootcert, sslcert and sslkey of the URL"))
 }
 
 impl TlsConnect<Box<dyn Socket>> for Encryption {
@@ -101,6 +112,7 @@ impl TlsConnect<Box<dyn Socket>> for Encryption {
     type Future = Pin<Box<dyn Future<Output = io::Result<Encrypted>> + Send>>;
 
     fn connect(self, socket: Box<dyn Socket>) -> Self::Future {
+        self.has_started.store(true, Relaxed);
         Box::pin(async move {
             let name: ServerName<'static> = qwerq_tls::server_name(&format!("{}:0", self.host))?;
             TlsConnector::from(self.config)

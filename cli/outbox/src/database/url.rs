@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
+use qwerq_tls::Identity;
 use tokio_postgres::Config;
 use tokio_postgres::config::ChannelBinding;
 
@@ -412,11 +413,22 @@ fn tls_files(
     let default_key = home_file(".postgresql/postgresql.key", variable);
 
     if certificate.is_none() && key.is_none() {
-        return Ok((authorities, default_certificate.zip(default_key)));
+        let files = default_certificate.zip(default_key);
+        let identity =
+            files.map(|(certificate, key)| IdentityFiles { certificate, key, is_default: true });
+        return Ok((authorities, identity));
     }
+
+    // Prisma calls the CA file `sslcert`. A key in the home directory turns it into a client
+    // certificate only if the two belong together.
+    let default_key = default_key.filter(|key| {
+        authorities.is_some()
+            || certificate.as_ref().is_none_or(|file| Identity::read(file, key).is_ok())
+    });
     match (certificate.or(default_certificate), key.or(default_key)) {
-        (Some(certificate), Some(key)) => Ok((authorities, Some((certificate, key)))),
-        // Prisma calls the CA file `sslcert`.
+        (Some(certificate), Some(key)) => {
+            Ok((authorities, Some(IdentityFiles { certificate, key, is_default: false })))
+        }
         (certificate, None) if authorities.is_none() => Ok((certificate, None)),
         _ => Err("needs both sslcert and sslkey for a client certificate".to_owned()),
     }

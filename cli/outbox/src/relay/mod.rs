@@ -218,6 +218,9 @@ impl Relay<'_> {
             let database =
                 Database::open(&self.settings, NEEDS, self.args.lease.max(STATEMENT_TIMEOUT_MIN))
                     .await?;
+            for warning in &database.warnings {
+                tracing::warn!("{warning}");
+            }
             shape::check(&database).await?;
             tracing::info!(server = %database.address(), "connected to the database");
             self.database = Some(database);

@@ -221,7 +221,8 @@ class BaseQueue(Generic[T, Group, Body, Records]):
 
         Raises `BatchError` if some parts are refused; the fan-in message keeps waiting for them.
         After any error or a crash, repeat the call with the same parts in the same order. The
-        broker skips the parts that it already has, and refuses different ones.
+        broker skips the parts that it already has. A part that has changed or failed runs again,
+        unless its idempotency key is known.
 
         Example::
 

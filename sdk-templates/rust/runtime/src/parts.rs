@@ -259,8 +259,8 @@ impl<M: prost::Message + Default> Queue<M> {
 
     /// Publishes up to 100,000 parts to this queue, and the message that follows them. A part is a
     /// message, or a message and its options. After a failure, repeat the call with the same parts
-    /// in the same order. The broker skips the parts that it already has, and refuses different
-    /// ones.
+    /// in the same order. The broker skips the parts that it already has. A part that has changed
+    /// or failed runs again, unless its idempotency key is known.
     ///
     /// # Errors
     /// See [`PartsError`].

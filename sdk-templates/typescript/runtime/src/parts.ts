@@ -39,7 +39,7 @@ export interface PartCounts {
 
 /** The options of a set, and of the message that follows it. `idempotencyKey` and `signal` also hold for the parts. */
 export interface PartsOptions extends Omit<PublishOptions, "delayMs" | "deliverAt" | "maxDelayMs" | "uniqueKey" | "parts" | "part"> {
-  /** Names the set. While its message waits, a repeated call skips the parts that the broker has, and different parts are refused. */
+  /** Names the set. While its message waits, a repeated call skips the parts that the broker has, unless they have changed or failed. */
   delayKey: string;
   /** After so long the message comes although parts are missing. */
   deadlineMs: number;

@@ -590,5 +590,5 @@ impl World {
 
 #[test]
 fn latest_times_unique_keys_and_parts_hold_through_any_crash() {
-    super::run_small("ties", SEEDS, 19, World::run);
+    super::run_small("ties", SEEDS, 20, World::run);
 }

@@ -19,7 +19,8 @@ pub(super) struct Waiting {
     pub(super) latest: Option<Millis>,
     /// How many parts it waits for, and which group ends them.
     pub(super) parts: Option<(u32, &'static str)>,
-    /// Each ending of a part by that group: the index, and whether it was an ack.
+    /// Each ending of a part by that group: the index, and whether it was an ack. Publishing a part
+    /// again erases its failures if the set has a roster.
     pub(super) endings: Vec<(u32, bool)>,
     /// The content of each index that was published, if the set has a roster.
     pub(super) roster: Option<BTreeMap<u32, u64>>,

@@ -1,8 +1,8 @@
 //! Publishes parts again and again, sometimes with different content. A repeat must store exactly
-//! the parts that would otherwise be missing, and the broker must report the sets that have lost a
-//! part.
+//! the parts that have changed, failed or gone missing, and the broker must report the sets that
+//! have lost a part.
 
-use qwerq_core::{MissingParts, NewTie, Part, PartIdentity, PartVerdict, StuckSets};
+use qwerq_core::{MissingParts, NewTie, Part, PartIdentity, PartVerdict, Set, StuckSets};
 
 use super::model::Waiting;
 use super::{REPORTS, WORK, World, id_of};
@@ -46,17 +46,22 @@ impl World {
         assert_eq!(
             verdict,
             self.expected_verdict(&waiting, index, digest),
-            "a repeat stores only what is lost, and never other content"
+            "a repeat stores only what has changed, has failed or is lost"
         );
+        self.check_index_of_content(&waiting, &set, digest);
+
+        let is_kept = self.is_kept(&waiting, index);
         match verdict {
-            Some(PartVerdict::Conflict) => return self.note("different content is refused", true),
             Some(PartVerdict::Skip) if waiting.has_ended(index) => {
                 return self.note("a finished part is skipped", true);
             }
             Some(PartVerdict::Skip) => return self.note("a stored part is skipped", true),
-            Some(PartVerdict::Store) | None => {
-                self.note("a lost part is stored again", verdict.is_some())
+            Some(PartVerdict::Changed) => self.note("a changed part is stored", true),
+            Some(PartVerdict::Store) if waiting.has_ended(index) => {
+                self.note("a failed part is stored again", true);
             }
+            Some(PartVerdict::Store) => self.note("a lost part is stored again", true),
+            None => {}
         }
 
         self.model.parts.insert(self.names, (waiting.name, index));
@@ -67,8 +72,12 @@ impl World {
             .find(|message| message.name == waiting.name)
             .expect("it holds the key");
         if let Some(roster) = &mut message.roster {
-            roster.insert(index, digest);
+            let first = roster.get(&index).copied().filter(|_| is_kept);
+            roster.insert(index, first.unwrap_or(digest));
+            message.endings.retain(|ending| *ending != (index, false));
         }
+
+        let digest = known.map_or(digest, |known| known.next_digest(WORK, None, digest));
         let identity = set.has_roster.then_some(PartIdentity { id: id_of(self.names), digest });
         let part = Part {
             queue: REPORTS,
@@ -84,13 +93,38 @@ impl World {
 
     fn expected_verdict(&self, waiting: &Waiting, index: u32, digest: u64) -> Option<PartVerdict> {
         if *waiting.roster.as_ref()?.get(&index)? != digest {
-            return Some(PartVerdict::Conflict);
+            return Some(PartVerdict::Changed);
         }
+        Some(if self.is_kept(waiting, index) { PartVerdict::Skip } else { PartVerdict::Store })
+    }
+
+    /// Whether a part has succeeded, or still can.
+    fn is_kept(&self, waiting: &Waiting, index: u32) -> bool {
         let is_pending = self.model.parts.iter().any(|(name, part)| {
             *part == (waiting.name, index) && !self.durable.parts.contains_key(name)
         });
-        let is_kept = is_pending || waiting.has_ended(index) || self.is_queued(waiting, index);
-        Some(if is_kept { PartVerdict::Skip } else { PartVerdict::Store })
+        // Admission does not see an ack before it is applied.
+        let applied = self.durable.waiting.iter().find(|message| message.name == waiting.name);
+        let is_acknowledged = applied.is_some_and(|set| set.endings.contains(&(index, true)));
+        is_pending || is_acknowledged || self.is_queued(waiting, index)
+    }
+
+    fn check_index_of_content(&self, waiting: &Waiting, set: &Set, digest: u64) {
+        let found = self.queue(REPORTS).index_of_content(
+            &self.state,
+            &self.pending,
+            self.now,
+            waiting.delay_key,
+            set,
+            digest,
+        );
+        let roster = waiting.roster.iter().flatten();
+        let expected: Vec<u32> =
+            roster.filter(|(_, known)| **known == digest).map(|(index, _)| *index).collect();
+        assert!(
+            found.map_or(expected.is_empty(), |index| expected.contains(&index)),
+            "the set has the content at {expected:?}, and admission finds it at {found:?}"
+        );
     }
 
     /// Whether the group of a set has yet to end a copy of a part. It looks at all messages, and at
