@@ -35,6 +35,8 @@ pub struct Settings {
     pub files: BTreeMap<String, String>,
     /// Go: the `go_package` import paths that are imported instead of generated.
     pub go_imports: BTreeSet<String>,
+    /// Go: whether each package of `go_imports` gets aliases at the path that its copy would have.
+    pub go_aliases: bool,
     /// Rust: maps protobuf paths to existing Rust types or modules, like prost-build's
     /// `extern_path`.
     pub extern_path: BTreeMap<String, String>,

@@ -5,6 +5,20 @@
 
 use askama::Template;
 
+/// A package of aliases for the declarations of imported packages.
+#[derive(Debug, Template)]
+#[template(path = "aliases.go.jinja")]
+pub struct AliasesFile {
+    /// The first-line marker by which `gen` recognizes generated files.
+    pub mark: &'static str,
+    /// The Go package's name.
+    pub package: String,
+    /// `name "path"`, sorted by path.
+    pub imports: Vec<String>,
+    /// One declaration per alias.
+    pub declarations: Vec<String>,
+}
+
 /// A `.pb.go` file.
 #[derive(Debug, Template)]
 #[template(path = "messages.go.jinja")]
@@ -346,6 +360,7 @@ macro_rules! print_as_text {
 }
 
 print_as_text! {
+    AliasesFile: "\n";
     MessagesFile: "\n";
     ClientsFile: "\n";
     StrictFile: "\n";

@@ -1,9 +1,11 @@
 //! Where generated code imports existing protobuf code from.
 
 use std::fs;
+use std::process::Command;
 
 use crate::support::broker::Broker;
-use crate::support::cli::contains_all;
+use crate::support::cli::{contains_all, stderr, stdout};
+use crate::support::go;
 use crate::support::project::{NOBODY, Project, order};
 use crate::support::repository::git;
 
@@ -11,6 +13,7 @@ const QUEUE: &str = "from = 'proto'\n[[queue]]\nname = 'orders'\nmessage = 'shop
 const GO_MOD: &str = "module example.com/shop\n";
 const REQUIRES: &str =
     "module example.com/shop\nrequire (\n\texample.com/types v1.0.0 // ours\n)\n";
+const GENPROTO: &str = "google.golang.org/genproto/googleapis/type/money";
 const COPY: &str = "queues/acme/money.pb.go";
 const ORDER: &str = "queues/shop/v1/order.pb.go";
 
@@ -48,7 +51,7 @@ fn a_new_go_output_imports_the_packages_that_its_module_resolves() {
         (REQUIRES, "example.com/types/money", &[][..]),
         (GO_MOD, "example.com/types/money", &workspace),
         (GO_MOD, "example.com/shop/gen/money", &[("gen/money/money.pb.go", "")]),
-        (GO_MOD, "google.golang.org/genproto/googleapis/type/money", &[]),
+        ("module example.com/shop\nrequire google.golang.org/genproto v0.0.0\n", GENPROTO, &[]),
     ] {
         let project = go_project(go_mod, package);
         files.iter().for_each(|(name, text)| project.write(name, text));
@@ -61,6 +64,61 @@ fn a_new_go_output_imports_the_packages_that_its_module_resolves() {
         project.ok(NOBODY, &["--locked"]);
         contains_all(&project.read(ORDER), &[&format!("\"{package}\"")]);
     }
+}
+
+#[test]
+fn a_new_go_output_copies_a_published_package_that_go_mod_lacks() {
+    let project = go_project(GO_MOD, GENPROTO);
+    contains_all(&project.ends(0, NOBODY, &[]), &["warning", "money.proto"]);
+    assert!(project.path(COPY).exists());
+}
+
+#[test]
+fn a_program_written_for_a_copy_runs_with_the_imported_package() {
+    if go::is_missing() {
+        return;
+    }
+
+    let module = go::module("example.com/shop");
+    let read = |name: &str| fs::read_to_string(module.path().join(name)).expect("it was written");
+    let project = go_project(&read("go.mod"), "example.com/shop/gen/money");
+    project.write("go.sum", &read("go.sum"));
+    let members = "enum Kind { CASH = 0; } Kind kind = 1; oneof amount { int32 cents = 2; }";
+    project.edit("proto/money.proto", "Money {}", &format!("Money {{ {members} }}"));
+
+    // This output stands in for the code of protoc-gen-go.
+    project.write("existing/money.proto", &project.read("proto/money.proto"));
+    project.ends(0, NOBODY, &["--lang", "go", "--out", "gen", "--from", "existing"]);
+    project.write(
+        "main.go",
+        r#"package main
+
+import (
+	"fmt"
+
+	existing "example.com/shop/gen/money"
+	money "example.com/shop/queues/acme"
+	shopv1 "example.com/shop/queues/shop/v1"
+)
+
+func main() {
+	order := &shopv1.Order{Sum: &money.Money{Kind: money.Money_CASH, Amount: &money.Money_Cents{Cents: 7}}}
+	var sum *existing.Money = order.Sum
+	fmt.Println(sum.Kind, sum.GetCents())
+}
+"#,
+    );
+    project.ok(NOBODY, &[]);
+    project.ends(0, NOBODY, &["--check"]);
+
+    let mut run = Command::new("go");
+    run.args(["run", "."]).current_dir(project.folder.path()).env("GOFLAGS", go::FLAGS);
+    let output = run.output().expect("go starts");
+    assert_eq!(stdout(&output), "CASH 7\n", "{}", stderr(&output));
+
+    project.write("qwerq.toml", &(project.read("qwerq.toml") + "go_packages = 'import'\n"));
+    project.ok(NOBODY, &[]);
+    assert!(!project.path("queues/acme/aliases.go").exists());
 }
 
 #[test]

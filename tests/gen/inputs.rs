@@ -87,6 +87,64 @@ fn an_existing_output_keeps_paths_that_buf_would_change() {
     }
 }
 
+const EXCLUDES_INTERNAL: &str = "version: v1\nbuild:\n  excludes:\n    - internal\n";
+
+/// Returns a project with a message and an enum in the folder `internal`, and no buf.yaml.
+fn with_internal_files(lang: &str) -> Project {
+    let project = Project::new(&CONFIG.replace("typescript", lang));
+    project.write("go.mod", "module example.com/shop\n");
+    project.write("order.proto", &order(""));
+    project.write("internal/mark.proto", "syntax = 'proto3'; package own; message Mark {}");
+    project.write("internal/step.proto", "syntax = 'proto3'; package own; enum Step { A = 0; }");
+    project
+}
+
+#[test]
+fn an_existing_output_keeps_the_files_that_buf_excludes() {
+    for lang in ["typescript", "python", "go", "rust"] {
+        let project = with_internal_files(lang);
+        project.ok(NOBODY, &[]);
+        let manifest = project.read("queues/.qwerq-gen");
+
+        // The draft was never generated, so it stays out.
+        project.write("buf.yaml", EXCLUDES_INTERNAL);
+        project.write("internal/draft.proto", "syntax = 'proto3'; package draft; message Draft {}");
+        let printed = project.ends(0, NOBODY, &["--check"]);
+        contains_all(&printed, &["warning", "kept", "internal/mark.proto, internal/step.proto"]);
+
+        project.write(
+            "qwerq.toml",
+            &format!("exclude = ['internal']\n{}", project.read("qwerq.toml")),
+        );
+        project.ok(NOBODY, &[]);
+        assert_ne!(project.read("queues/.qwerq-gen"), manifest, "{lang}");
+    }
+}
+
+#[test]
+fn a_new_output_names_the_files_that_buf_excludes() {
+    let project = with_internal_files("typescript");
+    project.write("buf.yaml", EXCLUDES_INTERNAL);
+    contains_all(&project.ends(0, NOBODY, &[]), &["warning", "internal/mark.proto"]);
+    assert_eq!(generated(&project), ["order"]);
+    project.ok(NOBODY, &["--check"]);
+}
+
+#[test]
+fn an_excluded_file_is_not_kept_if_it_would_make_gen_fail() {
+    for (text, expected) in [
+        ("not protobuf".to_owned(), &["internal/step", "order"][..]),
+        (order("bool differs = 9;"), &["order"]),
+    ] {
+        let project = with_internal_files("typescript");
+        project.ok(NOBODY, &[]);
+        project.write("buf.yaml", EXCLUDES_INTERNAL);
+        project.write("internal/mark.proto", &text);
+        project.ends(0, NOBODY, &[]);
+        assert_eq!(generated(&project), expected);
+    }
+}
+
 #[test]
 fn a_project_without_outputs_registers_the_same_names_as_without_buf() {
     let (queue, output) = CONFIG.split_at(CONFIG.find("[[output]]").expect("it has an output"));

@@ -192,6 +192,11 @@ impl Config {
         manifests.chain(lock).chain(self.earlier_runs.iter().cloned()).collect()
     }
 
+    /// Returns the manifest paths of all outputs, including those that do not exist yet.
+    pub(crate) fn manifests(&self) -> Vec<PathBuf> {
+        self.earlier_runs().into_iter().filter(|path| path.ends_with(MANIFEST)).collect()
+    }
+
     /// Returns whether the project has an `[[output]]`, and so a lock that records its file names.
     pub(crate) fn has_outputs(&self) -> bool {
         self.outer_has_outputs || !self.outputs.is_empty()

@@ -17,11 +17,19 @@ const USE_BUF_HELP: &str = "to use buf's import paths, list its module folders a
     qwerq.toml, and update your imports";
 
 /// A .proto file or descriptor set.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Input {
     pub(super) path: PathBuf,
     /// The import path.
     pub(super) name: String,
+    /// The import path that the file has without a buf workspace.
+    pub(super) plain_name: String,
+}
+
+impl Input {
+    fn new(path: PathBuf, name: String) -> Input {
+        Input { path, plain_name: name.clone(), name }
+    }
 }
 
 /// The inputs of a project.
@@ -42,7 +50,7 @@ pub(super) struct Layout {
     /// Workspace modules outside `from`, which are searched last.
     sibling_modules: Vec<PathBuf>,
     /// Files that buf does not build.
-    skipped: Vec<Input>,
+    pub(super) skipped: Vec<Input>,
     /// Folders of installed packages.
     installed: Vec<Input>,
 }
@@ -103,12 +111,12 @@ impl Layout {
     fn add(&mut self, dir: &Path, config: &Config) -> Result<(), Diagnostic> {
         if dir.is_file() {
             let name = name_of(dir.parent().unwrap_or(dir), dir);
-            self.inputs.push(Input { path: dir.to_owned(), name });
+            self.inputs.push(Input::new(dir.to_owned(), name));
             return Ok(());
         }
 
         let found = files::find(dir)?;
-        let named = |path: PathBuf| Input { name: name_of(dir, &path), path };
+        let named = |path: PathBuf| Input::new(path.clone(), name_of(dir, &path));
         self.installed.extend(found.installed.into_iter().map(named));
         let inputs: Vec<Input> = found.files.into_iter().map(named).collect();
 
@@ -170,7 +178,7 @@ impl Layout {
             let path = absolute.join(&input.name);
             let is_built = modules.iter().any(|module| module.contains(&path));
             let list = if is_built { &mut self.inputs } else { &mut self.skipped };
-            list.push(Input { name: buf_name(&input), path: input.path });
+            list.push(Input { name: buf_name(&input), ..input });
         }
         for module in modules {
             match module.root.strip_prefix(absolute) {
@@ -184,7 +192,7 @@ impl Layout {
     /// Rejects two files with one import path, because one would hide the other.
     pub(super) fn check_names(&self) -> Result<(), Diagnostic> {
         let mut paths = BTreeMap::new();
-        for Input { path, name } in &self.inputs {
+        for Input { path, name, .. } in &self.inputs {
             if let Some(other) = paths.insert(name, path).filter(|other| *other != path) {
                 let error = Diagnostic::error(format!(
                     "{} and {} have the same import path, {name}",
@@ -200,15 +208,16 @@ impl Layout {
     /// Adds the skipped files that appear to define one of `types`, since a queue may carry a type
     /// from a vendored package. Returns whether there were any.
     pub(super) fn add_definitions(&mut self, types: &[&str], config: &Config) -> bool {
-        for folder in std::mem::take(&mut self.installed) {
+        let mut candidates = self.skipped.clone();
+        for folder in &self.installed {
             for path in files::find(&folder.path).into_iter().flat_map(|found| found.files) {
                 let name = format!("{}/{}", folder.name, name_of(&folder.path, &path));
-                self.skipped.push(Input { path, name });
+                candidates.push(Input::new(path, name));
             }
         }
 
         let count = self.inputs.len();
-        for input in std::mem::take(&mut self.skipped) {
+        for input in candidates {
             let bytes = fs::read(&input.path).unwrap_or_default();
             let text = String::from_utf8_lossy(&bytes);
             if types.iter().any(|name| may_define(&input.path, &text, name))
@@ -245,7 +254,7 @@ fn names_in_use(config: &Config) -> BTreeSet<String> {
 }
 
 /// Maps a .proto file and the modules generated from it to the same string.
-fn key(path: &str) -> String {
+pub(super) fn key(path: &str) -> String {
     let stem = [".proto", "_pb.ts", "_pb2.py"].iter().find_map(|suffix| path.strip_suffix(suffix));
     stem.unwrap_or(path).replace('-', "_")
 }

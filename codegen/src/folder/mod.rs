@@ -5,7 +5,8 @@
 //! Contracts read here have no fingerprint; the CLI adds it using the registry.
 //!
 //! `files` finds the inputs, `layout` and `buf` assign their import paths, `compiled` compiles
-//! them, and `queues` and `types` resolve duplicate definitions.
+//! them, and `queues` and `types` resolve duplicate definitions. `skipped` keeps the files that
+//! buf excludes in an existing output.
 
 mod buf;
 mod compiled;
@@ -14,6 +15,7 @@ mod layout;
 mod missing_imports;
 mod queues;
 mod routers;
+mod skipped;
 mod types;
 
 use std::{
@@ -31,6 +33,7 @@ use crate::{
 use compiled::Files;
 pub use files::is_left_out;
 use layout::Layout;
+pub use skipped::go_source;
 
 /// The hint for a file that does not compile.
 const EXCLUDE_HELP: &str = "to skip unrelated files, set `exclude = [\"old/*\"]` in qwerq.toml";
@@ -70,7 +73,17 @@ pub fn read(dir: &Path, includes: &[PathBuf]) -> Result<Folder, Diagnostics> {
 /// As [`read`].
 pub fn read_with(dir: &Path, includes: &[PathBuf], config: &Config) -> Result<Folder, Diagnostics> {
     let (files, warnings) = compile(dir, includes, config, true)?;
-    let mut folder = contracts(&files, dir, config, warnings)?;
+    with_types(&files, dir, config, warnings)
+}
+
+/// Returns the contracts of the queues, and every type of `files`.
+fn with_types(
+    files: &Files,
+    dir: &Path,
+    config: &Config,
+    warnings: Vec<Diagnostic>,
+) -> Result<Folder, Diagnostics> {
+    let mut folder = contracts(files, dir, config, warnings)?;
     let mut found = Diagnostics(files.broken.iter().cloned().map(with_exclude).collect());
     let chosen: BTreeSet<&str> = config
         .queues()
@@ -78,7 +91,7 @@ pub fn read_with(dir: &Path, includes: &[PathBuf], config: &Config) -> Result<Fo
         .filter_map(|queue| queue.proto.as_ref())
         .map(|proto| normal(proto.get_ref()))
         .collect();
-    folder.types = types::all(&files, &chosen, &mut found);
+    folder.types = types::all(files, &chosen, &mut found);
     if found.has_errors() {
         return Err(found);
     }
@@ -177,6 +190,11 @@ fn compile(
             "no .proto file in this folder"
         };
         return Err(Diagnostic::error(what).at(dir.display().to_string(), None).into());
+    }
+
+    if needs_all && files.broken.is_empty() {
+        let is_valid = |files: &Files| with_types(files, dir, config, Vec::new()).is_ok();
+        files = skipped::keep_generated(&mut layout, files, config, is_valid);
     }
 
     missing_imports::explain(&mut files.broken, &layout, config);

@@ -63,6 +63,7 @@ impl Emission {
                 StablePaths::assign(plan, target, &request, &contracts.before, &settings.known);
             settings.file_paths = stable.paths.clone();
             settings.go_imports.clone_from(&imports.packages);
+            settings.go_aliases = imports.has_aliases;
             settings.groups = groups;
             settings.without_records = plan.without_records(&contracts.routers);
             settings.routers.clone_from(&contracts.routers);

@@ -14,6 +14,7 @@ use qwerq_codegen::config::GoPackages;
 use qwerq_codegen::contract::{Language, Request};
 use qwerq_codegen::diagnostic::{Diagnostic, Diagnostics};
 use qwerq_codegen::file_map;
+use qwerq_codegen::folder::go_source;
 use qwerq_codegen::lock::Lock;
 use qwerq_codegen::output::{MANIFEST, Output};
 use qwerq_contracts::bundled;
@@ -22,9 +23,6 @@ use super::go_module::{GoModule, below};
 use super::paths;
 use super::target::Target;
 use crate::input::text;
-
-/// Google's published packages, which gRPC links and `go mod tidy` can always add.
-const GENPROTO: &str = "google.golang.org/genproto";
 
 /// The maximum number of files that a warning lists.
 const LISTED_MAX: usize = 8;
@@ -65,6 +63,9 @@ impl File {
 pub(super) struct GoImports {
     /// The import paths of the imported packages.
     pub(super) packages: BTreeSet<String>,
+    /// Whether the imported packages get aliases in the output. They do unless the user chose to
+    /// import them, because programs may have been written against a copy.
+    pub(super) has_aliases: bool,
     /// The files whose copy in the output may clash with another package.
     at_risk: BTreeSet<String>,
 }
@@ -105,6 +106,7 @@ impl GoImports {
         let copied = &external - &imported;
         let at_risk = files.iter().filter(|file| copied.contains(file.package()));
         GoImports {
+            has_aliases: !imported.is_empty() && !matches!(target.go_packages, GoPackages::Import),
             packages: imported.into_iter().map(str::to_owned).collect(),
             at_risk: at_risk.map(|file| file.name.clone()).collect(),
         }
@@ -175,9 +177,7 @@ fn resolvable<'f>(
     }
 
     let module = GoModule::containing(out);
-    let is_provided = |package: &&str| {
-        below(GENPROTO, package).is_some() || module.as_ref().is_some_and(|it| it.provides(package))
-    };
+    let is_provided = |package: &&str| module.as_ref().is_some_and(|it| it.provides(package));
     let mut found = BTreeSet::new();
     for package in candidates.iter().copied().filter(is_provided) {
         let mut linked = BTreeSet::new();
@@ -222,10 +222,7 @@ fn earlier_copies<'f>(files: &'f [File], target: &Target, before: &Lock) -> BTre
 /// Reads the name of the .proto file and the embedded descriptor from a .pb.go file.
 fn source_of(path: &Path) -> Option<(String, String)> {
     let text = text::file(path).ok()?;
-    let mut header = text.lines().filter_map(|line| line.strip_prefix("// "));
-    let name = header.find_map(|line| {
-        line.strip_prefix("source: ").or_else(|| line.strip_suffix(" is a deprecated file."))
-    })?;
+    let name = go_source(&text)?;
     let descriptor = text.split_once("_rawDesc = ").map_or("", |(_, rest)| rest);
     Some((name.to_owned(), descriptor.to_owned()))
 }

@@ -6,6 +6,7 @@
 //! becomes a [`source`], whose declarations, tables and imports are printed in the order in which
 //! protoc-gen-go prints them, because the order decides what clashing imports are called.
 
+mod aliases;
 mod align;
 mod clash;
 mod clients;
@@ -103,6 +104,9 @@ pub(crate) fn lower(
         });
         let path = package::output_path(file.proto.name(), &packages[at], &mut taken);
         emitted.push(OutputFile { path, text: messages(&files, &packages, &index, &declared, at) });
+    }
+    if schema.settings.go_aliases {
+        emitted.extend(aliases::files(&files, &packages, &index, options));
     }
     if schema.has_client {
         let view = clients::view(schema, clients, &index, &packages, options);
