@@ -418,6 +418,7 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("lease.go", include_str!("../go/runtime/lease.go")),
     ("log.go", include_str!("../go/runtime/log.go")),
     ("log_hooks.go", include_str!("../go/runtime/log_hooks.go")),
+    ("message_id.go", include_str!("../go/runtime/message_id.go")),
     ("oneofs.go", include_str!("../go/runtime/oneofs.go")),
     ("opcode.go", include_str!("../go/runtime/opcode.go")),
     ("outbox.go", include_str!("../go/runtime/outbox.go")),
