@@ -9,6 +9,7 @@
 //! buf excludes in an existing output.
 
 mod buf;
+mod build_script;
 mod compiled;
 mod files;
 mod layout;
@@ -60,11 +61,16 @@ pub struct Folder {
 /// Compiles every .proto file below `dir`, and reads every descriptor set (`.binpb`). Imports are
 /// relative to `dir` or its buf modules, then to `includes`. `dir` may also be an image file.
 ///
+/// In a Cargo build script, it warns about job routers and a missing lock file, which need
+/// `qwer-q gen`.
+///
 /// # Errors
 /// Returns all errors found in the files and in `qwerq.toml`.
 pub fn read(dir: &Path, includes: &[PathBuf]) -> Result<Folder, Diagnostics> {
     let config = Config::read(&dir.join(CONFIG))?.unwrap_or_default();
-    read_with(dir, includes, &config)
+    let folder = read_with(dir, includes, &config)?;
+    build_script::warn(&config, &folder);
+    Ok(folder)
 }
 
 /// Like [`read`], but takes the queues from `config`, which may be in another folder.

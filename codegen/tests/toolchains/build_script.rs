@@ -44,6 +44,9 @@ fn a_build_script_generates_what_its_crate_uses() {
     assert!(built.status.success(), "{}", said(&built));
     assert_eq!(String::from_utf8_lossy(&built.stdout), "o-1\n");
 
+    assert!(said(&built).contains("a build script writes no qwerq.lock"), "{}", said(&built));
+    assert!(!said(&built).contains("job router"), "{}", said(&built));
+
     let before = written(user);
     let again = cargo_run(user);
     assert!(again.status.success(), "{}", said(&again));
@@ -62,6 +65,17 @@ fn a_build_script_generates_what_its_crate_uses() {
     .expect("write");
     let changed = cargo_run(user);
     assert!(changed.status.success(), "a new field reaches the crate:\n{}", said(&changed));
+
+    let service = "service Jobs { rpc Bill(Order) returns (Order); }";
+    let queues = fs::read_to_string(user.join("protos/qwerq.toml")).expect("read");
+    fs::write(user.join("protos/order.proto"), format!("{ORDER}{service}")).expect("write");
+    fs::write(
+        user.join("protos/qwerq.toml"),
+        queues + "[[queue]]\njobs = \"shop.v1.Jobs\"\nkeep_finished = \"1h\"\n",
+    )
+    .expect("write");
+    let with_router = said(&cargo_run(user));
+    assert!(with_router.contains("job router of shop.v1.Jobs is not generated"), "{with_router}");
 
     fs::write(user.join("protos/order.proto"), ORDER.replace("string id", "strin id"))
         .expect("write");
