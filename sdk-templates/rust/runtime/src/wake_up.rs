@@ -7,6 +7,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Waker};
 
+use tokio::runtime::{Handle, RuntimeFlavor};
+
 use crate::unpoisoned::Unpoisoned;
 
 #[derive(Debug, Default)]
@@ -24,6 +26,7 @@ impl WakeUp {
         let waker = self.waker.lock().take();
         if let Some(waker) = waker {
             waker.wake();
+            share_woken_task();
         }
     }
 
@@ -36,5 +39,20 @@ impl WakeUp {
             }
         }
         self.woken.swap(false, Ordering::AcqRel)
+    }
+}
+
+/// Lets any thread of the runtime run the task that was just woken.
+///
+/// When one task wakes another, tokio puts the woken task into the current thread's LIFO slot, from
+/// which other threads cannot steal. If the caller then blocks, as a handler may after it reports
+/// progress, the connection would stall although other threads are idle. Spawning an empty task
+/// takes over that slot, and moves the woken task to the queue that all threads share.
+fn share_woken_task() {
+    if tokio::task::try_id().is_some()
+        && let Ok(runtime) = Handle::try_current()
+        && runtime.runtime_flavor() == RuntimeFlavor::MultiThread
+    {
+        runtime.spawn(async {});
     }
 }
