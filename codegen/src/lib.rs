@@ -185,6 +185,9 @@ const RUNTIME_SINCE: &str = "0.1.1";
 /// Like [`RUNTIME_SINCE`], for generated Rust.
 const RUST_RUNTIME_SINCE: &str = "0.1.2";
 
+/// Like [`RUNTIME_SINCE`], for generated Rust with [`Settings::router_error_type`].
+const ROUTER_ERROR_SINCE: &str = "0.1.3";
+
 /// The oldest runtime whose macros can read the lock file. It is independent of [`RUNTIME_SINCE`],
 /// because `gen --locked` fails if the lock file would change.
 const LOCK_RUNTIME_SINCE: &str = "0.1.0";

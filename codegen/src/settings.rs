@@ -44,6 +44,8 @@ pub struct Settings {
     pub type_attributes: Vec<(String, String)>,
     /// Rust: (protobuf path, attribute) pairs, like prost-build's `field_attribute`.
     pub field_attributes: Vec<(String, String)>,
+    /// Rust: whether the handler trait of each router has an associated `Error` type.
+    pub router_error_type: bool,
     /// TypeScript: whether each file is marked with `@ts-nocheck`.
     pub ts_nocheck: bool,
 }

@@ -31,13 +31,17 @@ pub(crate) fn consumer_info(contract: &LockedContract, rust: &Type) -> TokenStre
     }}
 }
 
-/// Generates a constant expression for the fields that a type reads, if it is a queue's subset.
+/// Generates a constant expression for the fields that a type reads, if it is a subset.
 pub(crate) fn reads_of(rust: &impl ToTokens) -> TokenStream {
     quote_spanned! {rust.span()=> {
         // Not used where the type is bound.
         #[allow(unused_imports)]
         use ::qwerq::__private::NotBound as _;
-        ::qwerq::__private::Bound::<#rust>::READS
+        if ::qwerq::__private::Bound::<#rust>::READS.is_some() {
+            ::qwerq::__private::Bound::<#rust>::READS
+        } else {
+            ::qwerq::__private::Bound::<#rust>::SUBSET
+        }
     }}
 }
 

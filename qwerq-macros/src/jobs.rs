@@ -208,10 +208,10 @@ impl Job<'_> {
         } else {
             (quote!(handle), quote!(.map(|_| ())))
         };
-        let ctx = Ident::new("_ctx", Span::mixed_site());
+        let ctx = Ident::new("__ctx", Span::mixed_site());
         // Point at the argument's type if it is not `Ctx`.
         let context =
-            info.as_ref().map(|(_, of)| Ident::new("_ctx", ctx.span().located_at(of.span())));
+            info.as_ref().map(|(_, of)| Ident::new("__ctx", ctx.span().located_at(of.span())));
         let failure = binding::into_failure(output);
         quote! {
             .#register::<#marker>(|handlers, job, #ctx| ::std::boxed::Box::pin(async move {

@@ -80,7 +80,8 @@ pub(crate) fn bind(
             .scope()
             .declared(&definition.of.name, |field| checked.reads.contains(&field.name));
         let omitted_field = subset::for_struct(&members, definition.of, &checked.reads);
-        quote!(#outline #omitted_field)
+        let reads = subset.then(|| subset::constant(&checked.reads));
+        quote!(#outline #reads #omitted_field)
     });
     let mut extra_items = checked.assertions;
     let name = definition.map_or(assumed, |definition| &definition.of.name);

@@ -9,6 +9,14 @@ use crate::member::Member;
 use crate::prost_attribute::ProstType;
 use crate::rust_type::{RustType, Wrapper};
 
+/// Generates `MessageType::SUBSET` for a subset that has the fields `reads`.
+pub(crate) fn constant(reads: &[String]) -> TokenStream {
+    quote! {
+        const SUBSET: ::core::option::Option<&'static [&'static str]> =
+            ::core::option::Option::Some(&[#(#reads),*]);
+    }
+}
+
 /// Generates the method for a struct that has the fields `reads` of `message`.
 pub(crate) fn for_struct(
     members: &[Member<'_>],

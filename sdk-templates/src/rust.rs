@@ -132,6 +132,10 @@ pub struct RouterView {
     pub class: String,
     /// The name of the handler trait.
     pub handlers: String,
+    /// Whether the handler trait has an associated `Error` type.
+    pub has_error_type: bool,
+    /// The error type in the handlers' signatures.
+    pub error: &'static str,
     /// The job types, sorted by queue name.
     pub jobs: Vec<JobView>,
 }

@@ -47,6 +47,8 @@ pub fn json_schema() -> String {
             "type_attribute": table(&one_or_more, "Rust: attributes for types, by protobuf path."),
             "field_attribute": table(&one_or_more, "Rust: attributes for fields, by protobuf \
                 path."),
+            "router_error_type": flag("Rust: let the handlers of a job router choose their error \
+                type."),
             "queues": texts("The queues to generate clients for; * is a wildcard. Default: all."),
             "subset": {
                 "type": "object",

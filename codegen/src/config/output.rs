@@ -120,6 +120,8 @@ struct Keys {
     #[serde(default)]
     field_attribute: BTreeMap<String, Texts>,
     #[serde(default)]
+    router_error_type: bool,
+    #[serde(default)]
     ts_nocheck: bool,
 }
 
@@ -133,6 +135,7 @@ impl From<Keys> for OutputTable {
             extern_path: keys.extern_path,
             type_attributes: pairs(&keys.type_attribute),
             field_attributes: pairs(&keys.field_attribute),
+            router_error_type: keys.router_error_type,
             ts_nocheck: keys.ts_nocheck,
             ..Settings::default()
         };

@@ -6,6 +6,7 @@
 
 mod group;
 mod options;
+mod parameters;
 mod signature;
 
 use proc_macro2::{Span, TokenStream};
@@ -119,6 +120,8 @@ fn worker(
     let arguments: Vec<Ident> =
         (0..=others.len()).map(|at| format_ident!("__qwerq_argument_{at}")).collect();
     let (first, rest) = arguments.split_first().expect("a consumer takes its message");
+    let parameters = parameters::names(function);
+    let types = std::iter::once(message).chain(others);
     let call = quote_spanned!(name.span()=> ::qwerq::worker::Handling::new(#name(#(#arguments),*)));
 
     let queue = options.queue.as_ref().map(LitStr::value).unwrap_or_default();
@@ -148,10 +151,16 @@ fn worker(
 
     quote! {
         #(#outer)*
-        #vis fn #name(#first: #message, #(#rest: #others),*) -> ::qwerq::worker::Handling<#consumer, #output> {
-            #(#inner)*
-            #asyncness fn #name(#inputs) -> #output #block
-            #call
+        #vis fn #name(#(#parameters: #types),*) -> ::qwerq::worker::Handling<#consumer, #output> {
+            // The inner function would hide a parameter that has the same name.
+            #(let #arguments = #parameters;)*
+            {
+                // A consumer must be async even if it awaits nothing.
+                #[allow(clippy::unused_async)]
+                #(#inner)*
+                #asyncness fn #name(#inputs) -> #output #block
+                #call
+            }
         }
 
         #(#cfgs)*

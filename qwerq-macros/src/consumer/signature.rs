@@ -114,7 +114,7 @@ impl Signature {
 }
 
 /// Returns the last path segment, such as `State` for `qwerq::State<Ledger>`.
-fn last_segment(argument: &Type) -> Option<String> {
+pub(super) fn last_segment(argument: &Type) -> Option<String> {
     match argument {
         Type::Path(path) => path.path.segments.last().map(|segment| segment.ident.to_string()),
         _ => None,

@@ -204,6 +204,7 @@ fn check_language_keys(out: &Path, table: &OutputTable) -> Result<(), Failure> {
         ("extern_path", !settings.extern_path.is_empty(), rust),
         ("type_attribute", !settings.type_attributes.is_empty(), rust),
         ("field_attribute", !settings.field_attributes.is_empty(), rust),
+        ("router_error_type", settings.router_error_type, rust),
         ("import_suffix", output.import_suffix.is_some(), typescript),
         ("erasable_syntax", output.erasable_syntax.is_some(), typescript),
         ("ts_nocheck", settings.ts_nocheck, typescript),

@@ -96,7 +96,9 @@ fn is_in_use(path: &Path) -> bool {
 impl Template {
     fn fill(&self, text: &str, prefix: &str) -> String {
         let values = self.values.iter().map(|(name, value)| (*name, value.as_str()));
-        [("lang", self.lang), ("out", self.out), ("prefix", prefix)]
+        let output_keys = if self.lang == "rust" { "\nrouter_error_type = true" } else { "" };
+
+        [("lang", self.lang), ("out", self.out), ("prefix", prefix), ("output_keys", output_keys)]
             .into_iter()
             .chain(values)
             .fold(text.to_owned(), |text, (name, value)| {

@@ -154,12 +154,18 @@ impl Tree {
     }
 
     fn render(mut self, schema: &Model, root: &Root) -> Vec<OutputFile> {
+        let runtime_since = if schema.settings.router_error_type {
+            crate::ROUTER_ERROR_SINCE
+        } else {
+            crate::RUST_RUNTIME_SINCE
+        };
+
         for (path, module) in self.modules {
             let folder: PathBuf = path.iter().map(|part| ident::folder(part)).collect();
             let view = ModuleFile {
                 is_root: path.is_empty(),
                 contracts: crate::ir::clients::summary(&schema.contracts),
-                runtime: crate::range_since(crate::RUST_RUNTIME_SINCE),
+                runtime: crate::range_since(runtime_since),
                 clients: if path.is_empty() { root.clients.clone() } else { String::new() },
                 client_modules: root.client_modules.clone(),
                 children: module

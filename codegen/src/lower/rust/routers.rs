@@ -38,6 +38,8 @@ pub(super) fn view(
         method: ident::snake(&router.words),
         class: ident::camel(&format!("{}_router", router.words)),
         handlers: ident::camel(&format!("{}_handlers", router.words)),
+        has_error_type: settings.router_error_type,
+        error: if settings.router_error_type { "Self::Error" } else { "::qwerq::Failure" },
         jobs: router.jobs.iter().map(job).collect(),
     };
     model.routers.iter().map(router).collect()

@@ -2,7 +2,7 @@
 //! connection is managed by `connection` and `session`.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use prost::Message as _;
@@ -73,6 +73,25 @@ impl Drop for Handle {
         let _ = self
             .shared
             .command(Command::Close(Close { grace: self.shared.settings.grace, reply: None }));
+    }
+}
+
+/// A reference to a client that neither keeps it open nor counts as one of its handles.
+pub(crate) struct WeakClient {
+    handle: Weak<Handle>,
+    shared: Arc<Shared>,
+}
+
+impl WeakClient {
+    pub(crate) fn new(client: &Client) -> WeakClient {
+        WeakClient { handle: Arc::downgrade(&client.handle), shared: Arc::clone(client.shared()) }
+    }
+
+    /// Returns the client. If its last handle was dropped, it is closed and its requests fail.
+    pub(crate) fn upgrade(&self) -> Client {
+        let closed =
+            || Arc::new(Handle { shared: Arc::clone(&self.shared), users: Users::default() });
+        Client { handle: self.handle.upgrade().unwrap_or_else(closed) }
     }
 }
 

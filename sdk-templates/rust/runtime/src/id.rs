@@ -78,9 +78,44 @@ impl FromStr for MessageId {
     }
 }
 
+/// Serializes as a ULID in human-readable formats, such as JSON, and as 16 bytes in others.
+#[cfg(feature = "serde")]
+impl serde::Serialize for MessageId {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if serializer.is_human_readable() {
+            serializer.collect_str(self)
+        } else {
+            self.0.serialize(serializer)
+        }
+    }
+}
+
+#[cfg(feature = "serde")]
+impl<'de> serde::Deserialize<'de> for MessageId {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<MessageId, D::Error> {
+        if deserializer.is_human_readable() {
+            String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
+        } else {
+            serde::Deserialize::deserialize(deserializer).map(MessageId)
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[cfg(feature = "serde")]
+    #[test]
+    fn json_holds_an_id_as_its_text() {
+        let id = MessageId([0xff; 16]);
+        let json = serde_json::to_string(&id).unwrap();
+        assert_eq!(json, r#""7ZZZZZZZZZZZZZZZZZZZZZZZZZ""#);
+        assert_eq!(serde_json::from_reader::<_, MessageId>(json.as_bytes()).unwrap(), id);
+
+        let error = serde_json::from_str::<MessageId>(r#""o-1""#).unwrap_err();
+        assert!(error.to_string().starts_with("a message id must be a ULID"), "{error}");
+    }
 
     #[test]
     fn text_round_trips() {

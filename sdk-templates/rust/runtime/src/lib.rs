@@ -197,6 +197,7 @@ pub use queue_control::{PauseOptions, QueueCounts};
 pub use queue_schedules::{MissedRuns, Schedule, ScheduleOptions};
 pub use qwerq_macros::{consumer, jobs, service};
 pub use result::ResultQueue;
+pub use router::error::RouterError;
 pub use router::jobs::{Job, Jobs};
 pub use router::options::JobOptions;
 pub use router::{Router, RouterCounts};

@@ -74,7 +74,7 @@ impl Log {
         }
     }
 
-    /// Logs that the broker cancelled a handler.
+    /// Logs that the broker or a shutdown cancelled a handler.
     pub(crate) fn cancelled(&self, worker: &str, ctx: &Ctx, why: &str) {
         self.write(
             &one_line(&format!("handler {worker} of queue {} is cancelled: {why}", ctx.queue())),

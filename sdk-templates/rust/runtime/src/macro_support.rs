@@ -116,8 +116,8 @@ pub trait NotDebug {
 
 impl<E> NotDebug for &E {}
 
-/// Detects a type's contract. If `T: Contract`, the inherent constant shadows the one from
-/// [`NotBound`].
+/// Detects the fields that a type reads. If `T` is a `Contract` or a `MessageType`, an inherent
+/// constant shadows the one from [`NotBound`].
 #[derive(Debug)]
 pub struct Bound<T>(PhantomData<T>);
 
@@ -126,10 +126,17 @@ impl<T: Contract> Bound<T> {
     pub const READS: Option<&'static [&'static str]> = T::READS;
 }
 
+impl<T: MessageType> Bound<T> {
+    /// Like [`Bound::READS`], for a message type that is not bound to a queue.
+    pub const SUBSET: Option<&'static [&'static str]> = T::SUBSET;
+}
+
 /// Every type without a contract; see [`Bound`].
 pub trait NotBound {
     /// The fallback for types without a contract.
     const READS: Option<&'static [&'static str]> = None;
+    /// The fallback for types that are not bound to a message type.
+    const SUBSET: Option<&'static [&'static str]> = None;
 }
 
 impl<T> NotBound for Bound<T> {}

@@ -23,6 +23,10 @@ pub trait MessageType {
     #[doc(hidden)]
     const OUTLINE: Outline = &[];
 
+    /// The fields that the type reads, if it is a `subset`.
+    #[doc(hidden)]
+    const SUBSET: Option<&'static [&'static str]> = None;
+
     /// Returns the path of a field that this value omits because it is or contains a `subset`.
     #[doc(hidden)]
     fn omitted_field(&self) -> Option<String> {
@@ -119,6 +123,7 @@ well_known! {
 impl<T: MessageType> MessageType for Box<T> {
     const NAME: &'static str = T::NAME;
     const OUTLINE: Outline = T::OUTLINE;
+    const SUBSET: Option<&'static [&'static str]> = T::SUBSET;
 
     fn omitted_field(&self) -> Option<String> {
         T::omitted_field(self)

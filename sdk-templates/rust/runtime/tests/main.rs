@@ -8,6 +8,7 @@ mod call;
 mod cluster;
 mod connection;
 mod consume;
+mod ctx;
 mod dead_letters;
 mod edges;
 mod filters;
@@ -21,15 +22,19 @@ mod otel;
 mod outbox;
 mod page;
 mod parts;
+mod pedantic;
 mod publish;
 mod results;
 mod reuse;
 mod router;
+mod router_errors;
 mod start_check;
 mod subsets;
 mod testing;
 
 #[path = "photos/queues/mod.rs"]
 mod photos;
+#[path = "photos/with_error_type/mod.rs"]
+mod photos_with_error_type;
 mod shop;
 mod support;

@@ -488,13 +488,15 @@ mod routers {
 
     use qwerq::{App, Ctx, Failure, JobOptions};
 
-    use crate::photos as queues;
+    use crate::photos_with_error_type as queues;
     use queues::photos::v1::{Photo, Thumbnail};
     use queues::routers::{PhotosHandlers, PhotosRouter};
 
     struct Studio;
 
     impl PhotosHandlers for Studio {
+        type Error = Failure;
+
         async fn resize(&self, photo: Photo, ctx: Ctx) -> Result<Thumbnail, Failure> {
             ctx.progress(50, "scaling")?;
             Ok(Thumbnail { url: format!("/small/{}", photo.id) })

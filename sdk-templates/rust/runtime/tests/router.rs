@@ -131,3 +131,30 @@ async fn the_stand_in_runs_a_router_and_keeps_its_results() {
     let thumbnail = queue.wait(id, Duration::from_secs(60), None).await.unwrap();
     assert_eq!(thumbnail.unwrap().url, "keywords.type/cat");
 }
+
+/// Reads none of a photo's fields.
+#[qwerq::message("photos.v1.Photo", subset, schema = "tests/photos")]
+struct AnyPhoto {}
+
+#[qwerq::jobs("photos", schema = "tests/photos")]
+trait Counting {
+    async fn erase(&self, photo: AnyPhoto) -> Result<(), Failure>;
+    async fn resize(&self, photo: Photo) -> Result<Thumbnail, Failure>;
+}
+
+impl Counting for Busy {
+    async fn erase(&self, _: AnyPhoto) -> Result<(), Failure> {
+        pending().await
+    }
+
+    async fn resize(&self, _: Photo) -> Result<Thumbnail, Failure> {
+        pending().await
+    }
+}
+
+#[tokio::test]
+async fn a_job_with_a_subset_tells_the_broker_which_fields_it_reads() {
+    let [erase, resize] = subscriptions(|app| app.jobs(CountingRouter::implement(Busy))).await;
+    assert_eq!(erase.reads, Some(wire::Reads { fields: Vec::new() }));
+    assert_eq!(resize.reads, None);
+}

@@ -331,6 +331,7 @@ impl App {
 
     /// Opens every subscription; nothing is handled before all are open.
     async fn open(self, stop: &Stop) -> Result<Vec<Part>, AppError> {
+        self.states.set_client(&self.client);
         let states = Arc::new(self.states);
         let mut parts: Vec<Part> = Vec::new();
         for mut worker in self.workers {

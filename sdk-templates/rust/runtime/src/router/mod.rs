@@ -12,6 +12,7 @@ use crate::error::Error;
 use crate::queue_control::{self, PauseOptions, QueueCounts};
 
 pub(crate) mod builder;
+pub(crate) mod error;
 pub(crate) mod jobs;
 pub(crate) mod options;
 

@@ -153,12 +153,14 @@ impl StandIn {
         let workers: Arc<[TestWorker]> = self.workers.into();
         let dial = Dial::new({
             let outbox = outbox.clone();
+            // The workers refer to the client, which owns this closure.
+            let workers = Arc::downgrade(&workers);
             move |_| {
                 let (near, far) = tokio::io::duplex(STREAM_BYTES);
                 let connection = Connection {
                     outbox: outbox.clone(),
                     methods: Arc::clone(&methods),
-                    workers: Arc::clone(&workers),
+                    workers: workers.upgrade().unwrap_or_default(),
                 };
                 // It ends with the client's end of the stream.
                 tokio::spawn(connection.run(far));
@@ -166,7 +168,12 @@ impl StandIn {
             }
         });
         let builder = Client::builder("stand-in").dial(dial).reconnect(Reconnect::never());
-        (builder.connect().await.expect("HELLO is answered"), outbox)
+        let client = builder.connect().await.expect("HELLO is answered");
+
+        for worker in workers.iter() {
+            worker.set_default_client(&client);
+        }
+        (client, outbox)
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::app::stop::{Stop, Stopper};
+use crate::client::Client;
 use crate::hooks::HookList;
 use crate::progress::Progress;
 use crate::settlement::Settlement;
@@ -28,6 +29,8 @@ const GROUP_DEFAULT: &str = "default";
 pub struct TestWorker {
     worker: Worker,
     states: Arc<States>,
+    /// Keeps the handlers' client open.
+    client: Option<Client>,
     max_deliveries: u32,
     stopper: Stopper,
     stop: Stop,
@@ -77,6 +80,7 @@ impl TestWorker {
         TestWorker {
             worker,
             states: Arc::default(),
+            client: None,
             max_deliveries: MAX_DELIVERIES_DEFAULT,
             stopper,
             stop,
@@ -95,6 +99,22 @@ impl TestWorker {
             panic!("two states of type {type_name} were given");
         }
         self
+    }
+
+    /// Sets the client that [`Ctx::client`](crate::Ctx::client) returns, usually one that is
+    /// connected to a [`StandIn`](crate::testing::StandIn).
+    ///
+    /// # Panics
+    /// Panics if the worker already has a client.
+    pub fn client(mut self, client: Client) -> TestWorker {
+        self.states.set_client(&client);
+        assert!(self.client.replace(client).is_none(), "the test worker already has a client");
+        self
+    }
+
+    /// Gives the handlers the client of the stand-in that runs them, unless they have their own.
+    pub(crate) fn set_default_client(&self, client: &Client) {
+        self.states.set_client(client);
     }
 
     /// Sets the maximum number of attempts for [`TestWorker::deliver_until_settled`]. Defaults to

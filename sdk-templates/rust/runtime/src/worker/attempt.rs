@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
+use tracing::{Instrument as _, Level, Span};
+
 use crate::hooks::{HandlerFuture, HookList, Next};
 use crate::oneofs;
 use crate::result::AckResult;
@@ -83,7 +85,7 @@ pub(crate) async fn run(
         })
     };
     let attempt = Next { hooks: hooks.as_slice(), ctx, handler: &handler };
-    match caught(async { attempt.run().await }).await {
+    match caught(async { attempt.run().await }).instrument(span(ctx)).await {
         Ok(Ok(())) => {
             (End::Done, ctx.snoozed().map_or(Ok(()), |delay| Err(Failure::snooze(delay))))
         }
@@ -95,6 +97,21 @@ pub(crate) async fn run(
                 .with_frames(stack::of_panic(&text))),
         ),
     }
+}
+
+/// Returns the span in which the hooks and the handler run.
+fn span(ctx: &Ctx) -> Span {
+    // Without a subscriber, `tracing` would write each new span to the `log` crate: a line per job.
+    if !tracing::span_enabled!(target: "qwerq::worker", Level::INFO) {
+        return Span::none();
+    }
+    tracing::info_span!(
+        target: "qwerq::worker",
+        "job",
+        queue = ctx.queue(),
+        id = %ctx.id(),
+        attempt = ctx.attempt(),
+    )
 }
 
 /// The handler's result, if it returned one.

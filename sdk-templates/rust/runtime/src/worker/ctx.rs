@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::app::stop::Stop;
+use crate::client::Client;
 use crate::delivery::Delivery;
 use crate::error::Error;
 use crate::id::MessageId;
@@ -81,6 +82,32 @@ impl Ctx {
             stop,
         };
         Ctx { attempt: Arc::new(attempt) }
+    }
+
+    /// Returns the app's client, for example to publish the next step of a job.
+    ///
+    /// ```
+    /// use qwerq::{Ctx, Failure, Message, Raw};
+    ///
+    /// #[qwerq::consumer("uploads")]
+    /// async fn scan(Raw(upload): Raw, ctx: Ctx) -> Result<(), Failure> {
+    ///     // With this key, a repeated attempt does not publish the next step twice.
+    ///     let next = Message::new(upload).idempotency_key(ctx.id().to_string());
+    ///     ctx.client().publish("scanned", next).await?;
+    ///     Ok(())
+    /// }
+    /// ```
+    ///
+    /// # Panics
+    /// Panics in a test worker that has no [client](crate::testing::TestWorker::client) and is not
+    /// part of a [`StandIn`](crate::testing::StandIn).
+    #[must_use]
+    #[track_caller]
+    pub fn client(&self) -> Client {
+        self.attempt.states.client().expect(
+            "this test worker has no client; connect one with `testing::StandIn`, and pass it to \
+             `TestWorker::client`",
+        )
     }
 
     /// Returns the queue that the message came from.

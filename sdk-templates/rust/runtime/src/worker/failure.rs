@@ -22,8 +22,9 @@ thread_local! {
 
 /// A handler error that decides whether the message is retried, snoozed or rejected.
 ///
-/// The `?` operator converts any error to a retry after the queue's backoff, unless that error
-/// wraps another `Failure`; see [`Failure::into_error`].
+/// The `?` operator converts any [`std::error::Error`] to a retry after the queue's backoff, unless
+/// that error wraps another `Failure`; see [`Failure::into_error`]. It does not call
+/// [`IntoFailure`], which applies only to the error type that the handler itself returns.
 ///
 /// ```
 /// use std::time::Duration;

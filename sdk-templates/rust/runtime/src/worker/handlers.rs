@@ -167,7 +167,9 @@ impl Handlers {
         for Handler { ctx, .. } in
             self.running.values().filter(|handler| handler.ctx.begun_at().is_some())
         {
-            ctx.cancel(&self.worker, attempt::STOPPED);
+            if ctx.cancel(&self.worker, attempt::STOPPED) {
+                self.shared.log.cancelled(self.worker.name, ctx, attempt::STOPPED);
+            }
         }
         self.tasks.abort_all();
     }

@@ -4,7 +4,9 @@ use std::any::{Any, TypeId, type_name};
 use std::collections::HashMap;
 use std::fmt;
 use std::ops::Deref;
+use std::sync::OnceLock;
 
+use crate::client::{Client, WeakClient};
 use crate::worker::ctx::{Ctx, FromCtx};
 use crate::worker::failure::Failure;
 
@@ -46,6 +48,9 @@ pub struct States {
     values: HashMap<TypeId, (&'static str, Box<dyn Any + Send + Sync>)>,
     /// The name of a type that was registered twice, if any.
     twice: Option<&'static str>,
+    /// The client behind [`Ctx::client`]. It is weak, so that a stuck handler or a stored `Ctx`
+    /// does not keep the app from closing it.
+    client: OnceLock<WeakClient>,
 }
 
 impl States {
@@ -58,6 +63,15 @@ impl States {
 
     pub(crate) fn twice(&self) -> Option<&'static str> {
         self.twice
+    }
+
+    /// Sets the handlers' client, unless they have one.
+    pub(crate) fn set_client(&self, client: &Client) {
+        self.client.get_or_init(|| WeakClient::new(client));
+    }
+
+    pub(crate) fn client(&self) -> Option<Client> {
+        self.client.get().map(WeakClient::upgrade)
     }
 
     fn get<T: Clone + 'static>(&self) -> Result<T, MissingState> {
