@@ -7,7 +7,7 @@ use proc_macro2::{Span, TokenStream};
 use quote::quote;
 use syn::parse::Parser;
 use syn::punctuated::Punctuated;
-use syn::{Attribute, Ident, Path, Token};
+use syn::{Attribute, Ident, Meta, Path, Token};
 
 /// One of prost's derives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,8 +27,10 @@ impl Derive {
     }
 
     /// The other traits that this derive implements. Deriving them again would conflict.
-    fn implied_traits(self) -> &'static [&'static str] {
+    fn implied_traits(self, attributes: &[Attribute]) -> &'static [&'static str] {
         match self {
+            Derive::Message if skips_debug(attributes) => &["Default"],
+            Derive::Oneof if skips_debug(attributes) => &[],
             Derive::Message => &["Debug", "Default"],
             Derive::Enumeration => &[],
             Derive::Oneof => &["Debug"],
@@ -37,26 +39,45 @@ impl Derive {
 
     /// Adds the derive unless it is already present.
     pub(crate) fn add(self, attributes: &mut Vec<Attribute>) {
-        remove(attributes, self.implied_traits());
+        let implied = self.implied_traits(attributes);
+        remove(attributes, implied);
         if !self.is_among(attributes) {
             let name = Ident::new(self.name(), Span::call_site());
-            attributes.push(attribute(&quote!(#[derive(::qwerq::prost::#name)])));
+            // A derive must precede its helper attributes.
+            let at = attributes.iter().position(is_prost).unwrap_or(attributes.len());
+            attributes.insert(at, attribute(&quote!(#[derive(::qwerq::prost::#name)])));
         }
-        if !attributes.iter().any(is_prost) {
+        if !has_prost_argument(attributes, "prost_path") {
             attributes.push(attribute(&quote!(#[prost(prost_path = "::qwerq::prost")])));
         }
     }
 
     /// Removes the derive and returns placeholder impls.
     pub(crate) fn replace(self, attributes: &mut Vec<Attribute>, ident: &Ident) -> TokenStream {
-        remove(attributes, self.implied_traits());
+        let implied = self.implied_traits(attributes);
+        remove(attributes, implied);
         remove(attributes, &[self.name()]);
         attributes.retain(|attribute| !is_prost(attribute));
-        match self {
+
+        let mut placeholders = match self {
             Derive::Message => message(ident),
             Derive::Enumeration => enumeration(ident),
             Derive::Oneof => oneof(ident),
+        };
+        if implied.contains(&"Debug") {
+            placeholders.extend(debug(ident));
         }
+        placeholders
+    }
+
+    /// Removes the derive, because the macro generates its impls. The returned item uses the
+    /// derive's path, so that its import does not cause a warning.
+    pub(crate) fn take_over(self, attributes: &mut Vec<Attribute>) -> TokenStream {
+        let paths: Vec<Path> = attributes.iter().flat_map(derived).collect();
+        let paths = paths.iter().filter(|path| is_named(path, &[self.name()]));
+        remove(attributes, &[self.name()]);
+        attributes.retain(|attribute| !is_prost(attribute));
+        quote!(#(const _: () = { #[allow(unused_imports)] use #paths as _; };)*)
     }
 
     /// Whether the attributes already include this derive.
@@ -95,6 +116,20 @@ pub(crate) fn is_prost(attribute: &Attribute) -> bool {
     attribute.path().is_ident("prost")
 }
 
+/// Whether an item has `#[prost(skip_debug)]`, and so provides its own `Debug`.
+pub(crate) fn skips_debug(attributes: &[Attribute]) -> bool {
+    has_prost_argument(attributes, "skip_debug")
+}
+
+fn has_prost_argument(attributes: &[Attribute], name: &str) -> bool {
+    let parser = Punctuated::<Meta, Token![,]>::parse_terminated;
+    attributes
+        .iter()
+        .filter(|attribute| is_prost(attribute))
+        .flat_map(|attribute| attribute.parse_args_with(parser).unwrap_or_default())
+        .any(|argument| argument.path().is_ident(name))
+}
+
 /// Parses an attribute that this crate generated.
 pub(crate) fn attribute(tokens: &TokenStream) -> Attribute {
     let attributes =
@@ -107,7 +142,7 @@ fn never() -> TokenStream {
 }
 
 fn message(ident: &Ident) -> TokenStream {
-    let (never, debug) = (never(), debug(ident));
+    let never = never();
     quote! {
         impl ::qwerq::prost::Message for #ident {
             fn encode_raw(&self, _: &mut impl ::qwerq::prost::bytes::BufMut) {
@@ -134,7 +169,6 @@ fn message(ident: &Ident) -> TokenStream {
                 #never
             }
         }
-        #debug
     }
 }
 
@@ -167,7 +201,7 @@ fn enumeration(ident: &Ident) -> TokenStream {
 }
 
 fn oneof(ident: &Ident) -> TokenStream {
-    let (never, debug) = (never(), debug(ident));
+    let never = never();
     quote! {
         impl #ident {
             #[doc = "Encodes the message to a buffer."]
@@ -189,7 +223,6 @@ fn oneof(ident: &Ident) -> TokenStream {
                 #never
             }
         }
-        #debug
     }
 }
 

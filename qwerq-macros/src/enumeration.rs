@@ -6,7 +6,7 @@
 use proc_macro2::{Literal, Span, TokenStream};
 use quote::{ToTokens, quote};
 use syn::ext::IdentExt;
-use syn::{Expr, Fields, ItemEnum, LitStr, Variant};
+use syn::{Expr, Fields, Ident, ItemEnum, LitStr, Variant};
 
 use crate::arguments::Arguments;
 use crate::casing;
@@ -15,6 +15,7 @@ use crate::derivation::Derive;
 use crate::diagnostics::Diagnostics;
 use crate::lock::Lock;
 use crate::lock::schema::Enum;
+use crate::member::cfgs;
 use crate::suggestion;
 
 /// `#[qwerq::enumeration("shop.v1.Status")]`
@@ -41,11 +42,9 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     if let Some(definition) = &definition {
         check_variants(&mut item, definition, arguments.has("subset"), &mut errors);
     }
-    let placeholder = if definition.is_some() && errors.is_empty() {
-        Derive::Enumeration.add(&mut item.attrs);
-        TokenStream::new()
-    } else {
-        Derive::Enumeration.replace(&mut item.attrs, &item.ident)
+    let impls = match &definition {
+        Some(definition) if errors.is_empty() => derive(&mut item, definition.of),
+        _ => Derive::Enumeration.replace(&mut item.attrs, &item.ident),
     };
     let (ident, full) = (&item.ident, name.map(LitStr::value).unwrap_or_default());
     let outline = definition
@@ -59,7 +58,86 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
             const NAME: &'static str = #full;
             #outline
         }
-        #placeholder #tracked #errors
+        #impls #tracked #errors
+    }
+}
+
+/// Derives `prost::Enumeration`. prost takes the first variant as the default, so its impls are
+/// generated here if the contract's default is another variant.
+fn derive(item: &mut ItemEnum, enumeration: &Enum) -> TokenStream {
+    let default_number = enumeration.values.first().map(|(_, number)| *number);
+    let is_default = |variant: &&Variant| {
+        number_of(variant) == default_number && cfgs(&variant.attrs).is_empty()
+    };
+
+    match item.variants.iter().skip(1).find(is_default) {
+        Some(default) => {
+            let mut impls = prost_impls(item, &default.ident);
+            impls.extend(Derive::Enumeration.take_over(&mut item.attrs));
+            impls
+        }
+        None => {
+            Derive::Enumeration.add(&mut item.attrs);
+            TokenStream::new()
+        }
+    }
+}
+
+/// Generates what `prost::Enumeration` does, with `default` as the default.
+fn prost_impls(item: &ItemEnum, default: &Ident) -> TokenStream {
+    let ident = &item.ident;
+    let mut validity = TokenStream::new();
+    let mut variants = TokenStream::new();
+    for variant in &item.variants {
+        let cfgs = cfgs(&variant.attrs);
+        let number = number_of(variant);
+        let name = &variant.ident;
+        validity.extend(quote!(#(#cfgs)* #number => true,));
+        variants.extend(quote!(#(#cfgs)* #number => ::core::result::Result::Ok(Self::#name),));
+    }
+
+    quote! {
+        #[allow(dead_code)]
+        impl #ident {
+            /// Returns `true` if `value` is the number of a variant.
+            pub const fn is_valid(value: i32) -> bool {
+                match value { #validity _ => false }
+            }
+
+            /// Returns the variant whose number is `value`.
+            #[deprecated = "Use the TryFrom<i32> implementation instead"]
+            pub fn from_i32(value: i32) -> ::core::option::Option<Self> {
+                <Self as ::core::convert::TryFrom<i32>>::try_from(value).ok()
+            }
+        }
+
+        #[automatically_derived]
+        #[allow(deprecated)]
+        impl ::core::default::Default for #ident {
+            fn default() -> Self {
+                Self::#default
+            }
+        }
+
+        #[automatically_derived]
+        impl ::core::convert::From<#ident> for i32 {
+            fn from(value: #ident) -> Self {
+                value as Self
+            }
+        }
+
+        #[automatically_derived]
+        #[allow(deprecated)]
+        impl ::core::convert::TryFrom<i32> for #ident {
+            type Error = ::qwerq::prost::UnknownEnumValue;
+
+            fn try_from(value: i32) -> ::core::result::Result<Self, ::qwerq::prost::UnknownEnumValue> {
+                match value {
+                    #variants
+                    _ => ::core::result::Result::Err(::qwerq::prost::UnknownEnumValue(value)),
+                }
+            }
+        }
     }
 }
 
@@ -82,7 +160,7 @@ fn check_variants(
             .values
             .iter()
             .find(|(value, _)| own == casing::variant(&last, value) || own == casing::camel(value));
-        let number = variant.discriminant.as_ref().and_then(|(_, number)| literal(number));
+        let number = number_of(variant);
         match (number, by_name) {
             (Some(number), Some((value, expected))) if number != *expected => {
                 let what = format!(
@@ -157,7 +235,8 @@ fn unknown(
     );
 }
 
-/// Returns the value of an integer literal.
-fn literal(number: &Expr) -> Option<i32> {
+/// Returns a variant's discriminant, if it is an integer literal.
+fn number_of(variant: &Variant) -> Option<i32> {
+    let (_, number) = variant.discriminant.as_ref()?;
     number.to_token_stream().to_string().replace([' ', '_'], "").parse().ok()
 }

@@ -15,7 +15,7 @@ use crate::field_check;
 use crate::lock::schema::{Cardinality, Field, FieldType, Message, Scalar};
 use crate::member::Member;
 use crate::prost_attribute::ProstType;
-use crate::rust_type::{RustType, Wrapper, is_builtin, is_byte_vec, name_of};
+use crate::rust_type::{RustType, Wrapper, is_builtin, is_byte_vec, name_of, scalar_name};
 
 /// The attribute and assertions generated for a member.
 #[derive(Debug, Default)]
@@ -194,7 +194,7 @@ fn scalar_fits(ty: &Type, scalar: Scalar) -> Option<TokenStream> {
     if scalar == Scalar::Bytes {
         return (is_byte_vec(ty) || name_of(ty).as_deref() == Some("Bytes")).then(TokenStream::new);
     }
-    let rust = rust_scalar(scalar);
+    let rust = scalar_name(scalar);
     if name_of(ty).as_deref() == Some(rust) {
         return Some(TokenStream::new());
     }
@@ -202,24 +202,10 @@ fn scalar_fits(ty: &Type, scalar: Scalar) -> Option<TokenStream> {
     (!is_builtin(ty)).then(|| assertion::is_type(ty, &rust))
 }
 
-fn rust_scalar(scalar: Scalar) -> &'static str {
-    match scalar {
-        Scalar::Double => "f64",
-        Scalar::Float => "f32",
-        Scalar::Int32 | Scalar::Sint32 | Scalar::Sfixed32 => "i32",
-        Scalar::Int64 | Scalar::Sint64 | Scalar::Sfixed64 => "i64",
-        Scalar::Uint32 | Scalar::Fixed32 => "u32",
-        Scalar::Uint64 | Scalar::Fixed64 => "u64",
-        Scalar::Bool => "bool",
-        Scalar::String => "String",
-        Scalar::Bytes => "Vec<u8>",
-    }
-}
-
 /// Returns the Rust type to suggest in an error.
 fn expected(member: &Member<'_>, ty: &RustType<'_>, field: &Field) -> String {
     let value = |kind: &FieldType| match kind {
-        FieldType::Scalar(scalar) => rust_scalar(*scalar).to_owned(),
+        FieldType::Scalar(scalar) => scalar_name(*scalar).to_owned(),
         FieldType::Enum(_) => "i32".to_owned(),
         FieldType::Message(_) | FieldType::Group(_) if !is_builtin(ty.inner) => code(ty.inner),
         FieldType::Message(name) | FieldType::Group(name) => rust_message_name(name),
@@ -227,7 +213,7 @@ fn expected(member: &Member<'_>, ty: &RustType<'_>, field: &Field) -> String {
     };
     match (&field.kind, wrapper(member, field)) {
         (FieldType::Map(key, kind), _) => {
-            format!("HashMap<{}, {}>", rust_scalar(*key), value(kind))
+            format!("HashMap<{}, {}>", scalar_name(*key), value(kind))
         }
         (kind, Wrapper::Option) if ty.boxed => format!("Option<Box<{}>>", value(kind)),
         (kind, Wrapper::Option) => format!("Option<{}>", value(kind)),

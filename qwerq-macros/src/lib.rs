@@ -10,12 +10,15 @@
 //! (`inference`). The item is emitted along with any `diagnostics`. Consumers and services check
 //! their types through const assertions (`binding`).
 
+mod accessors;
 mod arguments;
 mod assertion;
 mod binding;
 mod casing;
 mod consumer;
 mod contracts;
+mod debug;
+mod defaults;
 mod definition;
 mod derivation;
 mod diagnostics;
@@ -108,7 +111,8 @@ pub fn message(arguments: TokenStream, item: TokenStream) -> TokenStream {
 /// Checks an enum against a protobuf enum in `qwerq.lock`, and derives `prost::Enumeration`.
 ///
 /// Variants are matched by name, so `STATUS_OPEN` is `Open` or `StatusOpen`. A variant without a
-/// discriminant takes its number from the contract.
+/// discriminant takes its number from the contract. The variants may be in any order: `Default` is
+/// the contract's first value.
 ///
 /// ```
 /// #[qwerq::enumeration("shop.v1.Status")]

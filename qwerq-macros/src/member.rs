@@ -10,7 +10,7 @@ use syn::{Attribute, Ident, LitStr, Type};
 use crate::arguments::Arguments;
 use crate::casing;
 use crate::diagnostics::Diagnostics;
-use crate::lock::schema::Field;
+use crate::lock::schema::{Field, Message};
 use crate::prost_attribute::ProstAttribute;
 use crate::suggestion;
 
@@ -18,21 +18,26 @@ use crate::suggestion;
 pub(crate) struct Member<'i> {
     /// Its name; a tuple's fields have none.
     pub(crate) ident: Option<&'i Ident>,
+    /// The name, or the index in a tuple.
+    pub(crate) place: syn::Member,
     pub(crate) ty: &'i Type,
     pub(crate) prost: ProstAttribute,
     /// `#[qwerq(name = "..")]`: the field's name in the contract.
     renamed: Option<LitStr>,
     /// `#[qwerq(unchecked)]`: skip the check of the nested type.
     pub(crate) unchecked: bool,
-    /// Whether a `#[cfg]` attribute may remove the member.
-    pub(crate) is_conditional: bool,
+    /// The `#[cfg]` attributes that may remove the member.
+    pub(crate) cfgs: Vec<Attribute>,
     is_variant: bool,
 }
 
 impl<'i> Member<'i> {
-    /// A struct's field.
-    pub(crate) fn field(field: &'i syn::Field, errors: &mut Diagnostics) -> Member<'i> {
-        Member::read(field.ident.as_ref(), &field.ty, &field.attrs, false, errors)
+    /// The fields of a struct.
+    pub(crate) fn fields(fields: &'i syn::Fields, errors: &mut Diagnostics) -> Vec<Member<'i>> {
+        let member = |(field, place): (&'i syn::Field, syn::Member)| {
+            Member::read(field.ident.as_ref(), place, &field.ty, &field.attrs, false, errors)
+        };
+        fields.iter().zip(fields.members()).map(member).collect()
     }
 
     /// A variant of an enum, with the type that it holds.
@@ -42,11 +47,12 @@ impl<'i> Member<'i> {
         attributes: &[Attribute],
         errors: &mut Diagnostics,
     ) -> Member<'i> {
-        Member::read(Some(ident), ty, attributes, true, errors)
+        Member::read(Some(ident), ident.clone().into(), ty, attributes, true, errors)
     }
 
     fn read(
         ident: Option<&'i Ident>,
+        place: syn::Member,
         ty: &'i Type,
         attributes: &[Attribute],
         is_variant: bool,
@@ -65,12 +71,13 @@ impl<'i> Member<'i> {
         }
         Member {
             ident,
+            place,
             ty,
             prost: ProstAttribute::read(attributes, errors),
             renamed,
             unchecked,
             is_variant,
-            is_conditional: attributes.iter().any(|attribute| attribute.path().is_ident("cfg")),
+            cfgs: cfgs(attributes),
         }
     }
 
@@ -99,6 +106,20 @@ impl<'i> Member<'i> {
         }
     }
 
+    /// Returns the field of `message` that a checked member represents.
+    pub(crate) fn field_in<'m>(&self, message: &'m Message) -> Option<&'m Field> {
+        match &self.prost.tags {
+            Some((_, tags)) => message.fields.iter().find(|field| tags.contains(&field.number)),
+            None => self.named(message.fields.iter()),
+        }
+    }
+
+    /// Finds a field by name. An exact match wins, because proto2 allows `user_id` next to `userId`.
+    fn named<'m>(&self, fields: impl Iterator<Item = &'m Field>) -> Option<&'m Field> {
+        let own = self.name()?;
+        fields.filter(|field| self.is_named(&field.name)).min_by_key(|field| field.name != own)
+    }
+
     /// Finds the matching field in `candidates`: by tag if the member has one, and otherwise by
     /// name.
     pub(crate) fn find<'m>(
@@ -107,10 +128,7 @@ impl<'i> Member<'i> {
         shown: &str,
         errors: &mut Diagnostics,
     ) -> Option<&'m Field> {
-        let by_name = candidates
-            .iter()
-            .copied()
-            .find(|field| self.ident.is_some() && self.is_named(&field.name));
+        let by_name = self.named(candidates.iter().copied());
         let Some((tag_span, tags)) = &self.prost.tags else {
             if by_name.is_none() {
                 self.unknown(None, candidates, shown, errors);
@@ -190,6 +208,11 @@ impl<'i> Member<'i> {
     pub(crate) fn is_variant(&self) -> bool {
         self.is_variant
     }
+}
+
+/// Returns the `#[cfg]` attributes in a list.
+pub(crate) fn cfgs(attributes: &[Attribute]) -> Vec<Attribute> {
+    attributes.iter().filter(|attribute| attribute.path().is_ident("cfg")).cloned().collect()
 }
 
 /// Whether this is a `#[qwerq(..)]` attribute.

@@ -18,7 +18,7 @@ use crate::lock::schema::{Cardinality, Field, Message};
 use crate::member::{Member, is_qwerq};
 use crate::prost_attribute::ProstType;
 use crate::rust_type::{RustType, Wrapper};
-use crate::{assertion, field_check, subset};
+use crate::{assertion, defaults, field_check, subset};
 
 /// `#[qwerq::message("shop.v1.Line")]`
 pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
@@ -60,8 +60,7 @@ pub(crate) fn bind(
         errors.on(&item.generics, "a message struct cannot be generic");
     }
     let fields = item.fields.clone();
-    let members: Vec<Member<'_>> =
-        fields.iter().map(|field| Member::field(field, errors)).collect();
+    let members = Member::fields(&fields, errors);
     let is_inferred = !members.iter().any(|member| member.prost.is_numbered());
     let mut checked = Checked::default();
     if let Some(definition) = definition {
@@ -99,6 +98,12 @@ pub(crate) fn bind(
             field.attrs.retain(|attribute| !is_prost(attribute));
         }
         extra_items.extend(Derive::Message.replace(&mut item.attrs, &item.ident));
+    }
+    if let Some(definition) = definition
+        && errors.is_empty()
+        && Derive::Message.is_among(&item.attrs)
+    {
+        extra_items.extend(defaults::correct(&mut item, &members, definition));
     }
     let ident = &item.ident;
     if subset && let Some(definition) = definition {

@@ -113,6 +113,19 @@ impl ProstAttribute {
         self.tags.is_some()
     }
 
+    /// The Rust enum of the field or of its map values, if the attribute names one.
+    pub(crate) fn enumeration(&self) -> Option<&Path> {
+        let (_, kind) = self.kind.as_ref()?;
+        let value = match kind {
+            ProstType::Map(_, value) => value,
+            kind => kind,
+        };
+        match value {
+            ProstType::Enumeration(path) => Some(path),
+            _ => None,
+        }
+    }
+
     /// The explicit label, or else the one that prost implies.
     pub(crate) fn cardinality(&self) -> Cardinality {
         match (&self.label, &self.kind) {

@@ -2,7 +2,11 @@
 //!
 //! Macros cannot resolve type aliases, so those are left to const assertions.
 
+use proc_macro2::{Ident, Span, TokenStream};
+use quote::quote;
 use syn::{GenericArgument, PathArguments, Type};
+
+use crate::lock::schema::Scalar;
 
 /// The container around a field's value type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,6 +47,33 @@ impl<'t> RustType<'t> {
                 RustType { wrapper, key, inner: arguments[0], boxed: true }
             }
             _ => RustType { wrapper, key, inner, boxed: false },
+        }
+    }
+}
+
+/// Returns the name of prost's Rust type for a scalar.
+pub(crate) fn scalar_name(scalar: Scalar) -> &'static str {
+    match scalar {
+        Scalar::Double => "f64",
+        Scalar::Float => "f32",
+        Scalar::Int32 | Scalar::Sint32 | Scalar::Sfixed32 => "i32",
+        Scalar::Int64 | Scalar::Sint64 | Scalar::Sfixed64 => "i64",
+        Scalar::Uint32 | Scalar::Fixed32 => "u32",
+        Scalar::Uint64 | Scalar::Fixed64 => "u64",
+        Scalar::Bool => "bool",
+        Scalar::String => "String",
+        Scalar::Bytes => "Vec<u8>",
+    }
+}
+
+/// Returns prost's Rust type for a scalar, as a path that the user's names cannot shadow.
+pub(crate) fn scalar_type(scalar: Scalar) -> TokenStream {
+    match scalar {
+        Scalar::String => quote!(::std::string::String),
+        Scalar::Bytes => quote!(::std::vec::Vec<u8>),
+        _ => {
+            let name = Ident::new(scalar_name(scalar), Span::call_site());
+            quote!(#name)
         }
     }
 }

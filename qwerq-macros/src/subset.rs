@@ -29,16 +29,16 @@ pub(crate) fn for_struct(
         return method(&quote!(::core::option::Option::Some(::std::string::String::from(#name))));
     }
 
-    let searches = members.iter().enumerate().filter_map(|(index, member)| {
-        let index = syn::Index::from(index);
-        let place = member.ident.map_or_else(|| quote!(self.#index), |ident| quote!(self.#ident));
+    let searches = members.iter().filter_map(|member| {
+        let place = &member.place;
+        let place = quote!(self.#place);
         let ty = RustType::of(member.ty);
         let values = match ty.wrapper {
             Wrapper::Plain if !is_oneof(member) => quote!(::core::iter::once(&#place)),
             Wrapper::Plain | Wrapper::Option | Wrapper::Vec => quote!(#place.iter()),
             Wrapper::Map => quote!(#place.values()),
         };
-        let search = match field_of(member, message) {
+        let search = match member.field_in(message) {
             _ if !is_searchable(member) => return None,
             Some(field) if !is_oneof(member) => search(member, field)?,
             _ => quote_spanned!(ty.inner.span()=> ::qwerq::OneofType::omitted_field),
@@ -52,25 +52,18 @@ pub(crate) fn for_struct(
 pub(crate) fn for_oneof(members: &[Member<'_>], message: &Message) -> TokenStream {
     let arms = members.iter().filter(|member| is_searchable(member)).filter_map(|member| {
         let variant = member.ident?;
-        let search = search(member, field_of(member, message)?)?;
+        let search = search(member, member.field_in(message)?)?;
         Some(quote!(Self::#variant(value) => (#search)(value),))
     });
     method(&quote!(match self { #(#arms)* _ => ::core::option::Option::None }))
 }
 
 fn is_searchable(member: &Member<'_>) -> bool {
-    !member.unchecked && !member.is_conditional
+    !member.unchecked && member.cfgs.is_empty()
 }
 
 fn is_oneof(member: &Member<'_>) -> bool {
     matches!(member.prost.kind, Some((_, ProstType::Oneof(_))))
-}
-
-fn field_of<'m>(member: &Member<'_>, message: &'m Message) -> Option<&'m Field> {
-    message.fields.iter().find(|field| match &member.prost.tags {
-        Some((_, tags)) => tags.contains(&field.number),
-        None => member.is_named(&field.name),
-    })
 }
 
 /// Generates a function that searches one value of `field`, if its values are messages.

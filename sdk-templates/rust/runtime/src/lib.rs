@@ -83,6 +83,7 @@ mod dead_letters;
 mod delivery;
 mod delivery_decoder;
 mod dial;
+mod enum_numbers;
 mod error;
 mod feature;
 mod fields;
@@ -220,6 +221,7 @@ pub use worker::state::State;
 /// Support code for macro expansions. Not part of the public API.
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::enum_numbers::{debug_variants, variant_or_default};
     pub use crate::macro_support::{
         Bound, ByCauses, ByDebug, BySaying, ByText, NotBound, NotDebug, Processed, Returned,
         joined, length, text,

@@ -10,6 +10,7 @@ mod connection;
 mod consume;
 mod ctx;
 mod dead_letters;
+mod defaults;
 mod edges;
 mod filters;
 mod flow_control;

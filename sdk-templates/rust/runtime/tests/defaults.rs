@@ -1,0 +1,109 @@
+//! The contract decides which values are omitted on the wire, whatever prost would assume from the
+//! Rust types.
+
+use std::collections::HashMap;
+use std::fmt;
+
+use qwerq::prost::{Enumeration, Message};
+
+/// The contract's order is `Unspecified`, `Open`, `Paid`.
+#[qwerq::enumeration("shop.v1.Status", schema = "tests/contracts")]
+#[derive(Clone, Copy, Debug, PartialEq, Enumeration)]
+#[prost(prost_path = "::qwerq::prost")]
+enum Reordered {
+    Paid,
+    Unspecified,
+    Open,
+}
+
+/// Has no variant for zero.
+#[qwerq::enumeration("shop.v1.Sample.Color", subset, schema = "tests/contracts")]
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum OnlyGreen {
+    Green,
+}
+
+#[test]
+fn an_enum_in_its_own_order_has_the_values_of_the_contract() {
+    #[qwerq::queue("orders.created", subset, schema = "tests/contracts")]
+    struct Order {
+        #[prost(enumeration = "Reordered")]
+        status: i32,
+    }
+
+    assert_eq!(Reordered::default(), Reordered::Unspecified);
+    assert!(Reordered::is_valid(2) && !Reordered::is_valid(3));
+    for (status, bytes) in [
+        (Reordered::Unspecified, &b""[..]),
+        (Reordered::Open, b"\x28\x01"),
+        (Reordered::Paid, b"\x28\x02"),
+    ] {
+        assert_eq!(Order { status: status.into() }.encode_to_vec(), bytes);
+        assert_eq!(Order::decode(bytes).unwrap().status(), status);
+    }
+    assert_eq!(Order { status: 9 }.status(), Reordered::Unspecified);
+}
+
+#[test]
+fn a_subset_enum_without_zero_changes_no_number() {
+    #[qwerq::queue("samples", subset, schema = "tests/contracts")]
+    struct Inferred {
+        #[prost(enumeration = "OnlyGreen")]
+        color: i32,
+        #[prost(map = "string, enumeration(OnlyGreen)")]
+        by_name: HashMap<String, i32>,
+    }
+
+    #[qwerq::queue("samples", subset, schema = "tests/contracts")]
+    #[derive(Message)]
+    #[prost(prost_path = "::qwerq::prost")]
+    struct Tagged(#[prost(enumeration = "OnlyGreen", tag = "16")] i32);
+
+    let mut green = Inferred::default();
+    green.set_color(OnlyGreen::Green);
+    green.insert_by_name("a".to_owned(), OnlyGreen::Green);
+    assert_eq!(green.encode_to_vec(), b"\x80\x01\x01\xaa\x01\x05\x0a\x01a\x10\x01");
+    assert_eq!(format!("{green:?}"), r#"Inferred { color: Green, by_name: {"a": Green} }"#);
+
+    let red = Inferred::decode(&b"\xaa\x01\x03\x0a\x01a"[..]).unwrap();
+    assert_eq!((red.color, red.by_name["a"], red.get_by_name("a")), (0, 0, None));
+
+    assert_eq!(Tagged(1).encode_to_vec(), b"\x80\x01\x01");
+    assert_eq!(Tagged(1).get_0(), OnlyGreen::Green);
+    assert_eq!(format!("{:?}", Tagged::decode(&b""[..]).unwrap()), "Tagged(0)");
+}
+
+#[test]
+fn a_default_that_the_contract_lacks_changes_no_value() {
+    #[qwerq::queue("orders.created", subset, schema = "tests/contracts")]
+    struct Order {
+        #[prost(default = "5")]
+        total: i64,
+        #[prost(enumeration = "Reordered", default = "Open")]
+        status: i32,
+    }
+
+    assert_eq!(Order { total: 5, status: 1 }.encode_to_vec(), b"\x18\x05\x28\x01");
+
+    let empty = Order::decode(&b""[..]).unwrap();
+    assert_eq!((empty.total, empty.status()), (0, Reordered::Unspecified));
+}
+
+#[test]
+fn skip_debug_keeps_the_structs_own_debug() {
+    #[qwerq::queue("orders.created", subset, schema = "tests/contracts")]
+    #[prost(skip_debug)]
+    struct Secret {
+        id: String,
+        #[prost(enumeration = "Reordered")]
+        status: i32,
+    }
+
+    impl fmt::Debug for Secret {
+        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.debug_struct("Secret").finish_non_exhaustive()
+        }
+    }
+
+    assert_eq!(format!("{:?}", Secret { id: "t-1".to_owned(), status: 0 }), "Secret { .. }");
+}
