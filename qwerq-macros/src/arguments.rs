@@ -170,7 +170,12 @@ impl Arguments {
 
     /// Whether the flag is present.
     pub(crate) fn has(&self, word: &str) -> bool {
-        self.words.iter().any(|found| found == word)
+        self.flag(word).is_some()
+    }
+
+    /// The span of the flag, if it is present.
+    pub(crate) fn flag(&self, word: &str) -> Option<Span> {
+        self.words.iter().find(|found| *found == word).map(Ident::span)
     }
 
     fn keys(&self) -> impl Iterator<Item = &Ident> {

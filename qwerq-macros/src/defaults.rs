@@ -44,7 +44,8 @@ pub(crate) fn correct(
         impl #ident { #methods }
     };
     if !skips_debug(&item.attrs) {
-        impls.extend(debug::of_struct(&quote!(#ident), ident, members));
+        let entries: Vec<_> = members.iter().map(debug::Entry::direct).collect();
+        impls.extend(debug::of_struct(ident, &TokenStream::new(), &entries));
         item.attrs.push(attribute(&quote!(#[prost(skip_debug)])));
     }
     impls

@@ -88,6 +88,13 @@ impl Derive {
     }
 }
 
+/// Removes a trait from the `#[derive(..)]` lists, and returns whether it was there.
+pub(crate) fn take_derive(attributes: &mut [Attribute], name: &str) -> bool {
+    let is_derived = attributes.iter().flat_map(derived).any(|path| is_named(&path, &[name]));
+    remove(attributes, &[name]);
+    is_derived
+}
+
 /// Removes the named traits from all `#[derive(..)]` lists.
 fn remove(attributes: &mut [Attribute], names: &[&str]) {
     for own in attributes {

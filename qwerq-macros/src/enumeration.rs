@@ -12,10 +12,11 @@ use crate::arguments::Arguments;
 use crate::casing;
 use crate::definition::Definition;
 use crate::derivation::Derive;
-use crate::diagnostics::Diagnostics;
+use crate::diagnostics::{Diagnostics, code};
+use crate::enum_impls::{self, number_of};
 use crate::lock::Lock;
 use crate::lock::schema::Enum;
-use crate::member::cfgs;
+use crate::member::{cfgs, is_qwerq, qwerq_arguments};
 use crate::suggestion;
 
 /// `#[qwerq::enumeration("shop.v1.Status")]`
@@ -39,12 +40,29 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         }
         _ => None,
     };
+
+    let other = take_other(&mut item, &mut errors);
+    let mut numbered = item.clone();
+    numbered.variants = item
+        .variants
+        .iter()
+        .filter(|variant| Some(&variant.ident) != other.as_ref())
+        .cloned()
+        .collect();
     if let Some(definition) = &definition {
-        check_variants(&mut item, definition, arguments.has("subset"), &mut errors);
+        check_variants(&mut numbered, definition, arguments.has("subset"), &mut errors);
     }
-    let impls = match &definition {
-        Some(definition) if errors.is_empty() => derive(&mut item, definition.of),
-        _ => Derive::Enumeration.replace(&mut item.attrs, &item.ident),
+
+    let impls = if let Some(other) = other {
+        let mut impls = Derive::Enumeration.take_over(&mut item.attrs);
+        impls.extend(enum_impls::open(&numbered, &other));
+        impls
+    } else {
+        item = numbered;
+        match &definition {
+            Some(definition) if errors.is_empty() => derive(&mut item, definition.of),
+            _ => Derive::Enumeration.replace(&mut item.attrs, &item.ident),
+        }
     };
     let (ident, full) = (&item.ident, name.map(LitStr::value).unwrap_or_default());
     let outline = definition
@@ -72,7 +90,7 @@ fn derive(item: &mut ItemEnum, enumeration: &Enum) -> TokenStream {
 
     match item.variants.iter().skip(1).find(is_default) {
         Some(default) => {
-            let mut impls = prost_impls(item, &default.ident);
+            let mut impls = enum_impls::closed(item, &default.ident);
             impls.extend(Derive::Enumeration.take_over(&mut item.attrs));
             impls
         }
@@ -83,62 +101,28 @@ fn derive(item: &mut ItemEnum, enumeration: &Enum) -> TokenStream {
     }
 }
 
-/// Generates what `prost::Enumeration` does, with `default` as the default.
-fn prost_impls(item: &ItemEnum, default: &Ident) -> TokenStream {
-    let ident = &item.ident;
-    let mut validity = TokenStream::new();
-    let mut variants = TokenStream::new();
-    for variant in &item.variants {
-        let cfgs = cfgs(&variant.attrs);
-        let number = number_of(variant);
-        let name = &variant.ident;
-        validity.extend(quote!(#(#cfgs)* #number => true,));
-        variants.extend(quote!(#(#cfgs)* #number => ::core::result::Result::Ok(Self::#name),));
+/// Removes the variants' `#[qwerq(other)]`, and returns the name of the variant that had it.
+fn take_other(item: &mut ItemEnum, errors: &mut Diagnostics) -> Option<Ident> {
+    let mut other = None;
+    for variant in &mut item.variants {
+        let is_other = qwerq_arguments(&variant.attrs, errors)
+            .into_iter()
+            .any(|own| Arguments::read(own, (&[], &[], &["other"]), errors).has("other"));
+        variant.attrs.retain(|attribute| !is_qwerq(attribute));
+        if !is_other {
+            continue;
+        }
+
+        if code(&variant.fields) != "(i32)" {
+            errors.on(&variant.ident, "the `other` variant holds the number: write `Other(i32)`");
+            variant.fields = Fields::Unnamed(syn::parse_quote!((i32)));
+        }
+        if other.is_some() {
+            errors.on(&variant.ident, "only one variant can have `#[qwerq(other)]`");
+        }
+        other.get_or_insert_with(|| variant.ident.clone());
     }
-
-    quote! {
-        #[allow(dead_code)]
-        impl #ident {
-            /// Returns `true` if `value` is the number of a variant.
-            pub const fn is_valid(value: i32) -> bool {
-                match value { #validity _ => false }
-            }
-
-            /// Returns the variant whose number is `value`.
-            #[deprecated = "Use the TryFrom<i32> implementation instead"]
-            pub fn from_i32(value: i32) -> ::core::option::Option<Self> {
-                <Self as ::core::convert::TryFrom<i32>>::try_from(value).ok()
-            }
-        }
-
-        #[automatically_derived]
-        #[allow(deprecated)]
-        impl ::core::default::Default for #ident {
-            fn default() -> Self {
-                Self::#default
-            }
-        }
-
-        #[automatically_derived]
-        impl ::core::convert::From<#ident> for i32 {
-            fn from(value: #ident) -> Self {
-                value as Self
-            }
-        }
-
-        #[automatically_derived]
-        #[allow(deprecated)]
-        impl ::core::convert::TryFrom<i32> for #ident {
-            type Error = ::qwerq::prost::UnknownEnumValue;
-
-            fn try_from(value: i32) -> ::core::result::Result<Self, ::qwerq::prost::UnknownEnumValue> {
-                match value {
-                    #variants
-                    _ => ::core::result::Result::Err(::qwerq::prost::UnknownEnumValue(value)),
-                }
-            }
-        }
-    }
+    other
 }
 
 fn check_variants(
@@ -152,7 +136,10 @@ fn check_variants(
     let mut checked = Vec::new();
     for variant in &mut item.variants {
         if !matches!(variant.fields, Fields::Unit) {
-            errors.on(&variant.fields, "a variant of a protobuf enum cannot have fields");
+            errors.on(
+                &variant.fields,
+                "a variant cannot have fields, except for one `#[qwerq(other)] Other(i32)`",
+            );
             continue;
         }
         let own = variant.ident.unraw().to_string();
@@ -233,10 +220,4 @@ fn unknown(
         &variant.ident,
         format!("there is no value for `{own}` in {}; {hint}", definition.shown),
     );
-}
-
-/// Returns a variant's discriminant, if it is an integer literal.
-fn number_of(variant: &Variant) -> Option<i32> {
-    let (_, number) = variant.discriminant.as_ref()?;
-    number.to_token_stream().to_string().replace([' ', '_'], "").parse().ok()
 }

@@ -139,6 +139,25 @@ pub(crate) fn nested_assertions(
     }
 }
 
+/// Returns the assertion on the enum type of a member that holds `oneof`.
+pub(crate) fn oneof_assertion(
+    member: &Member<'_>,
+    oneof: &str,
+    definition: &Definition<'_, Message>,
+) -> TokenStream {
+    if member.unchecked {
+        return TokenStream::new();
+    }
+
+    let scope = definition.scope();
+    let name = format!("{}.{oneof}", definition.of.name);
+    let expectation = format!("`{oneof}` is the oneof {name} in {}", definition.shown);
+    match &member.prost.kind {
+        Some((_, ProstType::Oneof(path))) => assertion::is_oneof(path, scope, &name, &expectation),
+        _ => assertion::is_oneof(RustType::of(member.ty).inner, scope, &name, &expectation),
+    }
+}
+
 /// Returns the type inside the member's `Option`, `Vec` or map, or `None` if an alias hides it.
 fn value_type<'i>(member: &Member<'i>, field: &Field) -> Option<&'i Type> {
     let ty = RustType::of(member.ty);

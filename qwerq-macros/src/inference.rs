@@ -15,7 +15,7 @@ use crate::field_check;
 use crate::lock::schema::{Cardinality, Field, FieldType, Message, Scalar};
 use crate::member::Member;
 use crate::prost_attribute::ProstType;
-use crate::rust_type::{RustType, Wrapper, is_builtin, is_byte_vec, name_of, scalar_name};
+use crate::rust_type::{RustType, Wrapper, is_builtin, is_bytes, name_of, scalar_name};
 
 /// The attribute and assertions generated for a member.
 #[derive(Debug, Default)]
@@ -149,7 +149,7 @@ fn kind_part(kind: &FieldType, ty: &RustType<'_>) -> TokenStream {
 /// Returns `None` if the Rust type does not match the field, and otherwise the assertions needed to
 /// check type aliases.
 fn fits(member: &Member<'_>, ty: &RustType<'_>, field: &Field) -> Option<TokenStream> {
-    if ty.wrapper != wrapper(member, field) || is_btree(member.ty) {
+    if ty.wrapper != wrapper(member, field) {
         return None;
     }
     match &field.kind {
@@ -162,12 +162,8 @@ fn fits(member: &Member<'_>, ty: &RustType<'_>, field: &Field) -> Option<TokenSt
     }
 }
 
-/// prost's generated code for `BTreeMap` needs a direct dependency on prost, which users may lack.
-fn is_btree(ty: &Type) -> bool {
-    code(ty).contains("BTreeMap")
-}
-
-fn wrapper(member: &Member<'_>, field: &Field) -> Wrapper {
+/// Returns the container that prost uses for a field.
+pub(crate) fn wrapper(member: &Member<'_>, field: &Field) -> Wrapper {
     match (&field.kind, field.cardinality) {
         _ if member.is_variant() => Wrapper::Plain,
         (FieldType::Map(..), _) => Wrapper::Map,
@@ -192,7 +188,7 @@ fn value_fits(ty: &Type, kind: &FieldType) -> Option<TokenStream> {
 
 fn scalar_fits(ty: &Type, scalar: Scalar) -> Option<TokenStream> {
     if scalar == Scalar::Bytes {
-        return (is_byte_vec(ty) || name_of(ty).as_deref() == Some("Bytes")).then(TokenStream::new);
+        return is_bytes(ty).then(TokenStream::new);
     }
     let rust = scalar_name(scalar);
     if name_of(ty).as_deref() == Some(rust) {

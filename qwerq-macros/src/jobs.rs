@@ -13,6 +13,7 @@ use crate::arguments::Arguments;
 use crate::diagnostics::Diagnostics;
 use crate::lock::{Lock, LockedContract};
 use crate::outline::Scope;
+use crate::own_types::Layout;
 use crate::service::method::{Method, Wording};
 use crate::{assertion, binding, queue, service, suggestion};
 
@@ -26,7 +27,7 @@ const RESERVED: [&str; 9] =
 struct Job<'j> {
     method: &'j Method,
     scope: Scope<'j>,
-    /// The hidden type that implements `Contract`.
+    /// The hidden type that implements `AnyContract`.
     marker: Ident,
 }
 
@@ -188,11 +189,12 @@ impl Job<'_> {
         let Job { method: Method { request: (_, body), reply, .. }, scope, marker } = self;
         let LockedContract { queue, message_type, .. } = scope.contract;
         let reads = Some(binding::reads_of(body));
-        let contract =
-            queue::contract_impl(marker, &quote!(#body), queue, Some(*scope), message_type, reads);
+        // The marker is hidden, so `AnyContract` is enough even for a prost message.
+        let target = queue::Target { ident: marker, body: quote!(#body), layout: Layout::Own };
+        let contract = target.contract_impl(queue, Some(*scope), message_type, reads);
         let message = binding::assert_message_type(body, *scope, "holds", message_type);
         let result = if self.has_result() {
-            queue::result_impl(marker, reply, Some(*scope), errors)
+            target.result_impl(reply, Some(*scope), errors)
         } else {
             let expectation = format!("job `{queue}` has no result, so its handler returns `()`");
             assertion::is_message(reply, *scope, "google.protobuf.Empty", &expectation)

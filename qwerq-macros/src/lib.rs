@@ -7,7 +7,8 @@
 //!
 //! An expansion parses its `arguments`, loads the `lock`, and looks up the type's `definition`.
 //! Each `member` is then compared with its field (`field_check`) or has its attribute inferred
-//! (`inference`). The item is emitted along with any `diagnostics`. Consumers and services check
+//! (`inference`). An item with types that prost may not know is encoded by `own_types` instead of
+//! prost's derive. The item is emitted along with any `diagnostics`. Consumers and services check
 //! their types through const assertions (`binding`).
 
 mod accessors;
@@ -23,7 +24,9 @@ mod definition;
 mod derivation;
 mod diagnostics;
 mod duration;
+mod enum_impls;
 mod enumeration;
+mod field;
 mod field_check;
 mod inference;
 mod jobs;
@@ -33,12 +36,15 @@ mod message;
 mod name;
 mod oneof;
 mod outline;
+mod own_types;
 mod prost_attribute;
 mod queue;
 mod rust_type;
 mod service;
+mod slot;
 mod subset;
 mod suggestion;
+mod untagged;
 
 use proc_macro::TokenStream;
 
@@ -58,11 +64,21 @@ use proc_macro::TokenStream;
 /// `#[prost(.., tag = "1")]` attributes, it instead checks their names, numbers, types, labels,
 /// packing and defaults.
 ///
+/// # Own field types
+///
+/// A field may have any type that implements `qwerq::Field` for its type in the contract, such as a
+/// `Uuid`, a newtype or an enum. A map may be a `BTreeMap`, and a nested message or oneof may do
+/// without `Option`. Such a struct is converted when it is sent and received, so it implements
+/// `qwerq::payload::Payload` and `qwerq::AnyContract` instead of `prost::Message` and
+/// `qwerq::Contract`. It has `Debug` and `Default` only if you derive or write them.
+///
 /// # Options
 ///
 /// - `message = ".."`: the expected message type. Defaults to the contract's.
 /// - `subset`: lets a consumer omit fields that it does not read. The generated constant `READS`
 ///   lists the remaining fields. The client refuses to send a struct that omits a field.
+/// - `own_types`: always converts the struct. The compiler asks for it if you write `Debug` or
+///   `Default` by hand, and each of your field types could also be an alias or a prost message.
 /// - `body = Order`: makes a unit struct stand for the queue, whose messages have the existing type
 ///   `Order`. Use it to publish one type to several queues.
 /// - `reply = Quote`: the reply type of a request/reply queue. Implements `qwerq::CallContract`.
@@ -71,8 +87,12 @@ use proc_macro::TokenStream;
 /// - `schema = "path"`: the lock file or its directory, relative to `Cargo.toml`. Defaults to the
 ///   nearest `qwerq.lock` in the crate's directory or above.
 ///
-/// On a field, `#[qwerq(name = "total")]` sets its name in the contract, and `#[qwerq(unchecked)]`
-/// skips the check of its nested message, enum or oneof type.
+/// # Field attributes
+///
+/// - `#[qwerq(name = "total")]`: the field's name in the contract.
+/// - `#[qwerq(string)]`: converts a `string` field with `Display` and `FromStr`.
+/// - `#[qwerq(skip)]`: the field is not sent, and is `Default::default()` when received.
+/// - `#[qwerq(unchecked)]`: skips the check of its nested message, enum or oneof type.
 ///
 /// # Errors
 /// Compilation fails if the lock file is missing or damaged, the queue has no contract in it, or
@@ -98,7 +118,7 @@ pub fn queue(arguments: TokenStream, item: TokenStream) -> TokenStream {
 ///
 /// - `queue = ".."`: the queue whose contract defines the type. By default, all contracts are
 ///   searched.
-/// - `subset` and `schema`: see [`macro@queue`].
+/// - `subset`, `own_types` and `schema`: see [`macro@queue`].
 ///
 /// # Errors
 /// Compilation fails if the type is not found, the struct does not match it, or contracts define it
@@ -108,11 +128,11 @@ pub fn message(arguments: TokenStream, item: TokenStream) -> TokenStream {
     message::expand(arguments.into(), item.into()).into()
 }
 
-/// Checks an enum against a protobuf enum in `qwerq.lock`, and derives `prost::Enumeration`.
+/// Checks an enum against a protobuf enum in `qwerq.lock`.
 ///
 /// Variants are matched by name, so `STATUS_OPEN` is `Open` or `StatusOpen`. A variant without a
 /// discriminant takes its number from the contract. The variants may be in any order: `Default` is
-/// the contract's first value.
+/// the contract's first value, unless the enum has an `other` variant and so provides its own.
 ///
 /// ```
 /// #[qwerq::enumeration("shop.v1.Status")]
@@ -121,8 +141,14 @@ pub fn message(arguments: TokenStream, item: TokenStream) -> TokenStream {
 ///     Unspecified,
 ///     Open,
 ///     Paid,
+///     #[qwerq(other)]
+///     Other(i32),
 /// }
 /// ```
+///
+/// The `other` variant holds the values that the enum lacks, such as those of a newer contract. With
+/// it, the enum can be the type of a field, and converts to and from `i32` with `From`. Without it,
+/// the macro derives `prost::Enumeration`, and the field is an `i32`.
 ///
 /// Accepts the `queue`, `subset` and `schema` options of [`macro@message`].
 ///
@@ -137,8 +163,8 @@ pub fn enumeration(arguments: TokenStream, item: TokenStream) -> TokenStream {
 /// Checks an enum against a protobuf oneof in `qwerq.lock`.
 ///
 /// Each variant wraps one field's value. Unless the variants have prost tags, the macro takes them
-/// from the contract and derives `prost::Oneof`. In the message, the oneof is an `Option` of this
-/// enum.
+/// from the contract and derives `prost::Oneof`. Variants may have their own types, like the
+/// fields of a [`macro@queue`] struct. In the message, the oneof is this enum or an `Option` of it.
 ///
 /// ```
 /// #[qwerq::oneof("shop.v1.Order.delivery")]
@@ -152,7 +178,7 @@ pub fn enumeration(arguments: TokenStream, item: TokenStream) -> TokenStream {
 /// # struct Address { street: String, city: String }
 /// ```
 ///
-/// Accepts the `queue` and `schema` options of [`macro@message`].
+/// Accepts the `queue`, `own_types` and `schema` options of [`macro@message`].
 ///
 /// # Errors
 /// Compilation fails if the oneof is not found, or a variant is missing or does not match its
@@ -160,6 +186,33 @@ pub fn enumeration(arguments: TokenStream, item: TokenStream) -> TokenStream {
 #[proc_macro_attribute]
 pub fn oneof(arguments: TokenStream, item: TokenStream) -> TokenStream {
     oneof::expand(arguments.into(), item.into()).into()
+}
+
+/// Implements `qwerq::Field`, so that a type can be a field of a message.
+///
+/// A struct with one field converts like that field. With `#[qwerq(string)]` on the field or on the
+/// whole type, it converts with `Display` and `FromStr` instead.
+///
+/// ```
+/// #[derive(qwerq::Field)]
+/// struct Cents(i64);
+///
+/// #[derive(qwerq::Field)]
+/// struct Host(#[qwerq(string)] std::net::IpAddr);
+///
+/// #[qwerq::queue("orders.paid")]
+/// struct Payment {
+///     order_id: String,
+///     cents: Cents,
+/// }
+/// ```
+///
+/// # Errors
+/// Compilation fails without `string` unless the type is a struct with exactly one field, apart
+/// from `PhantomData`.
+#[proc_macro_derive(Field, attributes(qwerq))]
+pub fn field(item: TokenStream) -> TokenStream {
+    field::expand(item.into()).into()
 }
 
 /// Returns the contracts that the crate was compiled against, as a `qwerq::Contracts`. Use it to

@@ -2,14 +2,14 @@
 //!
 //! Types are checked in `field_check` for tagged members, and in `inference` for untagged ones.
 
-use proc_macro2::Span;
+use proc_macro2::{Span, TokenStream};
 use syn::ext::IdentExt;
 use syn::spanned::Spanned;
 use syn::{Attribute, Ident, LitStr, Type};
 
 use crate::arguments::Arguments;
 use crate::casing;
-use crate::diagnostics::Diagnostics;
+use crate::diagnostics::{Diagnostics, code};
 use crate::lock::schema::{Field, Message};
 use crate::prost_attribute::ProstAttribute;
 use crate::suggestion;
@@ -26,6 +26,12 @@ pub(crate) struct Member<'i> {
     renamed: Option<LitStr>,
     /// `#[qwerq(unchecked)]`: skip the check of the nested type.
     pub(crate) unchecked: bool,
+    /// `#[qwerq(string)]`: convert with `Display` and `FromStr`.
+    pub(crate) as_string: Option<Span>,
+    /// `#[qwerq(skip)]`: the member is not part of the message.
+    pub(crate) skip: Option<Span>,
+    /// Whether a `#[cfg_attr]` may add a prost attribute, which only prost's derive sees.
+    pub(crate) has_hidden_prost: bool,
     /// The `#[cfg]` attributes that may remove the member.
     pub(crate) cfgs: Vec<Attribute>,
     is_variant: bool,
@@ -58,17 +64,20 @@ impl<'i> Member<'i> {
         is_variant: bool,
         errors: &mut Diagnostics,
     ) -> Member<'i> {
-        let (mut renamed, mut unchecked) = (None, false);
-        for attribute in attributes.iter().filter(|attribute| is_qwerq(attribute)) {
-            let tokens = errors.keep(attribute.meta.require_list()).map(|list| list.tokens.clone());
-            let own = Arguments::read(
-                tokens.unwrap_or_default(),
-                (&["name"], &[], &["unchecked"]),
-                errors,
-            );
+        let mut renamed = None;
+        let mut unchecked = false;
+        let mut as_string = None;
+        let mut skip = None;
+        let flags: &[&str] =
+            if is_variant { &["string", "unchecked"] } else { &["skip", "string", "unchecked"] };
+        for tokens in qwerq_arguments(attributes, errors) {
+            let own = Arguments::read(tokens, (&["name"], &[], flags), errors);
             renamed = own.text("name").cloned().or(renamed);
             unchecked |= own.has("unchecked");
+            as_string = own.flag("string").or(as_string);
+            skip = own.flag("skip").or(skip);
         }
+
         Member {
             ident,
             place,
@@ -76,6 +85,11 @@ impl<'i> Member<'i> {
             prost: ProstAttribute::read(attributes, errors),
             renamed,
             unchecked,
+            as_string,
+            skip,
+            has_hidden_prost: attributes.iter().any(|own| {
+                own.path().is_ident("cfg_attr") && code(own).replace(' ', "").contains("prost(")
+            }),
             is_variant,
             cfgs: cfgs(attributes),
         }
@@ -208,6 +222,17 @@ impl<'i> Member<'i> {
     pub(crate) fn is_variant(&self) -> bool {
         self.is_variant
     }
+}
+
+/// Returns the arguments of each `#[qwerq(..)]` attribute in a list.
+pub(crate) fn qwerq_arguments(
+    attributes: &[Attribute],
+    errors: &mut Diagnostics,
+) -> Vec<TokenStream> {
+    let own = attributes.iter().filter(|attribute| is_qwerq(attribute));
+    own.filter_map(|own| errors.keep(own.meta.require_list()))
+        .map(|list| list.tokens.clone())
+        .collect()
 }
 
 /// Returns the `#[cfg]` attributes in a list.

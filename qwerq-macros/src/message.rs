@@ -6,25 +6,29 @@
 
 use proc_macro2::{Span, TokenStream};
 use quote::quote;
-use syn::{ItemStruct, LitStr};
+use syn::{Fields, ItemStruct, LitStr};
 
 use crate::arguments::Arguments;
 use crate::definition::Definition;
 use crate::derivation::{Derive, attribute, is_prost};
-use crate::diagnostics::{Diagnostics, code};
-use crate::inference;
+use crate::diagnostics::Diagnostics;
 use crate::lock::Lock;
 use crate::lock::schema::{Cardinality, Field, Message};
 use crate::member::{Member, is_qwerq};
+use crate::own_types::Layout;
 use crate::prost_attribute::ProstType;
-use crate::rust_type::{RustType, Wrapper};
-use crate::{assertion, defaults, field_check, subset};
+use crate::slot::{Content, Slot};
+use crate::untagged::{self, Untagged};
+use crate::{defaults, field_check, subset};
 
 /// `#[qwerq::message("shop.v1.Line")]`
 pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let mut errors = Diagnostics::default();
-    let arguments =
-        Arguments::read(arguments, (&["queue", "schema"], &[], &["subset"]), &mut errors);
+    let arguments = Arguments::read(
+        arguments,
+        (&["queue", "schema"], &[], &["own_types", "subset"]),
+        &mut errors,
+    );
     let Some(item) =
         errors.item::<ItemStruct>(&item, "`#[qwerq::message]` can only be applied to a struct")
     else {
@@ -42,39 +46,62 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         _ => None,
     };
     let assumed = name.map(LitStr::value).unwrap_or_default();
-    let bound = bind(item, definition.as_ref(), &assumed, arguments.has("subset"), &mut errors);
+    let (bound, _) = bind(item, definition.as_ref(), &assumed, &arguments, &mut errors);
     let tracked = lock.map(|lock| lock.tracked());
     quote!(#bound #tracked #errors)
 }
 
-/// Checks a struct and emits it with its `MessageType` impl and prost attributes. `assumed` is the
-/// type name to use if the definition could not be loaded.
+/// Checks a struct and emits it with its `MessageType` impl and its encoding, whose layout is also
+/// returned. `assumed` is the type name to use if the definition could not be loaded.
 pub(crate) fn bind(
     mut item: ItemStruct,
     definition: Option<&Definition<'_, Message>>,
     assumed: &str,
-    subset: bool,
+    arguments: &Arguments,
     errors: &mut Diagnostics,
-) -> TokenStream {
+) -> (TokenStream, Layout) {
     if !item.generics.params.is_empty() {
         errors.on(&item.generics, "a message struct cannot be generic");
     }
+    let subset = arguments.has("subset");
     let fields = item.fields.clone();
     let members = Member::fields(&fields, errors);
-    let is_inferred = !members.iter().any(|member| member.prost.is_numbered());
+    let is_tagged = members.iter().any(|member| member.prost.is_numbered());
+    if is_tagged {
+        untagged::refuse_conversions(&members, arguments, errors);
+    }
+    let (skipped, members): (Vec<_>, Vec<_>) =
+        members.into_iter().partition(|member| member.skip.is_some());
+
+    let is_own = !is_tagged && (arguments.has("own_types") || !skipped.is_empty());
     let mut checked = Checked::default();
+    let mut untagged = Untagged::unchecked(is_own);
     if let Some(definition) = definition {
-        checked = if is_inferred {
-            infer_untagged(&members, definition, subset, errors)
+        if is_tagged {
+            checked = check_tagged(&members, definition, subset, errors);
         } else {
-            check_tagged(&members, definition, subset, errors)
-        };
+            let slots = match_by_name(&members, definition, subset, &mut checked, errors);
+            let layout = match Layout::of(&slots, is_own, Derive::Message, &item.attrs) {
+                // prost's derive does not support unit structs.
+                Layout::Prost if matches!(item.fields, Fields::Unit) => Layout::Either,
+                layout => layout,
+            };
+            untagged = Untagged::check(slots, layout, definition, errors);
+        }
         missing(&item, &checked, definition, subset, errors);
     }
+
+    let valid = definition.filter(|_| errors.is_empty());
+    let encoding = if is_tagged {
+        tagged_encoding(&mut item, &members, valid)
+    } else {
+        untagged.encode_struct(&mut item, &members, &skipped, valid)
+    };
     for field in &mut item.fields {
         field.attrs.retain(|attribute| !is_qwerq(attribute));
     }
-    let description = definition.filter(|_| errors.is_empty()).map(|definition| {
+
+    let description = valid.map(|definition| {
         let outline = definition
             .scope()
             .declared(&definition.of.name, |field| checked.reads.contains(&field.name));
@@ -82,66 +109,75 @@ pub(crate) fn bind(
         let reads = subset.then(|| subset::constant(&checked.reads));
         quote!(#outline #reads #omitted_field)
     });
-    let mut extra_items = checked.assertions;
+    let reads = definition
+        .filter(|_| subset)
+        .map(|definition| describe_subset(&mut item, &checked.reads, definition));
     let name = definition.map_or(assumed, |definition| &definition.of.name);
-    if is_inferred && definition.is_some() && errors.is_empty() {
-        for (field, inferred) in item.fields.iter_mut().zip(&checked.attributes) {
-            field.attrs.push(attribute(inferred));
-        }
-        Derive::Message.add(&mut item.attrs);
-    } else if is_inferred
-        || (Derive::Message.is_among(&item.attrs)
-            && !members.iter().all(|member| member.prost.is_numbered()))
-    {
-        // prost's derive would panic on this struct.
-        for field in &mut item.fields {
-            field.attrs.retain(|attribute| !is_prost(attribute));
-        }
-        extra_items.extend(Derive::Message.replace(&mut item.attrs, &item.ident));
-    }
-    if let Some(definition) = definition
-        && errors.is_empty()
-        && Derive::Message.is_among(&item.attrs)
-    {
-        extra_items.extend(defaults::correct(&mut item, &members, definition));
-    }
     let ident = &item.ident;
-    if subset && let Some(definition) = definition {
-        let (reads, all) = (&checked.reads, definition.of.fields.len());
-        let listed = reads.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ");
-        let doc = format!(
-            "Reads {} of the {all} fields of `{}`: {listed}.",
-            reads.len(),
-            definition.shown
-        );
-        item.attrs.push(attribute(&quote!(#[doc = ""])));
-        item.attrs.push(attribute(&quote!(#[doc = #doc])));
-        let visibility = &item.vis;
-        let own = format!("The fields of `{}` that this type reads.", definition.of.name);
-        extra_items.extend(quote! {
-            impl #ident {
-                #[doc = #own]
-                #[allow(dead_code)]
-                #visibility const READS: &'static [&'static str] = &[#(#reads),*];
-            }
-        });
-    }
-    quote! {
+    let assertions = checked.assertions;
+    let tokens = quote! {
         #item
         #[automatically_derived]
         impl ::qwerq::MessageType for #ident {
             const NAME: &'static str = #name;
             #description
         }
-        #extra_items
+        #assertions #encoding #reads
+    };
+    (tokens, untagged.layout)
+}
+
+/// Leaves a tagged struct to the user's derive, unless prost would panic on it. `valid` is its
+/// definition if it has no errors.
+fn tagged_encoding(
+    item: &mut ItemStruct,
+    members: &[Member<'_>],
+    valid: Option<&Definition<'_, Message>>,
+) -> TokenStream {
+    if !Derive::Message.is_among(&item.attrs) {
+        return TokenStream::new();
+    }
+    if let Some(definition) = valid {
+        return defaults::correct(item, members, definition);
+    }
+    if members.len() == item.fields.len() && members.iter().all(|member| member.prost.is_numbered())
+    {
+        return TokenStream::new();
+    }
+
+    for field in &mut item.fields {
+        field.attrs.retain(|attribute| !is_prost(attribute));
+    }
+    Derive::Message.replace(&mut item.attrs, &item.ident)
+}
+
+/// Lists a subset's fields in its documentation, and returns its `READS` constant.
+fn describe_subset(
+    item: &mut ItemStruct,
+    reads: &[String],
+    definition: &Definition<'_, Message>,
+) -> TokenStream {
+    let all = definition.of.fields.len();
+    let listed = reads.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ");
+    let doc =
+        format!("Reads {} of the {all} fields of `{}`: {listed}.", reads.len(), definition.shown);
+    item.attrs.push(attribute(&quote!(#[doc = ""])));
+    item.attrs.push(attribute(&quote!(#[doc = #doc])));
+
+    let ItemStruct { vis, ident, .. } = item;
+    let own = format!("The fields of `{}` that this type reads.", definition.of.name);
+    quote! {
+        impl #ident {
+            #[doc = #own]
+            #[allow(dead_code)]
+            #vis const READS: &'static [&'static str] = &[#(#reads),*];
+        }
     }
 }
 
 /// The result of checking a struct's members.
 #[derive(Debug, Default)]
 struct Checked {
-    /// The inferred attribute of each member, in order.
-    attributes: Vec<TokenStream>,
     assertions: TokenStream,
     /// The names of the contract's fields that the struct has, including those with errors.
     reads: Vec<String>,
@@ -168,14 +204,15 @@ impl Checked {
     }
 }
 
-/// Infers the attributes of untagged members.
-fn infer_untagged(
-    members: &[Member<'_>],
-    definition: &Definition<'_, Message>,
+/// Finds the field or oneof of each untagged member.
+fn match_by_name<'a>(
+    members: &'a [Member<'a>],
+    definition: &Definition<'a, Message>,
     subset: bool,
+    checked: &mut Checked,
     errors: &mut Diagnostics,
-) -> Checked {
-    let mut checked = Checked::default();
+) -> Vec<Slot<'a>> {
+    let mut slots = Vec::new();
     for member in members {
         let Some(name) = member.name() else {
             errors.on(
@@ -185,37 +222,19 @@ fn infer_untagged(
             );
             continue;
         };
+
         if let Some(oneof) = oneof_of(member, &name, definition) {
-            let tags: Vec<String> =
-                definition.of.members(oneof).map(|field| field.number.to_string()).collect();
-            let tags = tags.join(", ");
-            if RustType::of(member.ty).wrapper != Wrapper::Option {
-                let what = format!(
-                    "`{oneof}` is a oneof in {}; the struct has {1}: write `Option<{1}>`",
-                    definition.shown,
-                    code(member.ty)
-                );
-                errors.on(member.ty, what);
+            let fields: Vec<&Field> = definition.of.members(oneof).collect();
+            for field in &fields {
+                checked.read(field, member.span(), definition, errors);
             }
-            let path = code(inner(member));
-            checked.attributes.push(match member.prost.kind {
-                Some(_) => quote!(#[prost(tags = #tags)]),
-                None => quote!(#[prost(oneof = #path, tags = #tags)]),
-            });
-            check_oneof(member, oneof, definition, &mut checked, errors);
-            continue;
-        }
-        let field = find(member, definition, subset, true, errors);
-        let inferred = field.and_then(|field| {
+            slots.push(Slot::new(member, Content::Oneof(oneof, fields)));
+        } else if let Some(field) = find(member, definition, subset, true, errors) {
             checked.read(field, member.span(), definition, errors);
-            inference::infer(member, field, definition, errors)
-        });
-        if let Some(inferred) = inferred {
-            checked.assertions.extend(inferred.assertions);
-            checked.attributes.push(inferred.attribute);
+            slots.push(Slot::new(member, Content::Field(field)));
         }
     }
-    checked
+    slots
 }
 
 /// Compares tagged members with the contract.
@@ -357,21 +376,7 @@ fn check_oneof(
     for field in definition.of.members(oneof) {
         checked.read(field, member.span(), definition, errors);
     }
-    if member.unchecked {
-        return;
-    }
-    let name = format!("{}.{oneof}", definition.of.name);
-    let expectation = format!("`{oneof}` is the oneof {name} in {}", definition.shown);
-    checked.assertions.extend(match &member.prost.kind {
-        Some((_, ProstType::Oneof(path))) => {
-            assertion::is_oneof(path, definition.scope(), &name, &expectation)
-        }
-        _ => assertion::is_oneof(inner(member), definition.scope(), &name, &expectation),
-    });
-}
-
-fn inner<'i>(member: &Member<'i>) -> &'i syn::Type {
-    RustType::of(member.ty).inner
+    checked.assertions.extend(field_check::oneof_assertion(member, oneof, definition));
 }
 
 /// Reports all missing fields in one error at the struct's name.

@@ -5,24 +5,27 @@
 
 use proc_macro2::{Span, TokenStream};
 use quote::quote;
-use syn::{Fields, ItemEnum, LitStr};
+use syn::{Fields, ItemEnum, LitStr, Variant};
 
 use crate::arguments::Arguments;
 use crate::definition::Definition;
-use crate::derivation::{Derive, attribute, is_prost};
+use crate::derivation::Derive;
 use crate::diagnostics::Diagnostics;
 use crate::field_check;
-use crate::inference;
 use crate::lock::Lock;
 use crate::lock::schema::{Field, Message};
 use crate::member::{Member, is_qwerq};
+use crate::own_types::Layout;
+use crate::slot::{Content, Slot};
 use crate::subset;
 use crate::suggestion;
+use crate::untagged::{self, Untagged};
 
 /// `#[qwerq::oneof("shop.v1.Order.delivery")]`
 pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let mut errors = Diagnostics::default();
-    let arguments = Arguments::read(arguments, (&["queue", "schema"], &[], &[]), &mut errors);
+    let arguments =
+        Arguments::read(arguments, (&["queue", "schema"], &[], &["own_types"]), &mut errors);
     let Some(mut item) =
         errors.item::<ItemEnum>(&item, "`#[qwerq::oneof]` can only be applied to an enum")
     else {
@@ -37,27 +40,44 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         (Some(lock), Some(name)) => errors.keep(of_oneof(lock, name, arguments.text("queue"))),
         _ => None,
     };
-    let checked = definition
-        .as_ref()
-        .map(|(definition, oneof)| check_variants(&item, definition, oneof, &mut errors));
-    let is_numbered = item.variants.iter().any(|variant| variant.attrs.iter().any(is_prost));
-    let Checked { is_inferred, attributes, assertions, description } =
-        checked.unwrap_or(Checked { is_inferred: !is_numbered, ..Checked::default() });
+
+    let variants: Vec<Variant> = item.variants.iter().cloned().collect();
+    let members = members(&variants, &mut errors);
+    let is_tagged = members.iter().any(|member| member.prost.is_numbered());
+    if is_tagged {
+        untagged::refuse_conversions(&members, &arguments, &mut errors);
+    }
+
+    let mut impls = TokenStream::new();
+    let mut untagged = Untagged::unchecked(false);
+    if let Some((definition, oneof)) = &definition {
+        let found = find_fields(&item, &members, definition, oneof, &mut errors);
+        if is_tagged {
+            for (member, field) in found {
+                impls.extend(field_check::check(member, field, definition, &mut errors));
+            }
+        } else {
+            let slot = |(member, field)| Slot::new(member, Content::Field(field));
+            let slots: Vec<Slot<'_>> = found.into_iter().map(slot).collect();
+            let layout = Layout::of(&slots, arguments.has("own_types"), Derive::Oneof, &item.attrs);
+            untagged = Untagged::check(slots, layout, definition, &mut errors);
+        }
+    }
+
+    let valid = definition.as_ref().filter(|_| errors.is_empty());
+    if !is_tagged {
+        impls = untagged.encode_oneof(&mut item, valid.map(|(definition, _)| definition));
+    }
     for variant in &mut item.variants {
         variant.attrs.retain(|attribute| !is_qwerq(attribute));
     }
-    let mut placeholder = TokenStream::new();
-    if is_inferred && definition.is_some() && errors.is_empty() {
-        for (variant, inferred) in item.variants.iter_mut().zip(&attributes) {
-            variant.attrs.push(attribute(inferred));
-        }
-        Derive::Oneof.add(&mut item.attrs);
-    } else if is_inferred {
-        for variant in &mut item.variants {
-            variant.attrs.retain(|attribute| !is_prost(attribute));
-        }
-        placeholder = Derive::Oneof.replace(&mut item.attrs, &item.ident);
-    }
+
+    let description = valid.map(|(definition, oneof)| {
+        let is_member = |field: &Field| field.oneof.as_deref() == Some(oneof);
+        let outline = definition.scope().declared(&definition.of.name, is_member);
+        let omitted_field = subset::for_oneof(&members, definition.of);
+        quote!(#outline #omitted_field)
+    });
     let (ident, full) = (&item.ident, name.map(LitStr::value).unwrap_or_default());
     let tracked = lock.as_ref().map(|lock| lock.tracked());
     quote! {
@@ -67,7 +87,7 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
             const NAME: &'static str = #full;
             #description
         }
-        #assertions #placeholder #tracked #errors
+        #impls #tracked #errors
     }
 }
 
@@ -98,30 +118,13 @@ fn of_oneof<'l>(
     }
 }
 
-/// The result of checking an enum against a oneof.
-#[derive(Default)]
-struct Checked {
-    is_inferred: bool,
-    /// The inferred attribute of each variant, in order.
-    attributes: Vec<TokenStream>,
-    assertions: TokenStream,
-    /// The items of the `OneofType` impl, apart from its name.
-    description: TokenStream,
-}
-
-/// Checks every variant against its field in the oneof.
-fn check_variants(
-    item: &ItemEnum,
-    definition: &Definition<'_, Message>,
-    oneof: &str,
-    errors: &mut Diagnostics,
-) -> Checked {
-    let fields: Vec<&Field> = definition.of.members(oneof).collect();
+/// Parses the variants, each of which must wrap one value.
+fn members<'i>(variants: &'i [Variant], errors: &mut Diagnostics) -> Vec<Member<'i>> {
     let mut members = Vec::new();
-    for variant in &item.variants {
+    for variant in variants {
         match &variant.fields {
-            Fields::Unnamed(checked) if checked.unnamed.len() == 1 => {
-                let ty = &checked.unnamed[0].ty;
+            Fields::Unnamed(fields) if fields.unnamed.len() == 1 => {
+                let ty = &fields.unnamed[0].ty;
                 members.push(Member::variant(&variant.ident, ty, &variant.attrs, errors));
             }
             _ => errors.on(
@@ -131,43 +134,31 @@ fn check_variants(
             ),
         }
     }
-    let is_inferred = !members.iter().any(|member| member.prost.is_numbered());
-    let (mut checked, mut numbers) = (Checked { is_inferred, ..Checked::default() }, Vec::new());
-    for member in &members {
-        let Some(field) =
-            member.find(&fields, &format!("oneof `{oneof}` of {}", definition.shown), errors)
-        else {
-            continue;
-        };
-        numbers.push(field.number);
-        if !is_inferred {
-            checked.assertions.extend(field_check::check(member, field, definition, errors));
-        } else if let Some(inferred) = inference::infer(member, field, definition, errors) {
-            checked.attributes.push(inferred.attribute);
-            checked.assertions.extend(inferred.assertions);
-        }
-    }
-    let is_missing = |field: &&&Field| !numbers.contains(&field.number);
-    let lacks = fields
+    members
+}
+
+/// Pairs each variant with its field, and reports the fields that have no variant.
+fn find_fields<'a>(
+    item: &ItemEnum,
+    members: &'a [Member<'a>],
+    definition: &Definition<'a, Message>,
+    oneof: &'a str,
+    errors: &mut Diagnostics,
+) -> Vec<(&'a Member<'a>, &'a Field)> {
+    let fields: Vec<&Field> = definition.of.members(oneof).collect();
+    let shown = format!("oneof `{oneof}` of {}", definition.shown);
+    let found: Vec<_> = members
         .iter()
-        .filter(is_missing)
-        .map(|field| format!("{} `{}` ({})", field.number, field.name, field.kind));
-    let lacks: Vec<String> = lacks.collect();
+        .filter_map(|member| Some((member, member.find(&fields, &shown, errors)?)))
+        .collect();
+
+    let lacks: Vec<String> = fields
+        .iter()
+        .filter(|field| !found.iter().any(|(_, other)| other.number == field.number))
+        .map(|field| format!("{} `{}` ({})", field.number, field.name, field.kind))
+        .collect();
     if !lacks.is_empty() {
-        errors.on(
-            &item.ident,
-            format!(
-                "the enum lacks {} of oneof `{oneof}` of {}",
-                lacks.join(", "),
-                definition.shown
-            ),
-        );
+        errors.on(&item.ident, format!("the enum lacks {} of {shown}", lacks.join(", ")));
     }
-    if errors.is_empty() {
-        checked.description = definition
-            .scope()
-            .declared(&definition.of.name, |field| numbers.contains(&field.number));
-        checked.description.extend(subset::for_oneof(&members, definition.of));
-    }
-    checked
+    found
 }

@@ -46,6 +46,11 @@ impl<'l> Scope<'l> {
         quote!(&[#(#types),*])
     }
 
+    /// Whether the type `outer` is or contains the type `inner`, at any depth.
+    pub(crate) fn contains(self, outer: &'l str, inner: &str) -> bool {
+        self.reachable(outer, |_| true).contains(&inner)
+    }
+
     /// Returns `root` and the types that its selected fields contain, at any depth.
     fn reachable(self, root: &'l str, has: impl Fn(&Field) -> bool) -> Vec<&'l str> {
         let mut names = vec![root];

@@ -86,14 +86,34 @@ pub(crate) fn name_of(ty: &Type) -> Option<String> {
 }
 
 /// Whether it is `Vec<u8>`.
-pub(crate) fn is_byte_vec(ty: &Type) -> bool {
+fn is_byte_vec(ty: &Type) -> bool {
     generic(ty).is_some_and(|(name, arguments)| {
         name == "Vec" && arguments.len() == 1 && name_of(arguments[0]).as_deref() == Some("u8")
     })
 }
 
+/// The last name of a path, without its generics.
+pub(crate) fn last_name(ty: &Type) -> Option<String> {
+    name_of(ty).or_else(|| generic(ty).map(|(name, _)| name))
+}
+
+/// Whether it is one of prost's two types for `bytes`.
+pub(crate) fn is_bytes(ty: &Type) -> bool {
+    is_byte_vec(ty) || name_of(ty).as_deref() == Some("Bytes")
+}
+
+/// Whether it is a `BTreeMap`.
+pub(crate) fn is_btree(ty: &Type) -> bool {
+    last_name(ty).as_deref() == Some("BTreeMap")
+}
+
 /// Whether the type is a primitive, standard or generic type, and so is assumed not to be an alias.
 pub(crate) fn is_builtin(ty: &Type) -> bool {
+    name_of(ty).is_none() || is_primitive(ty)
+}
+
+/// Whether the type is a simple type of the language or the standard library.
+pub(crate) fn is_primitive(ty: &Type) -> bool {
     const BUILTIN: [&str; 20] = [
         "bool",
         "char",
@@ -117,9 +137,8 @@ pub(crate) fn is_builtin(ty: &Type) -> bool {
         "SystemTime",
     ];
     match ungrouped(ty) {
-        Type::Path(_) => {
-            generic(ty).is_some() || name_of(ty).is_some_and(|name| BUILTIN.contains(&&*name))
-        }
+        Type::Path(_) => name_of(ty).is_some_and(|name| BUILTIN.contains(&&*name)),
+        Type::Array(_) => false,
         _ => true,
     }
 }

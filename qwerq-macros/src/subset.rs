@@ -1,8 +1,7 @@
 //! Generates `omitted_field`, with which the client finds a subset inside an outgoing message.
 
 use proc_macro2::TokenStream;
-use quote::{quote, quote_spanned};
-use syn::spanned::Spanned;
+use quote::{ToTokens, quote};
 
 use crate::lock::schema::{Field, Message};
 use crate::member::Member;
@@ -29,21 +28,22 @@ pub(crate) fn for_struct(
         return method(&quote!(::core::option::Option::Some(::std::string::String::from(#name))));
     }
 
-    let searches = members.iter().filter_map(|member| {
+    let searches = members.iter().filter(|member| is_searchable(member)).filter_map(|member| {
         let place = &member.place;
-        let place = quote!(self.#place);
-        let ty = RustType::of(member.ty);
-        let values = match ty.wrapper {
-            Wrapper::Plain if !is_oneof(member) => quote!(::core::iter::once(&#place)),
-            Wrapper::Plain | Wrapper::Option | Wrapper::Vec => quote!(#place.iter()),
-            Wrapper::Map => quote!(#place.values()),
+        let values = match RustType::of(member.ty).wrapper {
+            // A tagged oneof is always an `Option`, even behind an alias.
+            Wrapper::Plain if oneof_path(member).is_none() || !member.prost.is_numbered() => {
+                quote!(::core::iter::once(&self.#place))
+            }
+            Wrapper::Plain | Wrapper::Option | Wrapper::Vec => quote!(self.#place.iter()),
+            Wrapper::Map => quote!(self.#place.values()),
         };
-        let search = match member.field_in(message) {
-            _ if !is_searchable(member) => return None,
-            Some(field) if !is_oneof(member) => search(member, field)?,
-            _ => quote_spanned!(ty.inner.span()=> ::qwerq::OneofType::omitted_field),
+        let search = match (oneof_path(member), member.field_in(message)) {
+            (Some(path), _) => search_oneof(path),
+            (None, Some(field)) => search(member, field)?,
+            (None, None) => search_oneof(RustType::of(member.ty).inner),
         };
-        Some(quote!(.or_else(|| #values.find_map(#search))))
+        Some(quote!(.or_else(|| #values.find_map(|value| #search))))
     });
     method(&quote!(::core::option::Option::None #(#searches)*))
 }
@@ -53,7 +53,7 @@ pub(crate) fn for_oneof(members: &[Member<'_>], message: &Message) -> TokenStrea
     let arms = members.iter().filter(|member| is_searchable(member)).filter_map(|member| {
         let variant = member.ident?;
         let search = search(member, member.field_in(message)?)?;
-        Some(quote!(Self::#variant(value) => (#search)(value),))
+        Some(quote!(Self::#variant(value) => #search,))
     });
     method(&quote!(match self { #(#arms)* _ => ::core::option::Option::None }))
 }
@@ -62,24 +62,31 @@ fn is_searchable(member: &Member<'_>) -> bool {
     !member.unchecked && member.cfgs.is_empty()
 }
 
-fn is_oneof(member: &Member<'_>) -> bool {
-    matches!(member.prost.kind, Some((_, ProstType::Oneof(_))))
+fn oneof_path<'m>(member: &'m Member<'_>) -> Option<&'m syn::Path> {
+    match &member.prost.kind {
+        Some((_, ProstType::Oneof(path))) => Some(path),
+        _ => None,
+    }
 }
 
-/// Generates a function that searches one value of `field`, if its values are messages.
+/// Generates an expression that searches the variable `value`, if `field` holds messages.
 fn search(member: &Member<'_>, field: &Field) -> Option<TokenStream> {
     let name = &field.name;
-    let span = RustType::of(member.ty).inner.span();
-    field
-        .kind
-        .holds_messages()
-        .then(|| quote_spanned!(span=> ::qwerq::__private::omitted_below(#name)))
+    let ty = RustType::of(member.ty).inner;
+    let inside = quote!(::qwerq::__private::probe::Message::<#ty>::omitted_field(value));
+    field.kind.holds_messages().then(|| quote!(::qwerq::__private::omitted_below(#name, #inside)))
+}
+
+fn search_oneof(ty: &impl ToTokens) -> TokenStream {
+    quote!(::qwerq::__private::probe::Oneof::<#ty>::omitted_field(value))
 }
 
 fn method(body: &TokenStream) -> TokenStream {
     quote! {
         #[allow(deprecated)]
         fn omitted_field(&self) -> ::core::option::Option<::std::string::String> {
+            #[allow(unused_imports)]
+            use ::qwerq::__private::probe::Fallback as _;
             #body
         }
     }

@@ -159,27 +159,23 @@ fn two_groups_handle_what_was_ordered_at_the_price_that_a_service_said() {
             &broker,
         );
         assert_eq!(shop.line(), "the shop is open");
-        assert_eq!(
-            order(&["tea", "2", "coffee", "10", "milk", "1", "sample", "1"]),
-            [
-                "ordered tea-1 for 990 cents",
-                "ordered coffee-2 for 8950 cents",
-                "no milk: nobody knows what milk costs",
-                "ordered sample-4 for 0 cents"
-            ]
-        );
-        let mut said: Vec<String> = (0..5).map(|_| shop.line()).collect();
-        said.sort();
-        assert_eq!(
-            said,
-            [
-                "audited coffee-2",
-                "audited sample-4",
-                "audited tea-1",
-                "billed coffee-2, attempt 2",
-                "billed tea-1, attempt 1"
-            ]
-        );
+        let ordered = order(&["tea", "2", "coffee", "10", "milk", "1", "sample", "1"]);
+        let [tea, coffee, milk, sample] = &ordered[..] else { panic!("{ordered:?}") };
+        let tea = order_id(tea, "ordered tea for 990 cents: ");
+        let coffee = order_id(coffee, "ordered coffee for 8950 cents: ");
+        let sample = order_id(sample, "ordered sample for 0 cents: ");
+        assert_eq!(milk, "no milk: nobody knows what milk costs");
+
+        let said: Vec<String> = (0..5).map(|_| shop.line()).collect();
+        for expected in [
+            format!("audited {tea}, placed at 20"),
+            format!("audited {coffee}, placed at 20"),
+            format!("audited {sample}, placed at 20"),
+            format!("billed {tea}, attempt 1"),
+            format!("billed {coffee}, attempt 2"),
+        ] {
+            assert!(said.iter().any(|line| line.starts_with(&expected)), "{expected}: {said:?}");
+        }
         // The order that is given up is the last of its group; nobody says so but the broker.
         until("every order is handled or given up", || {
             broker.metric("qwerq_queue_depth{queue=\"orders.created\"}") == 0.0
@@ -190,6 +186,46 @@ fn two_groups_handle_what_was_ordered_at_the_price_that_a_service_said() {
         let letters = broker.run(&["dlq", "peek", "-q", "orders.created"]);
         assert!(text(&letters.stdout).contains("nothing to bill"), "{letters:?}");
     }
+}
+
+/// Returns the UUID at the end of a line of the shop's publisher.
+#[track_caller]
+fn order_id<'l>(line: &'l str, prefix: &str) -> &'l str {
+    line.strip_prefix(prefix).filter(|id| id.len() == 36).unwrap_or_else(|| panic!("{line}"))
+}
+
+#[test]
+fn python_reads_the_values_of_a_rust_struct_with_its_own_types() {
+    let Some(python) = python::interpreter() else { return };
+    let services = services("example-shop-consumer");
+    build("example-shop-publisher");
+    let project = tempfile::tempdir().expect("a temporary directory");
+    generate(&folder("rust-macros"), project.path());
+    let packer = project.path().join("packer");
+    python::check_types(&python, &packer);
+
+    let broker = with_shop(Broker::start);
+    let mut packing = broker.service(&python, &[]);
+    let mut packing = Program::start(packing.arg("packer.py").current_dir(&packer), &broker);
+    until("the packer consumes", || {
+        text(&broker.run(&["group", "list", "-q", "orders.created"]).stdout).contains("packing")
+    });
+    let mut shop = broker.service(services.join("example-shop-consumer"), &[]);
+    let mut shop = Program::start(&mut shop, &broker);
+    assert_eq!(shop.line(), "the shop is open");
+
+    let mut publisher = broker.service(services.join("example-shop-publisher"), &[]);
+    let ordered = Program::start(publisher.args(["coffee", "10"]), &broker).rest().concat();
+    let id = order_id(&ordered, "ordered coffee for 8950 cents: ");
+
+    let audit = format!("audited {id}, placed at ");
+    let said = [shop.line(), shop.line()];
+    let placed_at = said.iter().find_map(|line| line.strip_prefix(&audit)).expect("it is audited");
+    let to_the_second = &placed_at[.."2026-01-01 00:00:00".len()];
+    assert_eq!(
+        packing.line(),
+        format!("packed {id}: 8950 cents, SHIPPING_FREIGHT, placed at {to_the_second}")
+    );
 }
 
 #[test]

@@ -179,14 +179,18 @@ fn the_code_of_the_rust_page_is_compiled_and_tested() {
     let compiled = compiled.replace(", schema = \"tests/reports\"", "");
     let compiled = compiled.replace(", schema = \"tests/photos\"", "");
     let compiled = compiled.replace(", schema = \"tests/payments\"", "");
+    let compiled = compiled.replace(", schema = \"tests/ledger\"", "");
     let lines: Vec<String> =
         compiled.lines().map(|line| line.trim().replace("pub(super) ", "")).collect();
     let mut compared = 0;
-    for block in Page::read("docs/clients/rust.md").code("rust") {
+    let blocks = |page| Page::read(page).code("rust").into_iter().map(move |block| (page, block));
+    for (page, block) in
+        ["docs/clients/rust.md", "docs/clients/rust-types.md"].into_iter().flat_map(blocks)
+    {
         for line in block.text.lines().map(str::trim).filter(|line| !line.is_empty()) {
             assert!(
                 lines.iter().any(|compiled| compiled == line),
-                "docs/clients/rust.md:{}: the test has no line {line:?}",
+                "{page}:{}: the test has no line {line:?}",
                 block.line
             );
             compared += 1;

@@ -64,7 +64,7 @@ fn the_code_and_locks_of_the_examples_are_current() {
     check(&broker_with_contract(), &orders_fixture("rust"), WITH_CODE);
     check(&with_service(Broker::start), &folder("request-reply"), WITH_CODE);
     check(&with_stream(Broker::start), &folder("stream-replay"), WITH_CODE);
-    check(&with_shop(Broker::start), &folder("rust-macros"), "qwerq.lock is up to date\n");
+    check_lock(&with_shop(Broker::start), &folder("rust-macros"));
     for example in [
         folder("dead-letter-repair"),
         folder("python-fastapi"),
@@ -146,15 +146,16 @@ fn the_code_of_the_outboxs_test_is_current() {
 }
 
 #[test]
-fn the_code_of_the_router_tests_is_current() {
-    let fixture =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("sdk-templates/rust/runtime/tests/photos");
-    let check = (!bless()).then_some("--check");
-    let done = Command::new(binary())
-        .arg("gen")
-        .args(check)
-        .current_dir(fixture)
-        .env("QWERQ_BROKER", NOBODY)
-        .finish();
-    assert!(done.status.success(), "{}; {NEXT}", stderr(&done));
+fn the_code_of_the_rust_clients_tests_is_current() {
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("sdk-templates/rust/runtime/tests");
+    for fixture in ["ledger", "photos"] {
+        let check = (!bless()).then_some("--check");
+        let done = Command::new(binary())
+            .arg("gen")
+            .args(check)
+            .current_dir(tests.join(fixture))
+            .env("QWERQ_BROKER", NOBODY)
+            .finish();
+        assert!(done.status.success(), "{fixture}: {}; {NEXT}", stderr(&done));
+    }
 }

@@ -21,9 +21,15 @@ pub(crate) fn checks() -> [Step; 4] {
     ]
 }
 
-/// What ruff finds wrong with the mailer of the example shop. The shop's test runs mypy, which
-/// needs the generated code.
-pub(crate) fn example_checks() -> [Step; 2] {
-    [step("shop format", "ruff", &["format", "--check"]), step("shop lints", "ruff", &["check"])]
-        .map(|step| step.directory(&root().join("examples/shop/mailer")))
+/// What ruff finds wrong with the shop's mailer and the packer of the Rust example. Their tests run
+/// mypy, which needs the generated code.
+pub(crate) fn example_checks() -> [Step; 4] {
+    let mailer = root().join("examples/shop/mailer");
+    let packer = root().join("examples/rust-macros/packer");
+    [
+        step("shop format", "ruff", &["format", "--check"]).directory(&mailer),
+        step("shop lints", "ruff", &["check"]).directory(&mailer),
+        step("packer format", "ruff", &["format", "--check"]).directory(&packer),
+        step("packer lints", "ruff", &["check"]).directory(&packer),
+    ]
 }

@@ -7,15 +7,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use chrono::{DateTime, Utc};
 use qwerq::{App, Ctx, ErrorCode, Failure, IntoFailure, State, Status};
+use uuid::Uuid;
 
 /// As much of an order as this service reads; the other fields may change without it.
 #[qwerq::queue("orders.created", subset)]
-#[derive(Clone, PartialEq)]
+#[derive(Clone, Debug)]
 struct Order {
-    id: String,
-    total_cents: u64,
+    id: Uuid,
+    total_cents: Cents,
+    placed_at: DateTime<Utc>,
 }
+
+#[derive(Clone, Copy, Debug, qwerq::Field)]
+struct Cents(u64);
 
 /// What has been billed, in cents.
 #[derive(Clone, Default)]
@@ -25,7 +31,7 @@ struct Ledger(Arc<AtomicU64>);
 #[qwerq::consumer("orders.created", group = "billing", concurrency = 4)]
 async fn bill(order: Order, ctx: Ctx, State(ledger): State<Ledger>) -> Result<(), BillingError> {
     charge(&order, ctx.attempt()).await?;
-    ledger.0.fetch_add(order.total_cents, Ordering::Relaxed);
+    ledger.0.fetch_add(order.total_cents.0, Ordering::Relaxed);
     println!("billed {}, attempt {}", order.id, ctx.attempt());
     Ok(())
 }
@@ -33,13 +39,13 @@ async fn bill(order: Order, ctx: Ctx, State(ledger): State<Ledger>) -> Result<()
 /// Sees every order as well, since it is another group, and at its own pace.
 #[qwerq::consumer("orders.created", group = "audit")]
 async fn audit(order: Order) -> Result<(), Infallible> {
-    println!("audited {}", order.id);
+    println!("audited {}, placed at {}", order.id, order.placed_at);
     Ok(())
 }
 
 /// Stands for a payment provider, which is slow to decide about large orders.
 async fn charge(order: &Order, attempt: u32) -> Result<(), BillingError> {
-    match order.total_cents {
+    match order.total_cents.0 {
         0 => Err(BillingError::NothingToBill),
         1..=1_000 => Ok(()),
         _ if attempt == 1 => Err(BillingError::ProviderBusy),
@@ -135,7 +141,7 @@ mod tests {
     use super::*;
 
     fn order(total_cents: u64) -> Order {
-        Order { id: "o-1".to_owned(), total_cents }
+        Order { id: Uuid::nil(), total_cents: Cents(total_cents), placed_at: DateTime::UNIX_EPOCH }
     }
 
     #[tokio::test]

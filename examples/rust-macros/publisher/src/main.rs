@@ -1,15 +1,32 @@
 //! Asks what things cost and orders them: `cargo run -p example-shop-publisher -- tea 2 coffee 10`.
 
+use chrono::{DateTime, Utc};
 use qwerq::{Client, Error, ErrorCode, Status};
+use uuid::Uuid;
 
 /// All of the contract: a publisher that left a field out would not compile.
 #[qwerq::queue("orders.created")]
-#[derive(Clone, PartialEq)]
+#[derive(Clone, Debug)]
 struct Order {
-    id: String,
+    id: Uuid,
     article: String,
     quantity: u32,
-    total_cents: u64,
+    total_cents: Cents,
+    placed_at: DateTime<Utc>,
+    shipping: Shipping,
+}
+
+#[derive(Clone, Copy, Debug, qwerq::Field)]
+struct Cents(u64);
+
+#[qwerq::enumeration("shop.v1.Shipping")]
+#[derive(Clone, Copy, Debug)]
+enum Shipping {
+    Standard,
+    Freight,
+    /// A value that a later version of the contract adds.
+    #[qwerq(other)]
+    Other(i32),
 }
 
 #[qwerq::message("shop.v1.QuoteRequest")]
@@ -40,17 +57,24 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let (orders, pricing) = (client.queue::<Order>(), PricingClient::new(&client));
 
     let wishes: Vec<String> = std::env::args().skip(1).collect();
-    for (number, wish) in (1..).zip(wishes.chunks(2)) {
+    for wish in wishes.chunks(2) {
         let [article, quantity] = wish else {
             return Err("say article and quantity, such as: tea 2".into());
         };
         let (article, quantity) = (article.clone(), quantity.parse()?);
         match pricing.quote(QuoteRequest { article: article.clone(), quantity }).await {
             Ok(Quote { total_cents }) => {
-                let id = format!("{article}-{number}");
+                let order = Order {
+                    id: Uuid::new_v4(),
+                    article,
+                    quantity,
+                    total_cents: Cents(total_cents),
+                    placed_at: Utc::now(),
+                    shipping: if quantity < 10 { Shipping::Standard } else { Shipping::Freight },
+                };
                 // Returns when the order is durable.
-                orders.publish(&Order { id: id.clone(), article, quantity, total_cents }).await?;
-                println!("ordered {id} for {total_cents} cents");
+                orders.publish(&order).await?;
+                println!("ordered {} for {total_cents} cents: {}", order.article, order.id);
             }
             Err(Error::Refused(refusal)) => println!("no {article}: {}", refusal.message),
             Err(error) if error.code() == Some(ErrorCode::NoResponders) => {

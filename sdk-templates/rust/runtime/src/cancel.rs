@@ -8,6 +8,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::flow_control::check_length;
 use crate::id::MessageId;
+use crate::payload::Payload;
 use crate::queue::Queue;
 
 impl Client {
@@ -70,7 +71,7 @@ impl Client {
     }
 }
 
-impl<M: prost::Message + Default> Queue<M> {
+impl<M: Payload> Queue<M> {
     /// Removes the delayed message with that delay key, and returns whether there was one.
     ///
     /// # Errors

@@ -10,12 +10,12 @@ use qwerq_proto::op::Operation;
 use qwerq_proto::{ErrorCode, Opcode, op, wire};
 use tokio::sync::oneshot;
 
+use crate::any_contract::{AnyCallContract, AnyContract};
 use crate::builder::ClientBuilder;
 use crate::call::{Call, ServeOptions};
 use crate::client_users::Users;
 use crate::connection;
 use crate::connection_state::ConnectionState;
-use crate::contract::{CallContract, Contract};
 use crate::delivery::{Delivery, LeaseId, Settlement};
 use crate::delivery_decoder::Fetched;
 use crate::error::Error;
@@ -95,7 +95,7 @@ impl WeakClient {
     }
 }
 
-/// The fields that a consumer reads, or `None` for all fields. See [`Contract::READS`].
+/// The fields that a consumer reads, or `None` for all fields. See [`crate::Contract::READS`].
 pub(crate) type Reads = Option<&'static [&'static str]>;
 
 pub(crate) fn reads_to_wire(reads: Reads) -> Option<wire::Reads> {
@@ -171,13 +171,13 @@ impl Client {
 
     /// Returns a typed handle to the queue of contract `C`.
     #[must_use]
-    pub fn queue<C: Contract>(&self) -> Queue<C::Message> {
+    pub fn queue<C: AnyContract>(&self) -> Queue<C::Body> {
         Queue::new::<C>(self)
     }
 
     /// Returns a typed handle for calling and serving the queue of contract `C`.
     #[must_use]
-    pub fn service<C: CallContract>(&self) -> Service<C::Message, C::Reply> {
+    pub fn service<C: AnyCallContract>(&self) -> Service<C::Body, C::ReplyBody> {
         Service::new::<C>(self)
     }
 

@@ -3,12 +3,15 @@
 //! `qwer-q gen` and `#[qwerq::queue]` implement them. `queue` and `service` build typed handles on
 //! them.
 
+use crate::any_contract::AnyContract;
 use crate::oneofs::Oneofs;
 use crate::subset::OmittedField;
 use crate::value_rules::RuleCheck;
 
 /// Binds a queue name to its message type and schema version. Implemented by generated code and
 /// `#[qwerq::queue]`.
+///
+/// Its message is a prost message. [`AnyContract`] also covers structs with their own field types.
 pub trait Contract: 'static {
     /// The queue's name.
     const QUEUE: &'static str;
@@ -94,9 +97,15 @@ impl ContractInfo {
 
     /// Returns the constants of `C`.
     #[must_use]
-    pub const fn of<C: Contract>() -> ContractInfo {
-        let contract = ContractInfo::new(C::QUEUE, C::MESSAGE_TYPE, C::FINGERPRINT, C::VERSION);
-        ContractInfo { reads: C::READS, ..contract }
+    pub const fn of<C: AnyContract>() -> ContractInfo {
+        C::CONTRACT
+    }
+
+    /// Sets the fields that a consumer reads. For macro expansions.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn reading(self, reads: Option<&'static [&'static str]>) -> ContractInfo {
+        ContractInfo { reads, ..self }
     }
 
     /// The fingerprint, unless it is all zero.

@@ -8,6 +8,7 @@ use crate::dead_letters::DeadLetterFilter;
 use crate::delivery::Peeked;
 use crate::error::{DecodeError, Error};
 use crate::message::Headers;
+use crate::payload::Payload;
 use crate::queue::{Queue, TypedSubscription};
 use crate::subscription::ConsumeOptions;
 
@@ -62,7 +63,7 @@ pub struct DeadLetters<M> {
     pub next_seq: Option<u64>,
 }
 
-impl<M: prost::Message + Default> Queue<M> {
+impl<M: Payload> Queue<M> {
     /// Returns a page of this queue's dead letters, decoded. See
     /// [`Client::dead_letters`](crate::Client::dead_letters).
     ///

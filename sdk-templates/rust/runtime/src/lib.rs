@@ -36,8 +36,9 @@
 //!   that knows the id can ask for the [status](Queue::status), or [wait](ResultQueue::wait) for
 //!   the result.
 //! - **Contracts.** Structs are checked against `qwerq.lock` at compile time ([`macro@queue`],
-//!   [`macro@message`]). The program can check its contracts against the broker's at startup
-//!   ([`contracts!`], [`Contracts::check`]).
+//!   [`macro@message`]). Their fields may have the application's own types ([`trait@Field`]). The
+//!   program can check its contracts against the broker's at startup ([`contracts!`],
+//!   [`Contracts::check`]).
 //! - **Services.** [`App`] runs `#[qwerq::consumer]` functions and serves `#[qwerq::service]`
 //!   traits until shutdown. [`testing`] runs both without a broker.
 //! - **Job routers.** A protobuf service can declare many job types. `qwer-q gen` or
@@ -63,6 +64,7 @@
 
 mod addresses;
 mod admin;
+mod any_contract;
 mod app;
 mod backoff;
 mod backup;
@@ -86,6 +88,7 @@ mod dial;
 mod enum_numbers;
 mod error;
 mod feature;
+mod field;
 mod fields;
 mod filters;
 mod find;
@@ -107,7 +110,9 @@ mod outbox;
 mod outbox_row;
 mod outcome;
 mod outline;
+mod own_types;
 mod parts;
+pub mod payload;
 mod probe;
 mod progress;
 mod publish_all;
@@ -155,7 +160,7 @@ pub mod worker;
 pub use bytes::Bytes;
 pub use prost;
 pub use prost_types;
-pub use qwerq_macros::{contracts, enumeration, message, oneof, queue};
+pub use qwerq_macros::{Field, contracts, enumeration, message, oneof, queue};
 pub use qwerq_proto as proto;
 pub use qwerq_proto::ErrorCode;
 
@@ -163,6 +168,7 @@ pub use admin::{
     Audit, AuditRecord, AuditRecords, AuditValue, Explain, Explanation, GroupInfo, NewSchema,
     QueueInfo, QueueOptions, Schema, SchemaClient, SchemaFinding, SchemaVersion, SourceFile,
 };
+pub use any_contract::{AnyCallContract, AnyContract, AnyResultContract};
 pub use app::{App, AppError};
 pub use builder::{ClientBuilder, Reconnect};
 pub use call::{Call, CallInfo, Replied, Responder, ServeOptions};
@@ -182,6 +188,7 @@ pub use dead_letters::{
 pub use delivery::{Delivery, LeaseId, Peeked, Settlement};
 pub use dial::{Dial, Stream};
 pub use error::{BrokenRule, ConnectError, DecodeError, Error, Refusal};
+pub use field::{Field, FieldError};
 pub use filters::{SearchStep, Searched};
 pub use group_change::{GroupChange, GroupEffect};
 pub use hooks::{HandlerFuture, Hooks, Next, PublishEnd, Publishing};
@@ -228,6 +235,12 @@ pub mod __private {
     };
     pub use crate::oneofs::Oneofs;
     pub use crate::outline::{Comparison, Outline, UnknownFields, compare};
+    pub use crate::own_types::encoded::Encoded;
+    pub use crate::own_types::selection::{Converts, ConvertsWithin, FieldTypes, Select, any};
+    pub use crate::own_types::{
+        containers, decode_nested_via, decode_via, encode_via, from_text, in_field, probe, skipped,
+        to_text,
+    };
     pub use crate::router::builder::JobsBuilder;
     pub use crate::schema_type::is_same;
     pub use crate::subset::{OmittedField, omitted_below, require_whole, whole_reply};

@@ -6,8 +6,9 @@ use std::error::Error;
 use std::fmt::{Debug, Display};
 use std::marker::PhantomData;
 
-use crate::contract::Contract;
+use crate::any_contract::AnyContract;
 use crate::outline::Outline;
+use crate::payload::Encode;
 use crate::result::AckResult;
 use crate::schema_type::MessageType;
 use crate::worker::body::Raw;
@@ -116,14 +117,14 @@ pub trait NotDebug {
 
 impl<E> NotDebug for &E {}
 
-/// Detects the fields that a type reads. If `T` is a `Contract` or a `MessageType`, an inherent
+/// Detects the fields that a type reads. If `T` is an `AnyContract` or a `MessageType`, an inherent
 /// constant shadows the one from [`NotBound`].
 #[derive(Debug)]
 pub struct Bound<T>(PhantomData<T>);
 
-impl<T: Contract> Bound<T> {
+impl<T: AnyContract> Bound<T> {
     /// The fields that the type reads, if it is a subset.
-    pub const READS: Option<&'static [&'static str]> = T::READS;
+    pub const READS: Option<&'static [&'static str]> = T::CONTRACT.reads;
 }
 
 impl<T: MessageType> Bound<T> {
@@ -189,7 +190,7 @@ pub trait Processed {
 }
 
 #[diagnostic::do_not_recommend]
-impl<T: prost::Message + MessageType, E> Processed for Result<T, E> {
+impl<T: Encode + MessageType, E> Processed for Result<T, E> {
     type Error = E;
     const NAME: &'static str = T::NAME;
     const OUTLINE: Outline = T::OUTLINE;

@@ -9,14 +9,14 @@ use std::sync::LazyLock;
 
 use qwerq_proto::ErrorCode;
 
-use crate::contract::{Contract, ContractInfo};
+use crate::any_contract::AnyContract;
+use crate::contract::ContractInfo;
 use crate::error::Error;
 use crate::id::MessageId;
 use crate::message::{Message, PublishOptions};
 use crate::outbox_row;
 use crate::publish_all::{Outgoing, with_options};
-use crate::subset::require_whole;
-use crate::value_rules::payload_check;
+use crate::subset::encode_whole;
 
 const INSERT: &str = "insert into qwerq_outbox (queue, message_id, payload, contract, options) select m ->> 'queue', coalesce(cast(m ->> 'id' as uuid), gen_random_uuid()), decode(m ->> 'payload', 'base64'), decode(m ->> 'contract', 'hex'), m -> 'options' from json_array_elements(cast(cast($1 as text) as json)) with ordinality as messages (m, n) order by n";
 
@@ -76,7 +76,7 @@ pub struct CheckedInsert {
     is_retry: bool,
 }
 
-impl<C: Contract> QueueOutbox<C> {
+impl<C: AnyContract> QueueOutbox<C> {
     /// Creates the outbox for a generated contract or a `#[qwerq::queue]` struct.
     #[must_use]
     pub const fn new() -> QueueOutbox<C> {
@@ -88,7 +88,7 @@ impl<C: Contract> QueueOutbox<C> {
     /// # Errors
     /// Fails with [`Error::Refused`] if the message violates its [value rules](crate::ValueRules)
     /// or a limit that every broker enforces.
-    pub fn row(&self, message: &C::Message) -> Result<OutboxInsert, Error> {
+    pub fn row(&self, message: &C::Body) -> Result<OutboxInsert, Error> {
         self.row_with(message, PublishOptions::new())
     }
 
@@ -99,7 +99,7 @@ impl<C: Contract> QueueOutbox<C> {
     /// See [`QueueOutbox::row`]. It also refuses an attachment and parts.
     pub fn row_with(
         &self,
-        message: &C::Message,
+        message: &C::Body,
         options: PublishOptions,
     ) -> Result<OutboxInsert, Error> {
         self.rows([Outgoing { message, options }], &PublishOptions::new())
@@ -112,15 +112,14 @@ impl<C: Contract> QueueOutbox<C> {
     /// Returns the error of the first invalid message; see [`QueueOutbox::row_with`].
     pub fn rows<'m, I>(&self, messages: I, options: &PublishOptions) -> Result<OutboxInsert, Error>
     where
-        I: IntoIterator<Item: Into<Outgoing<'m, C::Message>>>,
+        I: IntoIterator<Item: Into<Outgoing<'m, C::Body>>>,
     {
         outbox_row::check_storable(options)?;
         let mut encoded = Vec::new();
         for item in messages {
             let Outgoing { message, options: own } = item.into();
-            require_whole(C::OMITTED_FROM_MESSAGE(message))?;
-            let payload = prost::Message::encode_to_vec(message);
-            payload_check::<C>().map_or(Ok(()), |check| check(&payload))?;
+            let payload = encode_whole(message, C::OMITTED_FROM_BODY)?;
+            C::PAYLOAD_CHECK.map_or(Ok(()), |check| check(&payload))?;
             encoded.push(Message::new(payload).with(own));
         }
         let encoded = with_options(encoded, options).map_err(|results| {
@@ -203,7 +202,7 @@ impl CheckedInsert {
     }
 }
 
-impl<C: Contract> Default for QueueOutbox<C> {
+impl<C: AnyContract> Default for QueueOutbox<C> {
     fn default() -> QueueOutbox<C> {
         QueueOutbox::new()
     }
@@ -217,8 +216,8 @@ impl<C> Clone for QueueOutbox<C> {
 
 impl<C> Copy for QueueOutbox<C> {}
 
-impl<C: Contract> fmt::Debug for QueueOutbox<C> {
+impl<C: AnyContract> fmt::Debug for QueueOutbox<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("QueueOutbox").field(&C::QUEUE).finish()
+        f.debug_tuple("QueueOutbox").field(&C::CONTRACT.queue).finish()
     }
 }

@@ -13,6 +13,7 @@ use crate::delivery::Delivery;
 use crate::error::Error;
 use crate::flow_control::check_length;
 use crate::message::{Headers, Message, PublishOptions, Published};
+use crate::payload::Payload;
 use crate::publish_all::{BatchError, KEY_BYTES_MAX, Outgoing};
 use crate::publisher::Publisher;
 use crate::queue::Queue;
@@ -245,7 +246,7 @@ impl Publisher {
     }
 }
 
-impl<M: prost::Message + Default> Queue<M> {
+impl<M: Payload> Queue<M> {
     /// Prepares a fan-in message for [`Queue::publish_parts`]. It becomes due when all parts have
     /// finished, or after `deadline`. `key` is its delay key and identifies the set.
     pub fn after_parts(

@@ -6,18 +6,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::any_contract::AnyContract;
 use crate::client::{Client, FetchOptions};
-use crate::contract::{Contract, ContractInfo};
+use crate::contract::ContractInfo;
 use crate::delivery::{Delivery, Settlement};
 use crate::error::{DecodeError, Error};
 use crate::log::Log;
 use crate::message::{Message, PublishOptions, Published};
 use crate::oneofs::{self, Oneofs};
+use crate::payload::Payload;
 use crate::publish_all::{self, BatchError, Outgoing};
 use crate::publisher::{Publisher, Receipt};
 use crate::subscription::{ConsumeOptions, Subscription};
-use crate::subset::{OmittedField, require_whole};
-use crate::value_rules::payload_check;
+use crate::subset::{OmittedField, encode_whole};
 
 /// A handle to a queue whose messages are of type `M`. Cheap to clone.
 ///
@@ -41,13 +42,13 @@ pub struct Queue<M> {
     oneofs: Oneofs,
 }
 
-impl<M: prost::Message + Default> Queue<M> {
-    pub(crate) fn new<C: Contract<Message = M>>(client: &Client) -> Queue<M> {
+impl<M: Payload> Queue<M> {
+    pub(crate) fn new<C: AnyContract<Body = M>>(client: &Client) -> Queue<M> {
         let contract = ContractInfo::of::<C>();
         let publisher = client
             .publisher_under(contract.queue, contract.known_fingerprint())
-            .with_value_rules(payload_check::<C>());
-        Queue { publisher, contract, omitted: C::OMITTED_FROM_MESSAGE, oneofs: C::ONEOFS }
+            .with_value_rules(C::PAYLOAD_CHECK);
+        Queue { publisher, contract, omitted: C::OMITTED_FROM_BODY, oneofs: C::BODY_ONEOFS }
     }
 
     /// Returns the contract that this handle was made for.
@@ -93,7 +94,7 @@ impl<M: prost::Message + Default> Queue<M> {
     /// is a message, or a message and its options:
     ///
     /// ```
-    /// # async fn example<M: qwerq::prost::Message + Default>(orders: qwerq::Queue<M>, new: Vec<M>) -> Result<(), qwerq::Error> {
+    /// # async fn example<M: qwerq::payload::Payload>(orders: qwerq::Queue<M>, new: Vec<M>) -> Result<(), qwerq::Error> {
     /// use qwerq::PublishOptions;
     ///
     /// orders.publish_all(&new).await?;
@@ -238,10 +239,9 @@ impl<M: prost::Message + Default> Queue<M> {
             .collect())
     }
 
-    /// Encodes a message, unless it is or contains a subset.
+    /// Encodes a message, unless it is or contains a subset, or a field does not convert.
     pub(crate) fn encode(&self, message: &M) -> Result<Message, Error> {
-        require_whole((self.omitted)(message))?;
-        Ok(Message::new(message.encode_to_vec()))
+        encode_whole(message, self.omitted).map(Message::new)
     }
 
     /// Encodes a whole batch. If the caller's iterator lived across an await, the compiler could
@@ -263,7 +263,7 @@ impl<M: prost::Message + Default> Queue<M> {
 
     /// Reads a stored payload.
     pub(crate) fn decode(&self, seq: u64, payload: &Bytes) -> Result<M, DecodeError> {
-        M::decode(payload.clone()).map_err(|source| DecodeError {
+        M::decode_payload(payload.clone()).map_err(|source| DecodeError {
             queue: self.contract.queue.to_owned(),
             seq,
             message_type: self.contract.message_type.to_owned(),
@@ -293,7 +293,7 @@ pub struct TypedSubscription<M> {
     message: PhantomData<fn() -> M>,
 }
 
-impl<M: prost::Message + Default> TypedSubscription<M> {
+impl<M: Payload> TypedSubscription<M> {
     /// Waits for the next message. Returns `None` once the subscription has ended. Cancel safe.
     pub async fn next(&mut self) -> Option<Result<Typed<M>, ReceiveError>> {
         let delivery = match self.inner.next().await? {
@@ -337,14 +337,14 @@ pub struct Typed<M> {
     pub delivery: Delivery,
 }
 
-impl<M: prost::Message + Default> Typed<M> {
+impl<M: Payload> Typed<M> {
     fn decode(
         delivery: Delivery,
         contract: &ContractInfo,
         fields: Oneofs,
         log: &Log,
     ) -> Result<Typed<M>, Box<Undecodable>> {
-        match M::decode(delivery.payload.clone()) {
+        match M::decode_payload(delivery.payload.clone()) {
             Ok(body) => {
                 oneofs::check(log, contract, fields, delivery.id, &delivery.payload);
                 Ok(Typed { body, delivery })

@@ -8,6 +8,7 @@ use crate::client::Client;
 use crate::controls::Target;
 use crate::dead_letter::QUEUE_SUFFIX;
 use crate::error::Error;
+use crate::payload::Payload;
 use crate::queue::Queue;
 
 /// Options for [`Queue::pause_with`] and [`Queue::resume_with`].
@@ -73,7 +74,7 @@ pub struct QueueCounts {
     pub paused: bool,
 }
 
-impl<M: prost::Message + Default> Queue<M> {
+impl<M: Payload> Queue<M> {
     /// Pauses deliveries until [`Queue::resume`]. Publishes and running handlers are unaffected.
     ///
     /// # Errors

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use qwerq_proto::{ErrorCode, wire};
 
 use crate::error::Error;
+use crate::payload::Payload;
 use crate::queue::Queue;
 use crate::wire_time::{from_epoch_millis, millis};
 
@@ -145,7 +146,7 @@ impl<M> Schedule<M> {
     }
 }
 
-impl<M: prost::Message + Default> Queue<M> {
+impl<M: Payload> Queue<M> {
     /// Creates or replaces the schedule `name`, which publishes `body` to this queue.
     ///
     /// Omitted options return to their defaults. A pause remains, and so does the next run unless

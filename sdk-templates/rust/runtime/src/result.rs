@@ -10,13 +10,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use qwerq_proto::{ErrorCode, RESULT_BYTES_MAX};
 
+use crate::any_contract::AnyResultContract;
 use crate::client::Client;
-use crate::contract::ResultContract;
 use crate::delivery::Delivery;
 use crate::error::{DecodeError, Error};
 use crate::feature;
 use crate::id::MessageId;
 use crate::lease::{Confirmation, Lease};
+use crate::payload::{Encode, Payload};
 use crate::queue::{Queue, Typed};
 use crate::settlement::Say;
 use crate::subset::{self, OmittedField};
@@ -47,15 +48,22 @@ impl AckResult {
     }
 
     /// Encodes a typed result, or records why it cannot be sent.
-    pub(crate) fn encode<R: prost::Message>(result: &R, omitted: OmittedField<R>) -> AckResult {
-        match omitted(result) {
-            Some(path) => AckResult {
-                payload: Bytes::new(),
-                contract: None,
-                reason: Some(subset::reason(&path)),
-            },
-            None => AckResult::new(result.encode_to_vec().into()),
+    pub(crate) fn encode<R: Encode>(result: &R, omitted: OmittedField<R>) -> AckResult {
+        AckResult::try_encode(result, omitted).unwrap_or_else(AckResult::unsent)
+    }
+
+    /// Encodes a typed result, or returns why it cannot be sent.
+    fn try_encode<R: Encode>(result: &R, omitted: OmittedField<R>) -> Result<AckResult, String> {
+        if let Some(path) = omitted(result) {
+            return Err(subset::reason(&path));
         }
+
+        let payload = result.encode_payload().map_err(|error| error.unsent())?;
+        Ok(AckResult::new(payload.into()))
+    }
+
+    fn unsent(reason: String) -> AckResult {
+        AckResult { payload: Bytes::new(), contract: None, reason: Some(reason) }
     }
 }
 
@@ -119,27 +127,28 @@ pub struct ResultQueue<M, R> {
 impl Client {
     /// Returns a typed handle to the queue of contract `C`, with its results.
     #[must_use]
-    pub fn result_queue<C: ResultContract>(&self) -> ResultQueue<C::Message, C::Result> {
+    pub fn result_queue<C: AnyResultContract>(&self) -> ResultQueue<C::Body, C::ResultBody> {
         ResultQueue {
             queue: self.queue::<C>(),
-            result_type: C::RESULT_TYPE,
-            omitted: C::OMITTED_FROM_RESULT,
+            result_type: C::RESULT_NAME,
+            omitted: C::OMITTED_FROM_RESULT_BODY,
         }
     }
 }
 
-impl<M: prost::Message + Default, R: prost::Message + Default> ResultQueue<M, R> {
+impl<M: Payload, R: Payload> ResultQueue<M, R> {
     /// Acknowledges a message with its result, for use in a manual consumer loop. A function
     /// annotated with `#[qwerq::consumer]` returns the result instead.
     ///
     /// # Errors
-    /// See [`Delivery::ack_with`]. A `subset` fails with `invalid-argument`, and dead-letters the
-    /// message.
+    /// See [`Delivery::ack_with`]. A `subset` or a field that does not convert fails with
+    /// `invalid-argument`, and dead-letters the message.
     pub fn ack(&self, mut message: Typed<M>, result: &R) -> Result<(), Error> {
         let contract = self.contract().known_fingerprint();
-        let encoded = AckResult { contract, ..AckResult::encode(result, self.omitted) };
-        let acked = ack(message.delivery.take_lease(), encoded).map(drop);
-        subset::require_whole((self.omitted)(result)).and(acked)
+        let encoded = AckResult::try_encode(result, self.omitted);
+        let sent = encoded.clone().unwrap_or_else(AckResult::unsent);
+        let acked = ack(message.delivery.take_lease(), AckResult { contract, ..sent }).map(drop);
+        encoded.map_err(|reason| Error::local(ErrorCode::InvalidArgument, reason)).and(acked)
     }
 
     /// Returns the status of the message with this id, including its decoded result.
@@ -174,7 +183,7 @@ impl<M: prost::Message + Default, R: prost::Message + Default> ResultQueue<M, R>
 
     fn decode_result(&self, result: Bytes) -> Result<R, Error> {
         let (queue, message_type) = (self.contract().queue.to_owned(), self.result_type.to_owned());
-        R::decode(result).map_err(|source| {
+        R::decode_payload(result).map_err(|source| {
             Error::Decode(Arc::new(DecodeError { queue, seq: 0, message_type, source }))
         })
     }

@@ -5,15 +5,17 @@ use std::future::Future;
 use std::marker::PhantomData;
 use std::time::Duration;
 
+use crate::any_contract::AnyCallContract;
 use crate::call::{Call, CallInfo, Responder, ServeOptions, TIMEOUT_DEFAULT};
 use crate::client::Client;
-use crate::contract::{CallContract, ContractInfo};
+use crate::contract::ContractInfo;
 use crate::error::{DecodeError, Error};
 use crate::message::Message;
+use crate::payload::{Encode, Payload};
 use crate::serving::{Method, take_calls};
 use crate::status::Status;
-use crate::subset::{OmittedField, require_whole, whole_reply};
-use crate::value_rules::{PayloadCheck, payload_check};
+use crate::subset::{OmittedField, encode_whole, whole_reply};
+use crate::value_rules::PayloadCheck;
 use qwerq_proto::ErrorCode;
 
 /// A handle to a queue that is called with `Req` and replies with `Rep`. Cheap to clone.
@@ -36,21 +38,21 @@ pub struct Service<Req, Rep> {
 
 impl<Req, Rep> Service<Req, Rep>
 where
-    Req: prost::Message + Default,
-    Rep: prost::Message + Default,
+    Req: Payload,
+    Rep: Payload,
 {
-    pub(crate) fn new<C: CallContract<Message = Req, Reply = Rep>>(
+    pub(crate) fn new<C: AnyCallContract<Body = Req, ReplyBody = Rep>>(
         client: &Client,
     ) -> Service<Req, Rep> {
         Service {
-            value_rules: payload_check::<C>(),
-            omitted_from_request: C::OMITTED_FROM_MESSAGE,
-            omitted_from_reply: C::OMITTED_FROM_REPLY,
-            ..Service::of(client, ContractInfo::of::<C>(), C::REPLY_TYPE)
+            value_rules: C::PAYLOAD_CHECK,
+            omitted_from_request: C::OMITTED_FROM_BODY,
+            omitted_from_reply: C::OMITTED_FROM_REPLY_BODY,
+            ..Service::of(client, ContractInfo::of::<C>(), C::REPLY_NAME)
         }
     }
 
-    /// A handle by values instead of a [`CallContract`]; for generated code.
+    /// A handle by values instead of a [`AnyCallContract`]; for generated code.
     #[doc(hidden)]
     #[must_use]
     pub fn of(
@@ -87,13 +89,12 @@ where
     /// # Errors
     /// See [`Service::call`].
     pub async fn call_within(&self, timeout: Duration, request: &Req) -> Result<Rep, Error> {
-        require_whole((self.omitted_from_request)(request))?;
-        let message = Message::new(request.encode_to_vec());
+        let message = Message::new(encode_whole(request, self.omitted_from_request)?);
         self.value_rules.map_or(Ok(()), |check| check(&message.payload))?;
         let fingerprint = self.contract.known_fingerprint();
         let replied =
             self.client.call_under(self.contract.queue, fingerprint, message, timeout).await?;
-        Rep::decode(replied.payload)
+        Rep::decode_payload(replied.payload)
             .map_err(|source| decode_error(self.contract.queue, self.reply_type, source))
     }
 
@@ -205,8 +206,8 @@ pub struct TypedResponder<Req, Rep> {
 
 impl<Req, Rep> TypedResponder<Req, Rep>
 where
-    Req: prost::Message + Default,
-    Rep: prost::Message + Default,
+    Req: Payload,
+    Rep: Payload,
 {
     /// Waits for the next call, like [`Responder::next`]. Calls that fail to decode are answered
     /// with an error and skipped.
@@ -216,7 +217,7 @@ where
                 Ok(call) => call,
                 Err(error) => return Some(Err(error)),
             };
-            match Req::decode(call.payload.clone()) {
+            match Req::decode_payload(call.payload.clone()) {
                 Ok(body) => {
                     return Some(Ok(TypedCall { body, call, omitted: self.omitted_from_reply }));
                 }
@@ -249,17 +250,19 @@ pub struct TypedCall<Req, Rep> {
     omitted: OmittedField<Rep>,
 }
 
-impl<Req, Rep: prost::Message> TypedCall<Req, Rep> {
+impl<Req, Rep: Encode> TypedCall<Req, Rep> {
     /// Sends the reply to the caller.
     ///
     /// # Errors
     /// See [`Call::reply`].
     pub fn reply(self, reply: &Rep) -> Result<(), Error> {
-        if let Err(error) = require_whole((self.omitted)(reply)) {
-            self.call.fail(ErrorCode::Internal, error.to_string())?;
-            return Err(error);
+        match encode_whole(reply, self.omitted) {
+            Ok(payload) => self.call.reply(Message::new(payload)),
+            Err(error) => {
+                self.call.fail(ErrorCode::Internal, error.to_string())?;
+                Err(error)
+            }
         }
-        self.call.reply(Message::new(reply.encode_to_vec()))
     }
 
     /// Sends an error to the caller instead of a reply.

@@ -18,6 +18,7 @@ use crate::contract::ContractInfo;
 use crate::error::Error;
 use crate::log::Log;
 use crate::message::Message;
+use crate::payload::{Encode, Payload};
 use crate::shared::Shared;
 use crate::status::Status;
 use crate::turn;
@@ -56,13 +57,13 @@ impl Method {
     #[doc(hidden)]
     pub fn new<Req, Rep, H, F>(service: &'static str, contract: ContractInfo, handler: H) -> Method
     where
-        Req: prost::Message + Default,
-        Rep: prost::Message,
+        Req: Payload,
+        Rep: Encode,
         H: Fn(Req, CallInfo) -> F + Send + Sync + 'static,
         F: Future<Output = Result<Rep, Status>> + Send + 'static,
     {
         let handler = move |payload: Bytes, info: CallInfo| -> Answering {
-            let answering = match Req::decode(payload) {
+            let answering = match Req::decode_payload(payload) {
                 Ok(request) => Ok(handler(request, info)),
                 Err(error) => {
                     let text = format!(
@@ -72,7 +73,12 @@ impl Method {
                     Err(Status::new(ErrorCode::SchemaViolation, text))
                 }
             };
-            Box::pin(async move { Ok(answering?.await?.encode_to_vec().into()) })
+            Box::pin(async move {
+                let reply = answering?.await?.encode_payload();
+                reply
+                    .map(Bytes::from)
+                    .map_err(|error| Status::new(ErrorCode::Internal, error.unsent()))
+            })
         };
         Method { service, contract, handler: Arc::new(handler) }
     }

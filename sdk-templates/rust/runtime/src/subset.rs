@@ -3,15 +3,29 @@
 use qwerq_proto::ErrorCode;
 
 use crate::error::Error;
-use crate::schema_type::MessageType;
+use crate::field::FieldError;
+use crate::payload::Encode;
 use crate::status::Status;
 
 /// A function that returns the path of a field that a message's Rust type omits, at any depth.
 pub type OmittedField<M> = fn(&M) -> Option<String>;
 
-/// Returns a function that finds an omitted field inside a value of the field `name`.
-pub fn omitted_below<M: MessageType>(name: &'static str) -> impl Fn(&M) -> Option<String> {
-    move |value| value.omitted_field().map(|path| format!("{name}.{path}"))
+/// Prepends the field `name` to the path of a field that its value omits.
+#[must_use]
+pub fn omitted_below(name: &str, omitted: Option<String>) -> Option<String> {
+    omitted.map(|path| format!("{name}.{path}"))
+}
+
+/// Encodes an outgoing message.
+///
+/// # Errors
+/// Fails with `invalid-argument` if it is or contains a subset, or a field does not convert.
+pub(crate) fn encode_whole<M: Encode>(
+    message: &M,
+    omitted: OmittedField<M>,
+) -> Result<Vec<u8>, Error> {
+    require_whole(omitted(message))?;
+    message.encode_payload().map_err(FieldError::refusal)
 }
 
 /// Checks the result of an [`OmittedField`] function.

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use crate::client::Client;
 use crate::error::Error;
 use crate::id::MessageId;
+use crate::payload::Payload;
 use crate::progress::Progress;
 use crate::queue::Queue;
 use crate::wire_time::{YEAR, from_epoch_millis};
@@ -254,7 +255,7 @@ impl Client {
     }
 }
 
-impl<M: prost::Message + Default> Queue<M> {
+impl<M: Payload> Queue<M> {
     /// Returns the status of the message with this id.
     ///
     /// # Errors

@@ -51,7 +51,7 @@ impl BrokenRule {
 }
 
 /// Returns the contract's payload check, if client-side validation is enabled.
-pub(crate) fn payload_check<C: Contract>() -> Option<PayloadCheck> {
+pub(crate) const fn payload_check<C: Contract>() -> Option<PayloadCheck> {
     let check_payload: PayloadCheck =
         |payload| match <C::Message as prost::Message>::decode(payload) {
             Ok(message) => check::<C>(&message),
@@ -60,7 +60,7 @@ pub(crate) fn payload_check<C: Contract>() -> Option<PayloadCheck> {
                 format!("the payload is not a {}: {error}", C::MESSAGE_TYPE),
             )),
         };
-    C::VALUE_RULES.is_some().then_some(check_payload)
+    if C::VALUE_RULES.is_some() { Some(check_payload) } else { None }
 }
 
 /// Refuses a message that breaks rules, with the details that a broker gives.

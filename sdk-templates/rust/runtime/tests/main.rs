@@ -21,6 +21,14 @@ mod macros;
 #[cfg(feature = "otel")]
 mod otel;
 mod outbox;
+#[cfg(all(
+    feature = "chrono",
+    feature = "jiff",
+    feature = "serde_json",
+    feature = "time",
+    feature = "uuid"
+))]
+mod own_types;
 mod page;
 mod parts;
 mod pedantic;

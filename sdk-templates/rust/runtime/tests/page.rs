@@ -1,6 +1,6 @@
-//! The code of docs/clients/rust.md, as it stands there: that it compiles, and what its tests say.
-//! A test of the workspace compares it with the page, line by line; only the place of the lock is
-//! added here.
+//! The code of docs/clients/rust.md and rust-types.md, as it stands there: that it compiles, and what
+//! its tests say. A test of the workspace compares it with the pages, line by line; only the place of
+//! the lock is added here.
 
 #![expect(dead_code, reason = "the page shows code for others to run")]
 
@@ -533,40 +533,39 @@ mod routers {
     }
 }
 
+#[cfg(all(feature = "chrono", feature = "serde_json"))]
 mod field_types {
-    use std::time::SystemTime;
-
-    use qwerq::prost_types::{Struct, Timestamp, Value};
+    use chrono::{DateTime, Utc};
     use qwerq::{Client, Failure};
 
     #[qwerq::queue("payments", schema = "tests/payments")]
-    #[derive(Clone, PartialEq)]
+    #[derive(Clone, Debug)]
     struct Payment {
-        paid_at: Option<Timestamp>,
-        amount_cents: i64,
+        paid_at: DateTime<Utc>,
+        amount_cents: Cents,
         currency: String,
         note: Option<String>,
-        metadata: Option<Struct>,
+        metadata: Option<serde_json::Value>,
         method: Option<Method>,
     }
 
+    #[derive(Clone, Copy, Debug, qwerq::Field)]
+    struct Cents(i64);
+
     #[qwerq::oneof("shop.v1.Payment.method", schema = "tests/payments")]
-    #[derive(Clone, PartialEq)]
+    #[derive(Clone, Debug)]
     enum Method {
         CardToken(String),
         Iban(String),
     }
 
-    async fn pay(client: &Client) -> Result<(), qwerq::Error> {
-        let mut metadata = Struct::default();
-        metadata.fields.insert("campaign".to_owned(), Value::from("spring"));
-
+    async fn pay(client: &Client, paid_at: DateTime<Utc>) -> Result<(), qwerq::Error> {
         let payment = Payment {
-            paid_at: Some(SystemTime::now().into()),
-            amount_cents: 1999,
+            paid_at,
+            amount_cents: Cents(1999),
             currency: "EUR".to_owned(),
             note: None,
-            metadata: Some(metadata),
+            metadata: Some(serde_json::json!({ "campaign": "spring" })),
             method: Some(Method::CardToken("tok-1".to_owned())),
         };
         client.queue::<Payment>().publish(&payment).await?;
@@ -575,10 +574,8 @@ mod field_types {
 
     #[qwerq::consumer("payments", schema = "tests/payments")]
     async fn record(payment: Payment) -> Result<(), Failure> {
-        let paid_at = payment.paid_at.map(SystemTime::try_from).transpose()?;
-        let metadata = payment.metadata.unwrap_or_default();
-        println!("{paid_at:?}: {} cents in {}", payment.amount_cents, payment.currency);
-        println!("{:?}, {:?}", payment.note, metadata.fields.get("campaign"));
+        println!("{}: {:?} in {}", payment.paid_at, payment.amount_cents, payment.currency);
+        println!("{:?}, {:?}", payment.note, payment.metadata);
 
         match payment.method {
             Some(Method::CardToken(token)) => println!("card {token}"),
@@ -586,6 +583,64 @@ mod field_types {
             None => return Err(Failure::retry("unknown payment method")),
         }
         Ok(())
+    }
+}
+
+#[cfg(all(feature = "serde_json", feature = "uuid"))]
+mod own_types {
+    use std::collections::BTreeMap;
+    use std::net::IpAddr;
+
+    use qwerq::{Field, FieldError};
+    use uuid::Uuid;
+
+    #[qwerq::queue("ledger.entries", subset, schema = "tests/ledger")]
+    #[derive(Clone, Debug)]
+    struct Entry {
+        id: EntryId,
+        status: Status,
+        accounts: BTreeMap<Uuid, Account>,
+        owner: Account,
+        metadata: serde_json::Value,
+        #[qwerq(string)]
+        host: IpAddr,
+        #[qwerq(skip)]
+        cached_total: Option<u64>,
+    }
+
+    #[derive(Clone, Copy, Debug, qwerq::Field)]
+    struct EntryId(Uuid);
+
+    #[qwerq::enumeration("ledger.v1.Status", schema = "tests/ledger")]
+    #[derive(Clone, Copy, Debug)]
+    enum Status {
+        Unspecified,
+        Open,
+        Paid,
+        #[qwerq(other)]
+        Other(i32),
+    }
+
+    #[qwerq::message("ledger.v1.Account", schema = "tests/ledger")]
+    #[derive(Clone, Debug)]
+    struct Account {
+        id: Uuid,
+        name: Option<String>,
+    }
+
+    struct Percent(u8);
+
+    impl Field<u32> for Percent {
+        fn to_wire(&self) -> Result<u32, FieldError> {
+            Ok(self.0.into())
+        }
+
+        fn from_wire(wire: u32) -> Result<Percent, FieldError> {
+            match u8::try_from(wire) {
+                Ok(percent @ 0..=100) => Ok(Percent(percent)),
+                _ => Err(FieldError::new("more than 100 percent")),
+            }
+        }
     }
 }
 

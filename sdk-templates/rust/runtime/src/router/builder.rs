@@ -3,9 +3,9 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use prost::Message as _;
-
-use crate::contract::{Contract, ContractInfo, ResultContract};
+use crate::any_contract::{AnyContract, AnyResultContract};
+use crate::contract::ContractInfo;
+use crate::payload::Payload;
 use crate::result::AckResult;
 use crate::router::jobs::Jobs;
 use crate::worker::ctx::Ctx;
@@ -32,19 +32,19 @@ impl<H: Send + Sync + 'static> JobsBuilder<H> {
 
     /// Adds a job type without a result.
     #[track_caller]
-    pub fn handle<C: Contract>(mut self, handler: Handler<H, C::Message, ()>) -> Self {
+    pub fn handle<C: AnyContract>(mut self, handler: Handler<H, C::Body, ()>) -> Self {
         self.workers.push(self.worker::<C, _>(handler, |(), _| ()));
         self
     }
 
     /// Adds a job type whose acks carry the handler's result.
     #[track_caller]
-    pub fn process<C: ResultContract>(
+    pub fn process<C: AnyResultContract>(
         mut self,
-        handler: Handler<H, C::Message, C::Result>,
+        handler: Handler<H, C::Body, C::ResultBody>,
     ) -> Self {
         let worker = self.worker::<C, _>(handler, |result, ctx| {
-            ctx.set_result(AckResult::encode(result, C::OMITTED_FROM_RESULT));
+            ctx.set_result(AckResult::encode(result, C::OMITTED_FROM_RESULT_BODY));
         });
         self.workers.push(worker.returns_results(true));
         self
@@ -56,16 +56,16 @@ impl<H: Send + Sync + 'static> JobsBuilder<H> {
     }
 
     #[track_caller]
-    fn worker<C: Contract, T: 'static>(
+    fn worker<C: AnyContract, T: 'static>(
         &self,
-        handler: Handler<H, C::Message, T>,
+        handler: Handler<H, C::Body, T>,
         store: fn(&T, &Ctx),
     ) -> Worker {
         let handlers = Arc::clone(&self.handlers);
         let attempt = move |ctx: Ctx| -> Attempting {
             let handlers = Arc::clone(&handlers);
             Box::pin(async move {
-                let job = match C::Message::decode(ctx.payload().clone()) {
+                let job = match C::Body::decode_payload(ctx.payload().clone()) {
                     Ok(job) => job,
                     Err(error) => return Outcome::Undecodable(error),
                 };
@@ -78,8 +78,8 @@ impl<H: Send + Sync + 'static> JobsBuilder<H> {
                 }
             })
         };
-        Worker::new(std::any::type_name::<H>(), C::QUEUE, |_| Ok(()), attempt)
+        Worker::new(std::any::type_name::<H>(), C::CONTRACT.queue, |_| Ok(()), attempt)
             .contract(ContractInfo::of::<C>())
-            .oneofs(C::ONEOFS)
+            .oneofs(C::BODY_ONEOFS)
     }
 }

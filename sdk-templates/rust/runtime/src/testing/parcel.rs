@@ -13,6 +13,7 @@ use crate::delivery_decoder::Arrival;
 use crate::flow_control::FlowOptions;
 use crate::id::MessageId;
 use crate::message::Message;
+use crate::payload::Encode;
 use crate::progress::Watched;
 use crate::unpoisoned::Unpoisoned;
 use crate::wire_time::epoch_millis;
@@ -40,8 +41,11 @@ pub struct Parcel {
 
 impl Parcel {
     /// Creates a parcel by encoding `message`.
-    pub fn of(message: &impl prost::Message) -> Parcel {
-        Parcel::raw(message.encode_to_vec())
+    ///
+    /// # Panics
+    /// Panics if a field of the message does not convert to the contract's type.
+    pub fn of(message: &impl Encode) -> Parcel {
+        Parcel::raw(message.encode_payload().unwrap_or_else(|error| panic!("{}", error.unsent())))
     }
 
     /// Creates a parcel from raw bytes, for example to test an undecodable payload.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::call::{CallInfo, TIMEOUT_DEFAULT};
 use crate::log::Log;
 use crate::message::Headers;
+use crate::payload::{Encode, Payload};
 use crate::serving::{Method, Serve};
 use crate::status::Status;
 
@@ -47,10 +48,10 @@ impl TestService {
     ///
     /// # Panics
     /// Panics if the service has no such method or the reply does not decode as `Rep`.
-    pub async fn call<Rep: prost::Message + Default>(
+    pub async fn call<Rep: Payload>(
         &self,
         queue: &str,
-        request: &impl prost::Message,
+        request: &impl Encode,
     ) -> Result<Rep, Status> {
         let Some(method) = self.methods.iter().find(|method| method.queue() == queue) else {
             let queues: Vec<_> = self.queues().collect();
@@ -61,8 +62,11 @@ impl TestService {
             schema_version: 0,
             deadline: tokio::time::Instant::now() + self.timeout,
         };
-        let reply = method.answer(request.encode_to_vec().into(), info, &Log::new(false)).await?;
-        match Rep::decode(reply) {
+        let request = request
+            .encode_payload()
+            .map_err(|error| Status::new(crate::ErrorCode::InvalidArgument, error.unsent()))?;
+        let reply = method.answer(request.into(), info, &Log::new(false)).await?;
+        match Rep::decode_payload(reply) {
             Ok(reply) => Ok(reply),
             Err(error) => panic!(
                 "the reply of {queue} does not decode as the expected type: \

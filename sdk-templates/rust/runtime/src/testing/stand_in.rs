@@ -22,6 +22,7 @@ use crate::flow_control::FlowOptions;
 use crate::id::MessageId;
 use crate::log::Log;
 use crate::message::{Headers, Message, PublishOptions};
+use crate::payload::Payload;
 use crate::router::jobs::Jobs;
 use crate::serving::{Method, Serve};
 use crate::testing::kept::Kept;
@@ -84,8 +85,8 @@ impl Outgoing {
     ///
     /// # Errors
     /// Fails if the bytes are not a valid encoding of the expected type.
-    pub fn decode<M: prost::Message + Default>(&self) -> Result<M, prost::DecodeError> {
-        M::decode(self.message.payload.clone())
+    pub fn decode<M: Payload>(&self) -> Result<M, prost::DecodeError> {
+        M::decode_payload(self.message.payload.clone())
     }
 
     fn of(queue: &str, item: wire::PublishItem) -> Outgoing {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::app::stop::{Stop, Stopper};
 use crate::client::Client;
 use crate::hooks::HookList;
+use crate::payload::{Encode, Payload};
 use crate::progress::Progress;
 use crate::settlement::Settlement;
 use crate::testing::Parcel;
@@ -58,8 +59,8 @@ impl Handled {
     ///
     /// # Errors
     /// Fails if the bytes are not a valid encoding of the expected type.
-    pub fn decode<R: prost::Message + Default>(&self) -> Result<Option<R>, prost::DecodeError> {
-        self.result.clone().map(R::decode).transpose()
+    pub fn decode<R: Payload>(&self) -> Result<Option<R>, prost::DecodeError> {
+        self.result.clone().map(R::decode_payload).transpose()
     }
 }
 
@@ -138,8 +139,8 @@ impl TestWorker {
     /// Delivers a message for the first time.
     ///
     /// # Panics
-    /// Same as [`TestWorker::deliver`].
-    pub async fn send(&self, message: &impl prost::Message) -> Handled {
+    /// Same as [`Parcel::of`] and [`TestWorker::deliver`].
+    pub async fn send(&self, message: &impl Encode) -> Handled {
         self.deliver(Parcel::of(message)).await
     }
 

@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 
+use crate::payload::Payload;
+
 /// A type that a consumer can take as its first argument, decoded from the payload.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the message of a consumer",
@@ -19,9 +21,9 @@ pub trait Body: Sized + Send + 'static {
 
 // Listing the implementors of prost's trait would obscure the note above.
 #[diagnostic::do_not_recommend]
-impl<M: prost::Message + Default + 'static> Body for M {
+impl<M: Payload + 'static> Body for M {
     fn from_payload(payload: Bytes) -> Result<M, prost::DecodeError> {
-        M::decode(payload)
+        M::decode_payload(payload)
     }
 }
 

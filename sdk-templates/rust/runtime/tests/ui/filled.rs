@@ -1,6 +1,6 @@
 //! Structs without numbers: Rust types that are not those of the contract, names that it does not have, fields that it has.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 #[qwerq::queue("orders.created")]
 struct Order {
@@ -8,9 +8,9 @@ struct Order {
     custmer_id: String,
     total: i32,
     lines: Option<Line>,
-    status: Status,
+    status: u32,
     note: String,
-    discounts: BTreeMap<String, i32>,
+    discounts: HashMap<i32, i32>,
     placed_at: Option<String>,
     coupons: Vec<u64>,
 }
@@ -29,7 +29,7 @@ type Name = u32;
 
 #[qwerq::queue("orders.created", subset)]
 struct Bare {
-    delivery: Delivery,
+    delivery: Vec<Delivery>,
     #[qwerq(name = "total")]
     cents: i64,
     total: i64,

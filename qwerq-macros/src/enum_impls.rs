@@ -1,0 +1,121 @@
+//! Generates the conversions between an enum and its numbers, where prost's derive does not fit.
+
+use proc_macro2::TokenStream;
+use quote::{ToTokens, quote};
+use syn::{Ident, ItemEnum, Variant};
+
+use crate::member::cfgs;
+
+/// Generates the conversions of an enum whose variant `other` holds all unknown numbers. `item` has
+/// the remaining variants.
+pub(crate) fn open(item: &ItemEnum, other: &Ident) -> TokenStream {
+    let ident = &item.ident;
+    let mut numbers = TokenStream::new();
+    let mut variants = TokenStream::new();
+    for variant in &item.variants {
+        let cfgs = cfgs(&variant.attrs);
+        let name = &variant.ident;
+        match number_of(variant) {
+            Some(number) => {
+                numbers.extend(quote!(#(#cfgs)* #ident::#name { .. } => #number,));
+                variants.extend(quote!(#(#cfgs)* #number => Self::#name,));
+            }
+            // The variant has been reported.
+            None => numbers.extend(quote!(#(#cfgs)* #ident::#name { .. } => 0,)),
+        }
+    }
+
+    quote! {
+        #[automatically_derived]
+        #[allow(deprecated)]
+        impl ::core::convert::From<i32> for #ident {
+            fn from(number: i32) -> Self {
+                match number { #variants _ => Self::#other(number) }
+            }
+        }
+
+        #[automatically_derived]
+        #[allow(deprecated)]
+        impl ::core::convert::From<#ident> for i32 {
+            fn from(value: #ident) -> Self {
+                match value { #numbers #ident::#other(number) => number }
+            }
+        }
+
+        #[automatically_derived]
+        #[allow(deprecated)]
+        impl ::qwerq::Field<i32> for #ident {
+            fn to_wire(&self) -> ::core::result::Result<i32, ::qwerq::FieldError> {
+                ::core::result::Result::Ok(match *self { #numbers #ident::#other(number) => number })
+            }
+
+            fn from_wire(wire: i32) -> ::core::result::Result<Self, ::qwerq::FieldError> {
+                ::core::result::Result::Ok(::core::convert::From::from(wire))
+            }
+        }
+    }
+}
+
+/// Generates what `prost::Enumeration` does, with `default` as the default.
+pub(crate) fn closed(item: &ItemEnum, default: &Ident) -> TokenStream {
+    let ident = &item.ident;
+    let mut validity = TokenStream::new();
+    let mut variants = TokenStream::new();
+    for variant in &item.variants {
+        let cfgs = cfgs(&variant.attrs);
+        let number = number_of(variant);
+        let name = &variant.ident;
+        validity.extend(quote!(#(#cfgs)* #number => true,));
+        variants.extend(quote!(#(#cfgs)* #number => ::core::result::Result::Ok(Self::#name),));
+    }
+
+    quote! {
+        #[allow(dead_code)]
+        impl #ident {
+            /// Returns `true` if `value` is the number of a variant.
+            pub const fn is_valid(value: i32) -> bool {
+                match value { #validity _ => false }
+            }
+
+            /// Returns the variant whose number is `value`.
+            #[deprecated = "Use the TryFrom<i32> implementation instead"]
+            pub fn from_i32(value: i32) -> ::core::option::Option<Self> {
+                <Self as ::core::convert::TryFrom<i32>>::try_from(value).ok()
+            }
+        }
+
+        #[automatically_derived]
+        #[allow(deprecated)]
+        impl ::core::default::Default for #ident {
+            fn default() -> Self {
+                Self::#default
+            }
+        }
+
+        #[automatically_derived]
+        impl ::core::convert::From<#ident> for i32 {
+            fn from(value: #ident) -> Self {
+                value as Self
+            }
+        }
+
+        #[automatically_derived]
+        #[allow(deprecated)]
+        impl ::core::convert::TryFrom<i32> for #ident {
+            type Error = ::qwerq::prost::UnknownEnumValue;
+
+            fn try_from(value: i32) -> ::core::result::Result<Self, ::qwerq::prost::UnknownEnumValue> {
+                match value {
+                    #variants
+                    _ => ::core::result::Result::Err(::qwerq::prost::UnknownEnumValue(value)),
+                }
+            }
+        }
+    }
+}
+
+/// Returns a variant's discriminant, if it is an integer literal.
+pub(crate) fn number_of(variant: &Variant) -> Option<i32> {
+    let (_, number) = variant.discriminant.as_ref()?;
+    number.to_token_stream().to_string().replace([' ', '_'], "").parse().ok()
+}

@@ -1,0 +1,195 @@
+//! Generates const assertions that a field's type converts to the contract's type.
+//!
+//! The conversions use probes, which compile for any type. So an unsupported type causes only the
+//! error that is written here.
+
+use proc_macro2::TokenStream;
+use quote::{format_ident, quote, quote_spanned};
+use syn::Ident;
+use syn::spanned::Spanned;
+
+use super::value::{Value, Via};
+use crate::assertion;
+use crate::definition::Definition;
+use crate::diagnostics::code;
+use crate::lock::schema::{FieldType, Message};
+use crate::rust_type::last_name;
+use crate::slot::{Content, Slot};
+
+/// The Cargo feature of `qwerq` that converts a Rust type, by the names of the Rust type and of the
+/// protobuf type.
+const FEATURES: [(&str, &[&str], &[&str]); 5] = [
+    ("uuid", &["Uuid"], &["string", "bytes", "StringValue", "BytesValue"]),
+    ("chrono", &["DateTime", "TimeDelta"], &["Timestamp", "Duration"]),
+    ("time", &["OffsetDateTime", "UtcDateTime"], &["Timestamp"]),
+    ("jiff", &["Timestamp", "SignedDuration"], &["Timestamp", "Duration"]),
+    ("serde_json", &["Value", "Map"], &["Struct", "Value", "ListValue"]),
+];
+
+/// A constant condition, and the parts of the error message if it holds.
+type Fault = (TokenStream, TokenStream);
+
+/// Generates the assertions for one member.
+pub(crate) fn assertions(slot: &Slot<'_>, definition: &Definition<'_, Message>) -> TokenStream {
+    let shown = &definition.shown;
+    let expectation = match &slot.content {
+        Content::Field(field) => {
+            format!("field {} `{}` is {field} in {shown}", field.number, field.name)
+        }
+        Content::Oneof(oneof, _) => {
+            format!("`{oneof}` is the oneof {}.{oneof} in {shown}", definition.of.name)
+        }
+    };
+
+    let mut checks: TokenStream =
+        Value::all(slot).map(|value| of_value(&value, definition, &expectation)).collect();
+    if let Some(path) = slot.member.prost.enumeration()
+        && let Some(name) = slot.field().and_then(|field| field.kind.type_name())
+        && !slot.member.unchecked
+    {
+        checks.extend(assertion::is_enum(path, definition.scope(), name, &expectation));
+    }
+
+    let cfgs = &slot.member.cfgs;
+    quote! {
+        #(#cfgs)*
+        const _: () = {
+            #[allow(unused_imports)]
+            use ::qwerq::__private::probe::Fallback as _;
+            #checks
+        };
+    }
+}
+
+/// Explains the compiler's error about a hand-written impl of `name`, which conflicts with the one
+/// that the item gets if its types are prost's.
+pub(super) fn not_implemented(ident: &Ident, name: &str) -> TokenStream {
+    let probe = format_ident!("Has{name}");
+    let what = format!(
+        "`{ident}` has its own field types and its own `{name}`: add the option `own_types` to \
+         its `qwerq` attribute"
+    );
+    let fault = quote!(__CONVERTS && ::qwerq::__private::probe::#probe::<#ident>::SUPPORTED);
+    report_first(ident, &[(fault, quote!(#what))])
+}
+
+fn of_value(
+    value: &Value<'_>,
+    definition: &Definition<'_, Message>,
+    expectation: &str,
+) -> TokenStream {
+    let ty = value.ty;
+    let subject = format!("{expectation}; `{}`", code(ty));
+    let converter = value.converter();
+    let unsupported = quote!(!#converter::SUPPORTED);
+    let text = |rest: &str| {
+        let text = format!("{subject} {rest}");
+        quote!(#text)
+    };
+
+    if let Via::String = value.via {
+        let what = text("must implement `Display` and `FromStr` for `#[qwerq(string)]`");
+        return report_first(ty, &[(unsupported, what)]);
+    }
+
+    let binding = match &value.kind {
+        Some(FieldType::Enum(name)) => {
+            Some((quote!(::qwerq::__private::probe::Enum::<#ty>), name.clone()))
+        }
+        _ => value.binding(definition),
+    };
+    let Some((probe, name)) = binding else {
+        return report_first(ty, &[(unsupported, text(&remedy(value)))]);
+    };
+
+    let is_bound = quote!(!#probe::NAME.is_empty());
+    let is_expected = quote!(::qwerq::__private::is_same(#probe::NAME, #name));
+    let is_verb = text("is ");
+    let other_type = (quote!(#is_bound && !#is_expected), quote!(#is_verb, #probe::NAME));
+    let unbound = |attribute: &str, otherwise: &str| {
+        text(&format!("is not bound to it: add `#[qwerq::{attribute}(\"{name}\")]`{otherwise}"))
+    };
+
+    let faults = match (&value.via, &value.kind) {
+        (Via::Oneof(..), _) if value.is_unchecked => Vec::new(),
+        (Via::Oneof(..), _) => {
+            let what = " to its enum, or `#[qwerq(unchecked)]` to the field if it is generated";
+            vec![other_type, (quote!(!#is_expected), unbound("oneof", what))]
+        }
+        (Via::Payload, _) if value.is_unchecked => {
+            vec![(unsupported, text("is not a message: implement `prost::Message` and `Default`"))]
+        }
+        (Via::Payload, _) => {
+            let what = " to its struct, or `#[qwerq(unchecked)]` to the field if it is a prost \
+                        type from another crate";
+            vec![other_type, (quote!(!#is_expected || #unsupported), unbound("message", what))]
+        }
+        (_, Some(FieldType::Enum(_))) => {
+            let closed = text(
+                "cannot hold values that are added later: give it the variant \
+                 `#[qwerq(other)] Other(i32)`, or write `i32`",
+            );
+            let mut faults = vec![
+                other_type,
+                (quote!(#is_bound && #unsupported), closed),
+                (unsupported, unbound("enumeration", " to its enum, or write `i32`")),
+            ];
+            faults.drain(..usize::from(value.is_unchecked));
+            faults
+        }
+        // A well-known type, which is either converted or bound like any other message.
+        _ => {
+            let what = text(&remedy(value));
+            vec![(quote!(#unsupported && !#is_expected), what)]
+        }
+    };
+
+    let mut checks = report_first(ty, &faults);
+    if !value.is_unchecked {
+        let outlined = if value.kind.is_some() { &name } else { &definition.of.name };
+        let expected = definition.scope().expected(outlined);
+        checks.extend(assertion::has_outline(ty, &probe, &expected, expectation));
+    }
+    checks
+}
+
+/// Explains how to make a type convert with `qwerq::Field`.
+fn remedy(value: &Value<'_>) -> String {
+    let wire = code(&value.wire_type());
+    let wire = wire.trim_start_matches("::").replace("std::string::", "").replace("std::vec::", "");
+    let kind = value.kind.as_ref().map(ToString::to_string).unwrap_or_default();
+    let kind = kind.trim_start_matches("google.protobuf.");
+    let rust = last_name(value.ty).unwrap_or_default();
+
+    let feature = FEATURES
+        .iter()
+        .find(|(_, types, kinds)| types.contains(&rust.as_str()) && kinds.contains(&kind));
+    let advice = match feature {
+        Some(("chrono", ..)) if rust == "DateTime" => {
+            "use `DateTime<Utc>` with the `chrono` feature of `qwerq`".to_owned()
+        }
+        Some((feature, ..)) => format!("enable the `{feature}` feature of `qwerq`"),
+        None if wire == "String" => "derive or implement `qwerq::Field<String>`, add \
+            `#[qwerq(string)]` to use its `Display` and `FromStr`"
+            .to_owned(),
+        None => format!("derive or implement `qwerq::Field<{wire}>`"),
+    };
+    format!("does not convert to it: {advice}, or write `{wire}`")
+}
+
+/// Fails the compilation at `place` with the message of the first fault that applies.
+fn report_first(place: &impl Spanned, faults: &[Fault]) -> TokenStream {
+    let branches = faults.iter().map(|(holds, parts)| quote!(if #holds { &[#parts] } else));
+    let parts = quote!(#(#branches)* { &[] });
+    let failure =
+        quote_spanned!(place.span()=> ::core::panic!("{}", ::qwerq::__private::text(TEXT)));
+    quote! {
+        const _: () = {
+            const PARTS: &[&str] = #parts;
+            const TEXT: &[u8] = &::qwerq::__private::joined::<{ ::qwerq::__private::length(PARTS) }>(PARTS);
+            if !TEXT.is_empty() {
+                #failure;
+            }
+        };
+    }
+}

@@ -1,0 +1,195 @@
+//! Pairs an untagged member with its part of the contract, and classifies its Rust type as far as
+//! its tokens allow.
+
+use proc_macro2::TokenStream;
+use quote::quote;
+use syn::Type;
+
+use crate::inference;
+use crate::lock::schema::{Cardinality, Field, FieldType, Scalar};
+use crate::member::Member;
+use crate::rust_type::{
+    RustType, Wrapper, is_btree, is_builtin, is_bytes, is_primitive, name_of, scalar_name,
+    scalar_type,
+};
+
+/// A member and what it holds.
+pub(crate) struct Slot<'a> {
+    pub(crate) member: &'a Member<'a>,
+    pub(crate) ty: RustType<'a>,
+    pub(crate) content: Content<'a>,
+    pub(crate) fit: Fit,
+}
+
+/// The part of a message that a member holds.
+pub(crate) enum Content<'a> {
+    Field(&'a Field),
+    /// A oneof's name and fields.
+    Oneof(&'a str, Vec<&'a Field>),
+}
+
+/// How a Rust type relates to the type that prost uses. A compound type has the greatest fit of its
+/// parts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fit {
+    /// It is prost's type.
+    Prost,
+    /// It is a bare name, which may be an alias, a prost message or the application's own type.
+    Unknown,
+    /// It needs a conversion.
+    Own,
+    /// No conversion applies.
+    Mismatch,
+}
+
+impl<'a> Slot<'a> {
+    pub(crate) fn new(member: &'a Member<'a>, content: Content<'a>) -> Slot<'a> {
+        let ty = RustType::of(member.ty);
+        let fit = match &content {
+            Content::Field(field) => field_fit(member, &ty, field),
+            Content::Oneof(..) => oneof_fit(member, &ty),
+        };
+        Slot { member, ty, content, fit }
+    }
+
+    /// The field, unless the member holds a oneof.
+    pub(crate) fn field(&self) -> Option<&'a Field> {
+        match self.content {
+            Content::Field(field) => Some(field),
+            Content::Oneof(..) => None,
+        }
+    }
+
+    /// The field numbers that the member decodes.
+    pub(crate) fn numbers(&self) -> Vec<u32> {
+        match &self.content {
+            Content::Field(field) => vec![field.number],
+            Content::Oneof(_, fields) => fields.iter().map(|field| field.number).collect(),
+        }
+    }
+
+    /// Whether the member has prost arguments that only prost's derive honours.
+    pub(crate) fn needs_derive(&self) -> bool {
+        let Some(field) = self.field() else { return false };
+        let prost = &self.member.prost;
+        let has_bytes_default =
+            field.default.is_some() && field.kind == FieldType::Scalar(Scalar::Bytes);
+        let is_enum_map_with_alias = prost.enumeration().is_some() && self.fit == Fit::Unknown;
+
+        prost.label.is_some_and(|(_, label)| label != field.cardinality)
+            || prost.packed.is_some_and(|(_, packed)| packed != field.packed)
+            || prost.default.is_some()
+            || self.member.has_hidden_prost
+            || has_bytes_default
+            || is_enum_map_with_alias
+    }
+}
+
+fn oneof_fit(member: &Member<'_>, ty: &RustType<'_>) -> Fit {
+    match ty.wrapper {
+        Wrapper::Vec | Wrapper::Map => Fit::Mismatch,
+        Wrapper::Plain => Fit::Own,
+        Wrapper::Option if ty.boxed => Fit::Own,
+        Wrapper::Option if member.unchecked => Fit::Prost,
+        Wrapper::Option => Fit::Unknown,
+    }
+}
+
+fn field_fit(member: &Member<'_>, ty: &RustType<'_>, field: &Field) -> Fit {
+    if member.prost.kind.as_ref().is_some_and(|(_, written)| !written.is(&field.kind)) {
+        return Fit::Mismatch;
+    }
+
+    let is_mandatory = ty.wrapper == Wrapper::Plain
+        && field.cardinality == Cardinality::Optional
+        && field.kind.holds_messages();
+    let container = if ty.wrapper == inference::wrapper(member, field) {
+        if is_btree(member.ty) { Fit::Own } else { Fit::Prost }
+    } else if is_mandatory {
+        Fit::Own
+    } else {
+        return Fit::Mismatch;
+    };
+
+    let prost_allows_box = matches!(field.kind, FieldType::Message(_) | FieldType::Group(_));
+    let boxed = if ty.boxed && !prost_allows_box { Fit::Own } else { Fit::Prost };
+
+    let contents = match (&field.kind, ty.key) {
+        (FieldType::Map(key, value), Some(key_type)) => {
+            let key = value_fit(member, key_type, &FieldType::Scalar(*key));
+            key.max(value_fit(member, ty.inner, value))
+        }
+        (kind, _) => value_fit(member, ty.inner, kind),
+    };
+    container.max(boxed).max(contents)
+}
+
+fn value_fit(member: &Member<'_>, ty: &Type, kind: &FieldType) -> Fit {
+    let name = name_of(ty);
+    match kind {
+        _ if member.as_string.is_some() && is_string(kind) => Fit::Own,
+        FieldType::Scalar(Scalar::Bytes) if is_bytes(ty) => Fit::Prost,
+        FieldType::Scalar(scalar) if name.as_deref() == Some(scalar_name(*scalar)) => Fit::Prost,
+        FieldType::Enum(_) if name.as_deref() == Some("i32") => Fit::Prost,
+        FieldType::Scalar(_) | FieldType::Enum(_) if is_primitive(ty) || is_bytes(ty) => {
+            Fit::Mismatch
+        }
+        FieldType::Scalar(Scalar::Bytes) | FieldType::Enum(_) => Fit::Own,
+        FieldType::Scalar(_) if is_builtin(ty) => Fit::Own,
+        FieldType::Scalar(_) => Fit::Unknown,
+        FieldType::Message(message) if message.starts_with("google.protobuf.") => {
+            well_known_fit(member, ty)
+        }
+        FieldType::Message(_) | FieldType::Group(_) if is_builtin(ty) => Fit::Mismatch,
+        FieldType::Message(_) | FieldType::Group(_) if member.unchecked => Fit::Prost,
+        FieldType::Message(_) | FieldType::Group(_) => Fit::Unknown,
+        FieldType::Map(..) => Fit::Mismatch,
+    }
+}
+
+fn well_known_fit(member: &Member<'_>, ty: &Type) -> Fit {
+    let is_from_prost = matches!(ty, Type::Path(path)
+        if path.path.segments.iter().any(|segment| segment.ident == "prost_types"));
+    if member.unchecked || is_from_prost || is_bytes(ty) {
+        return Fit::Prost;
+    }
+
+    match name_of(ty).as_deref() {
+        Some("SystemTime") => Fit::Own,
+        // The standard library and prost both have a `Duration`.
+        Some("Duration") => Fit::Unknown,
+        _ if is_primitive(ty) => Fit::Prost,
+        Some(_) => Fit::Unknown,
+        None => Fit::Own,
+    }
+}
+
+/// Whether values of this kind are converted to and from a `String`.
+pub(crate) fn is_string(kind: &FieldType) -> bool {
+    match kind {
+        FieldType::Scalar(scalar) => *scalar == Scalar::String,
+        FieldType::Message(name) => name == "google.protobuf.StringValue",
+        FieldType::Map(key, value) => *key == Scalar::String || is_string(value),
+        FieldType::Enum(_) | FieldType::Group(_) => false,
+    }
+}
+
+/// Returns the `W` in `qwerq::Field<W>` for one value, or `None` if it is a message that `qwerq` has
+/// no type for.
+pub(crate) fn field_wire_type(kind: &FieldType) -> Option<TokenStream> {
+    let message = match kind {
+        FieldType::Scalar(scalar) => return Some(scalar_type(*scalar)),
+        FieldType::Enum(_) => return Some(quote!(i32)),
+        FieldType::Message(name) => name.strip_prefix("google.protobuf.")?,
+        FieldType::Group(_) | FieldType::Map(..) => return None,
+    };
+
+    Some(match message {
+        "Any" | "Duration" | "FieldMask" | "ListValue" | "Struct" | "Timestamp" | "Value" => {
+            let name = quote::format_ident!("{message}");
+            quote!(::qwerq::prost_types::#name)
+        }
+        "Empty" => quote!(()),
+        wrapper => scalar_type(Scalar::named(&wrapper.strip_suffix("Value")?.to_lowercase())?),
+    })
+}

@@ -1,0 +1,72 @@
+//! Conversions between an application's field types and the types of the contract.
+//!
+//! The submodules implement [`Field`] for the standard library and for the crates behind Cargo
+//! features.
+
+#[cfg(feature = "chrono")]
+mod chrono;
+mod error;
+#[cfg(feature = "jiff")]
+mod jiff;
+#[cfg(feature = "serde_json")]
+mod json;
+mod standard;
+#[cfg(feature = "time")]
+mod time;
+mod time_range;
+#[cfg(feature = "uuid")]
+mod uuid;
+
+pub use error::FieldError;
+
+/// A type that can be a field of a message, where the contract has the wire type `W`.
+///
+/// `W` is the type that generated code uses: `String`, `Vec<u8>`, `bool` or a number for a scalar or
+/// its wrapper message, `i32` for an enum, and a type of [`prost_types`] for a well-known message. An
+/// implementation also applies inside `Option`, `Vec` and maps.
+///
+/// [Derive](macro@crate::Field) it for a newtype, or implement it to validate values:
+///
+/// ```
+/// use qwerq::{Field, FieldError};
+///
+/// struct Percent(u8);
+///
+/// impl Field<u32> for Percent {
+///     fn to_wire(&self) -> Result<u32, FieldError> {
+///         Ok(self.0.into())
+///     }
+///
+///     fn from_wire(wire: u32) -> Result<Percent, FieldError> {
+///         match u8::try_from(wire) {
+///             Ok(percent @ 0..=100) => Ok(Percent(percent)),
+///             _ => Err(FieldError::new("more than 100 percent")),
+///         }
+///     }
+/// }
+/// ```
+///
+/// # Provided conversions
+///
+/// | Cargo feature | Rust type | contract |
+/// |---|---|---|
+/// | | `SystemTime`, `Duration` | `Timestamp`, `Duration` |
+/// | | `[u8; N]`, `Bytes` | `bytes` |
+/// | `uuid` | `Uuid` | `string`, `bytes` |
+/// | `chrono` | `DateTime<Utc>`, `TimeDelta` | `Timestamp`, `Duration` |
+/// | `time` | `OffsetDateTime`, `UtcDateTime`, `Duration` | `Timestamp`, `Duration` |
+/// | `jiff` | `Timestamp`, `SignedDuration` | `Timestamp`, `Duration` |
+/// | `serde_json` | `Value`, `Map<String, Value>` | `Struct`, `Value`, `ListValue` |
+pub trait Field<W>: Sized {
+    /// Converts the value for sending.
+    ///
+    /// # Errors
+    /// Fails if `W` cannot represent the value. The message is then not sent.
+    fn to_wire(&self) -> Result<W, FieldError>;
+
+    /// Converts a received value. An unset scalar without presence arrives as zero or empty.
+    ///
+    /// # Errors
+    /// Fails if the value is not valid for this type. The message is then undecodable.
+    fn from_wire(wire: W) -> Result<Self, FieldError>;
+}

@@ -1,0 +1,80 @@
+//! Support code for structs with their own field types, which may change without notice.
+//!
+//! The macros convert such a struct to a hidden prost message, using `containers` and `encoded`. They
+//! learn about field types from `probe`, and enable impls with `selection`.
+
+pub mod containers;
+pub(crate) mod encoded;
+pub mod probe;
+pub(crate) mod selection;
+
+use std::fmt::Display;
+use std::str::FromStr;
+
+use bytes::Bytes;
+use prost::{DecodeError, Message};
+
+use crate::field::{Field, FieldError};
+
+/// Encodes a struct through its wire type.
+///
+/// # Errors
+/// Fails if a field does not convert.
+pub fn encode_via<T: Field<W>, W: Message>(message: &T) -> Result<Vec<u8>, FieldError> {
+    Ok(message.to_wire()?.encode_to_vec())
+}
+
+/// Decodes a struct through its wire type.
+///
+/// # Errors
+/// Fails if the payload is malformed or a field does not convert.
+#[expect(
+    deprecated,
+    reason = "the client's API returns this error, which has no other constructor"
+)]
+pub fn decode_via<T: Field<W>, W: Message + Default>(payload: Bytes) -> Result<T, DecodeError> {
+    T::from_wire(W::decode(payload)?).map_err(|error| DecodeError::new(error.to_string()))
+}
+
+/// Like [`decode_via`], for a nested message.
+///
+/// # Errors
+/// Fails if the payload is malformed or a field does not convert.
+pub fn decode_nested_via<T: Field<W>, W: Message + Default>(
+    payload: Bytes,
+) -> Result<T, FieldError> {
+    let wire = W::decode(payload).map_err(FieldError::new)?;
+    T::from_wire(wire)
+}
+
+/// Adds a field's name to the path of an error.
+///
+/// # Errors
+/// Returns the error of `result`.
+pub fn in_field<T>(name: &str, result: Result<T, FieldError>) -> Result<T, FieldError> {
+    result.map_err(|error| error.within(name))
+}
+
+/// Returns the value of a field with `#[qwerq(skip)]`.
+#[must_use]
+pub fn skipped<T: Default>() -> T {
+    T::default()
+}
+
+/// Converts a value with `#[qwerq(string)]` for sending.
+///
+/// # Errors
+/// Fails if its `Display` does.
+pub fn to_text<T: Display>(value: &T) -> Result<String, FieldError> {
+    let mut text = String::new();
+    std::fmt::write(&mut text, format_args!("{value}")).map_err(FieldError::new)?;
+    Ok(text)
+}
+
+/// Parses a value with `#[qwerq(string)]`.
+///
+/// # Errors
+/// Fails if its `FromStr` does.
+pub fn from_text<T: FromStr<Err: Display>>(text: &str) -> Result<T, FieldError> {
+    text.parse().map_err(FieldError::new)
+}

@@ -1,0 +1,163 @@
+//! Asks the compiler which traits a concrete type implements, without failing if it does not.
+//!
+//! A probe has inherent items where its type meets a bound. Otherwise the same path resolves to
+//! [`Fallback`]. The macros use the answers to choose a layout, and to report an unsupported type
+//! once and in their own words.
+
+#![expect(missing_docs, reason = "`Fallback` documents the items of all probes")]
+
+use std::fmt::{Debug, Display};
+use std::marker::PhantomData;
+use std::str::FromStr;
+
+use super::encoded::Encoded;
+use super::selection::ConvertsWithin;
+use crate::field::{self, FieldError};
+use crate::outline::Outline;
+use crate::payload::Payload;
+use crate::schema_type::{EnumType, MessageType, OneofType};
+
+/// The answers for a type that does not meet a probe's bound.
+pub trait Fallback {
+    /// Whether the type meets the bound.
+    const SUPPORTED: bool = false;
+    /// Whether the two types differ.
+    const DIFFERS: bool = true;
+    /// Whether the type has its own field types.
+    const CONVERTS: bool = false;
+    /// The protobuf name that the type is bound to.
+    const NAME: &'static str = "";
+    /// The members that the type was built with.
+    const OUTLINE: Outline = &[];
+
+    /// Stands in for a conversion, next to a compile error.
+    fn to_wire<T, W>(_: &T) -> Result<W, FieldError> {
+        Err(FieldError::new("the field's type is not supported"))
+    }
+
+    /// Stands in for a conversion, next to a compile error.
+    fn from_wire<T, W>(_: W) -> Result<T, FieldError> {
+        Err(FieldError::new("the field's type is not supported"))
+    }
+
+    /// Finds no `subset`, because the type is no message of a contract.
+    fn omitted_field<T>(_: &T) -> Option<String> {
+        None
+    }
+}
+
+macro_rules! probes {
+    ($($(#[$doc:meta])* $name:ident<$($parameter:ident),*>;)*) => {$(
+        $(#[$doc])*
+        #[derive(Debug)]
+        pub struct $name<$($parameter),*>($(PhantomData<$parameter>),*);
+
+        impl<$($parameter),*> Fallback for $name<$($parameter),*> {}
+    )*};
+}
+
+probes! {
+    /// Whether `T` is `W`.
+    Same<T, W>;
+    /// Whether `T` converts to `W`.
+    Field<T, W>;
+    /// Whether `T` converts to and from text.
+    Text<T>;
+    /// Whether `T` is a message.
+    Message<T>;
+    /// Whether `T` is bound to an enum.
+    Enum<T>;
+    /// Whether `T` is bound to a oneof.
+    Oneof<T>;
+    /// Whether `T` is a prost message.
+    Prost<T>;
+    /// Whether `T` implements `Debug`.
+    HasDebug<T>;
+    /// Whether `T` implements `Default`.
+    HasDefault<T>;
+}
+
+/// Whether `T` has its own field types.
+#[derive(Debug)]
+pub struct Within<T, const HOPS: u8>(PhantomData<T>);
+
+impl<T, const HOPS: u8> Fallback for Within<T, HOPS> {}
+
+impl<T: ConvertsWithin<HOPS>, const HOPS: u8> Within<T, HOPS> {
+    pub const CONVERTS: bool = T::CONVERTS;
+}
+
+impl<T> Same<T, T> {
+    pub const DIFFERS: bool = false;
+}
+
+impl<T: field::Field<W>, W> Field<T, W> {
+    pub const SUPPORTED: bool = true;
+
+    pub fn to_wire(value: &T) -> Result<W, FieldError> {
+        value.to_wire()
+    }
+
+    pub fn from_wire(wire: W) -> Result<T, FieldError> {
+        T::from_wire(wire)
+    }
+}
+
+impl<T: Display + FromStr<Err: Display>> Text<T> {
+    pub const SUPPORTED: bool = true;
+
+    pub fn to_wire(value: &T) -> Result<String, FieldError> {
+        crate::own_types::to_text(value)
+    }
+
+    pub fn from_wire(wire: String) -> Result<T, FieldError> {
+        crate::own_types::from_text(&wire)
+    }
+}
+
+impl<T: Payload> Message<T> {
+    pub const SUPPORTED: bool = true;
+
+    pub fn to_wire(value: &T) -> Result<Encoded, FieldError> {
+        Encoded::from_message(value)
+    }
+
+    pub fn from_wire(wire: Encoded) -> Result<T, FieldError> {
+        wire.into_message()
+    }
+}
+
+impl<T: MessageType> Message<T> {
+    pub const NAME: &'static str = T::NAME;
+    pub const OUTLINE: Outline = T::OUTLINE;
+
+    pub fn omitted_field(value: &T) -> Option<String> {
+        value.omitted_field()
+    }
+}
+
+impl<T: EnumType> Enum<T> {
+    pub const NAME: &'static str = T::NAME;
+    pub const OUTLINE: Outline = T::OUTLINE;
+}
+
+impl<T: OneofType> Oneof<T> {
+    pub const NAME: &'static str = T::NAME;
+    pub const OUTLINE: Outline = T::OUTLINE;
+
+    pub fn omitted_field(value: &T) -> Option<String> {
+        value.omitted_field()
+    }
+}
+
+impl<T: prost::Message + Default> Prost<T> {
+    pub const SUPPORTED: bool = true;
+}
+
+impl<T: Debug> HasDebug<T> {
+    pub const SUPPORTED: bool = true;
+}
+
+impl<T: Default> HasDefault<T> {
+    pub const SUPPORTED: bool = true;
+}

@@ -1,0 +1,82 @@
+//! Own field types that do not convert. Each gives one error.
+
+use std::collections::HashMap;
+
+#[derive(PartialEq, Eq, Hash)]
+struct OrderId(u128);
+struct Uuid;
+struct DateTime<Zone>(Zone);
+struct Line;
+enum Delivery {}
+enum Unbound {}
+
+#[qwerq::queue("orders.created", subset)]
+struct Order {
+    id: OrderId,
+    customer_id: Uuid,
+    total: Uuid,
+    lines: Vec<Line>,
+    status: Closed,
+    #[qwerq(string)]
+    note: Option<OrderId>,
+    discounts: HashMap<OrderId, i32>,
+    placed_at: DateTime<()>,
+    delivery: Option<Delivery>,
+}
+
+#[qwerq::enumeration("shop.v1.Status")]
+#[derive(Clone, Copy, Debug)]
+enum Closed {
+    Unspecified,
+    Open,
+    Paid,
+}
+
+#[qwerq::queue("samples", subset)]
+struct Sample {
+    color: Unbound,
+    colors: Vec<Open>,
+    #[qwerq(skip)]
+    cached: OrderId,
+}
+
+#[qwerq::enumeration("shop.v1.Status", subset)]
+enum Open {
+    Paid,
+    #[qwerq(other)]
+    Other(i32),
+}
+
+#[qwerq::enumeration("shop.v1.Status", subset)]
+enum NoNumber {
+    #[qwerq(other)]
+    Other,
+}
+
+#[qwerq::queue("orders.paid")]
+struct NoString {
+    order_id: String,
+    #[qwerq(string)]
+    cents: OrderId,
+}
+
+#[qwerq::queue("orders.paid", subset)]
+#[derive(qwerq::prost::Message)]
+#[prost(prost_path = "::qwerq::prost")]
+struct Tagged {
+    #[prost(string, tag = "1")]
+    order_id: String,
+    #[qwerq(skip)]
+    cached: u64,
+}
+
+#[derive(qwerq::Field)]
+struct Pair(u64, u64);
+
+// Their uses cause no further errors.
+async fn used(client: &qwerq::Client, order: Order, payment: NoString) {
+    let _ = client.queue::<Order>().publish(&order).await;
+    let _ = client.queue::<NoString>().publish(&payment).await;
+}
+
+fn main() {}
