@@ -263,9 +263,11 @@ fn a_message_comes_when_the_named_group_has_ended_each_part_once() {
     assert_eq!((outcomes(&repeated), &repeated[0].id), (vec!["duplicate"], &id));
     run(&broker, "consume pages -g render -n 1");
     assert_eq!(tally(&mut raw), "3 2 1 0");
+    let repeats = vec![part(0, &id), part(1, &id), part(0, &Bytes::new())];
     assert_eq!(
-        outcomes(&publish(&mut raw, "pages", vec![part(0, &id), part(0, &Bytes::new())])),
-        ["duplicate", "message-not-found"]
+        outcomes(&publish(&mut raw, "pages", repeats)),
+        ["late", "duplicate", "message-not-found"],
+        "only the failed part runs again"
     );
 
     run(&broker, "consume reports -n 1 --reject later");

@@ -207,9 +207,13 @@ fn has_own_key(item: &PublishItem) -> bool {
 fn refusal(part: &wire::Part, conflict: PartConflict) -> wire::Error {
     let key = excerpt(&part.delay_key);
     let (index, text) = match conflict {
-        PartConflict::Moved { from, to } => {
-            (from, format!("part {to} of the set `{key}` was first published as part {from}"))
-        }
+        PartConflict::Moved { from, to } => (
+            from,
+            format!(
+                "the set `{key}` was first published with different content: part {to} was part \
+                 {from} then"
+            ),
+        ),
         PartConflict::OtherRun { index } => (
             index,
             format!(

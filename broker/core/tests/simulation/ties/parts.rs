@@ -43,14 +43,17 @@ impl World {
             index,
         );
         let verdict = known.map(|known| known.verdict(WORK, None, digest));
+        let is_kept = match self.is_kept(&waiting, index) {
+            Some(is_kept) => is_kept,
+            None => known.is_some_and(|known| !known.is_replaceable()),
+        };
         assert_eq!(
             verdict,
-            self.expected_verdict(&waiting, index, digest),
+            expected_verdict(&waiting, index, digest, is_kept),
             "a repeat stores only what has changed, has failed or is lost"
         );
         self.check_index_of_content(&waiting, &set, digest);
 
-        let is_kept = self.is_kept(&waiting, index);
         match verdict {
             Some(PartVerdict::Skip) if waiting.has_ended(index) => {
                 return self.note("a finished part is skipped", true);
@@ -91,22 +94,21 @@ impl World {
         self.publish(WORK, due, "", NewTie { latest: 0, set: None, part: Some(part) });
     }
 
-    fn expected_verdict(&self, waiting: &Waiting, index: u32, digest: u64) -> Option<PartVerdict> {
-        if *waiting.roster.as_ref()?.get(&index)? != digest {
-            return Some(PartVerdict::Changed);
-        }
-        Some(if self.is_kept(waiting, index) { PartVerdict::Skip } else { PartVerdict::Store })
-    }
-
-    /// Whether a part has succeeded, or still can.
-    fn is_kept(&self, waiting: &Waiting, index: u32) -> bool {
-        let is_pending = self.model.parts.iter().any(|(name, part)| {
-            *part == (waiting.name, index) && !self.durable.parts.contains_key(name)
-        });
-        // Admission does not see an ack before it is applied.
+    /// Whether a part has succeeded, or still can. Returns `None` if one of several copies has
+    /// failed while another is queued. The roster follows only one copy, so either answer is safe.
+    fn is_kept(&self, waiting: &Waiting, index: u32) -> Option<bool> {
+        let copies = self.model.parts.iter().filter(|(_, part)| **part == (waiting.name, index));
+        let is_pending = copies.clone().any(|(name, _)| !self.durable.parts.contains_key(name));
+        // Admission does not see an ending before it is applied.
         let applied = self.durable.waiting.iter().find(|message| message.name == waiting.name);
-        let is_acknowledged = applied.is_some_and(|set| set.endings.contains(&(index, true)));
-        is_pending || is_acknowledged || self.is_queued(waiting, index)
+        let has_ended = |is_ack| applied.is_some_and(|set| set.endings.contains(&(index, is_ack)));
+        if is_pending || has_ended(true) {
+            return Some(true);
+        }
+
+        let is_queued = self.is_queued(waiting, index);
+        let is_ambiguous = is_queued && has_ended(false) && copies.count() > 1;
+        (!is_ambiguous).then_some(is_queued)
     }
 
     fn check_index_of_content(&self, waiting: &Waiting, set: &Set, digest: u64) {
@@ -182,4 +184,16 @@ impl World {
             "exactly the sets with a lost part are stuck"
         );
     }
+}
+
+fn expected_verdict(
+    waiting: &Waiting,
+    index: u32,
+    digest: u64,
+    is_kept: bool,
+) -> Option<PartVerdict> {
+    if *waiting.roster.as_ref()?.get(&index)? != digest {
+        return Some(PartVerdict::Changed);
+    }
+    Some(if is_kept { PartVerdict::Skip } else { PartVerdict::Store })
 }
