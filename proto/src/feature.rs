@@ -1,7 +1,7 @@
 //! The features of HELLO that a request may need. A broker without one would ignore the new fields,
 //! so a client does not send them.
 
-use crate::{DEAD_LETTER_QUEUE, FLOW_CONTROL, GROUPS, STATUS, V0_1_1, V0_1_2, VALUES};
+use crate::{DEAD_LETTER_QUEUE, FLOW_CONTROL, GROUPS, STATUS, V0_1_1, V0_1_2, V0_1_3, VALUES};
 
 /// A feature that the Rust client asks for, and that this version of the broker grants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,11 +21,13 @@ pub enum Feature {
     V0_1_1,
     /// The additions of this version; see [`V0_1_2`].
     V0_1_2,
+    /// The additions of this version; see [`V0_1_3`].
+    V0_1_3,
 }
 
 impl Feature {
     /// All features, in declaration order.
-    pub const ALL: [Feature; 7] = [
+    pub const ALL: [Feature; 8] = [
         Feature::FlowControl,
         Feature::Status,
         Feature::Values,
@@ -33,6 +35,7 @@ impl Feature {
         Feature::DeadLetterQueue,
         Feature::V0_1_1,
         Feature::V0_1_2,
+        Feature::V0_1_3,
     ];
 
     /// Returns the feature's name in HELLO.
@@ -46,13 +49,14 @@ impl Feature {
             Feature::DeadLetterQueue => DEAD_LETTER_QUEUE,
             Feature::V0_1_1 => V0_1_1,
             Feature::V0_1_2 => V0_1_2,
+            Feature::V0_1_3 => V0_1_3,
         }
     }
 
     /// The feature that a client names in HELLO to be granted this one.
     #[must_use]
     pub fn requested_as(self) -> Feature {
-        if self == Feature::V0_1_2 { Feature::V0_1_1 } else { self }
+        if matches!(self, Feature::V0_1_2 | Feature::V0_1_3) { Feature::V0_1_1 } else { self }
     }
 
     /// Marks this feature as required. `what` completes the error "the broker is too old for ...".

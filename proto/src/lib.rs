@@ -104,6 +104,13 @@ pub const V0_1_1: &str = "0.1.1";
 /// grants it together with [`V0_1_1`].
 pub const V0_1_2: &str = "0.1.2";
 
+/// The feature that brings everything added in version 0.1.3. Like [`V0_1_2`], it is granted
+/// together with [`V0_1_1`].
+pub const V0_1_3: &str = "0.1.3";
+
+/// The queue label that holds the queue's owner, and the prefix of the other labels about owners.
+pub const OWNER_LABEL: &str = "owner";
+
 /// The maximum length of a lane name, in bytes.
 pub const LANE_BYTES_MAX: usize = 128;
 

@@ -763,7 +763,8 @@ pub struct SchemaRegister {
     #[prost(bool, tag = "7")]
     pub dry_run: bool,
     /// `known-clients`: refuse only a change that breaks a client that the broker knows. Empty or `everybody`: refuse what the queue's rule
-    /// refuses.
+    /// refuses. `readers`: like `known-clients`, but also under the rule `none`, and however briefly
+    /// the broker has tracked its clients. `readers` requires the `0.1.3` feature.
     #[prost(string, tag = "8")]
     pub compatibility_for: ::prost::alloc::string::String,
     /// Sets the queue's option `rules` in the same step. If empty, it stays as it is. Requires the
@@ -1012,6 +1013,13 @@ pub struct SchemaVersion {
     /// and on brokers before `0.1.2`.
     #[prost(string, tag = "11")]
     pub router: ::prost::alloc::string::String,
+    /// The owner of the queue. Empty if it has none, and on brokers before `0.1.3`.
+    #[prost(string, tag = "12")]
+    pub owner: ::prost::alloc::string::String,
+    /// The name of the token that registered this version. Empty if the broker had no tokens, or was
+    /// older than `0.1.3`.
+    #[prost(string, tag = "13")]
+    pub token: ::prost::alloc::string::String,
 }
 /// SCHEMA_LIST: asks for contracts.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1140,6 +1148,10 @@ pub struct QueueUpdate {
     /// The names of the labels to remove. Requires the `0.1.1` feature.
     #[prost(string, repeated, tag = "4")]
     pub removed_labels: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Allows `options` to change the mode, if the queue has never held a message. Requires the
+    /// `0.1.3` feature.
+    #[prost(bool, tag = "5")]
+    pub changes_mode: bool,
 }
 /// QUEUE_INFO, QUEUE_PURGE, RECORDS_PURGE, QUEUE_DELETE, CONTROLS_GET, REFUSALS_GET, SCHEMA_DELETE and SCHEMA_CLIENTS: names a queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1255,6 +1267,9 @@ pub struct QueueInfo {
     /// Statistics on the records of finished messages. Absent if records are disabled and none remain.
     #[prost(message, optional, tag = "17")]
     pub records: ::core::option::Option<RecordsInfo>,
+    /// The owner of the queue. Empty if it has none, and on brokers before `0.1.3`.
+    #[prost(string, tag = "18")]
+    pub owner: ::prost::alloc::string::String,
 }
 /// A consumer group's statistics.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1280,6 +1295,9 @@ pub struct GroupInfo {
     /// The number of ordering keys whose next message waits for an earlier one.
     #[prost(uint64, tag = "7")]
     pub blocked_keys: u64,
+    /// The owner of the group. Empty if it has none, and on brokers before `0.1.3`.
+    #[prost(string, tag = "8")]
+    pub owner: ::prost::alloc::string::String,
 }
 /// QUEUE_PURGED: the reply to QUEUE_PURGE, RECORDS_PURGE and DEAD_LETTERS_PURGE.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1392,7 +1410,7 @@ pub struct Control {
     /// Other groups of the queue to update atomically with this one. Requires the `0.1.1` feature.
     #[prost(message, repeated, tag = "8")]
     pub others: ::prost::alloc::vec::Vec<GroupUpdate>,
-    #[prost(oneof = "control::Change", tags = "4, 5, 6")]
+    #[prost(oneof = "control::Change", tags = "4, 5, 6, 9")]
     pub change: ::core::option::Option<control::Change>,
 }
 /// Nested message and enum types in `Control`.
@@ -1408,7 +1426,23 @@ pub mod control {
         /// Changes its option overrides. It needs a `group` or a `lane`.
         #[prost(message, tag = "6")]
         Update(super::OptionChanges),
+        /// Changes the owner of the queue or group. It cannot be combined with `lane`, `create_at` or
+        /// `others`. Requires the `0.1.3` feature.
+        #[prost(message, tag = "9")]
+        Owner(super::OwnerChange),
     }
+}
+/// Replaces the owner of a queue or group. The broker only records owners; `qwer-q apply` respects
+/// them. An owner's name has the same form as a queue's.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OwnerChange {
+    /// The expected current owner, or empty for none. If it is neither this nor `to`, the reply is
+    /// `queue-exists` or `group-exists`.
+    #[prost(string, tag = "1")]
+    pub from: ::prost::alloc::string::String,
+    /// The new owner. Empty removes the owner.
+    #[prost(string, tag = "2")]
+    pub to: ::prost::alloc::string::String,
 }
 /// One group's part of an atomic update.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2959,6 +2993,7 @@ pub struct TokenRight {
     pub right: ::prost::alloc::string::String,
     /// The names of queues, in which `*` stands for any characters. `admin` is for all queues and has `*` or nothing here.
     /// `consume` also takes `QUEUE:GROUP`, which limits it to those groups. A broker without the feature `groups` refuses that.
+    /// From `0.1.3` on, so does `manage`.
     #[prost(string, tag = "2")]
     pub queues: ::prost::alloc::string::String,
 }

@@ -74,9 +74,12 @@ impl Format {
     /// All that version 0.1.2 adds. docs/operations/upgrading.md lists it.
     pub const V0_1_2: Format = Format(10);
 
+    /// All that version 0.1.3 adds. docs/operations/upgrading.md lists it.
+    pub const V0_1_3: Format = Format(11);
+
     /// The newest format of entries and rows that this version reads. A node announces it to the
     /// other nodes.
-    pub const NEWEST: Format = Format::V0_1_2;
+    pub const NEWEST: Format = Format::V0_1_3;
 
     /// The oldest release that reads this format, as the changelog names it.
     #[must_use]
@@ -86,7 +89,8 @@ impl Format {
             2..=3 => "ab5d279",
             4..=8 => "e62baadc",
             9 => "0.1.1",
-            10.. => "0.1.2",
+            10 => "0.1.2",
+            11.. => "0.1.3",
         }
     }
 

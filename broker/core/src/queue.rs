@@ -110,6 +110,12 @@ impl Queue {
         self.next_delayed
     }
 
+    /// Whether it has or had a message. A delayed one that was cancelled does not count.
+    #[must_use]
+    pub fn has_held_messages(&self) -> bool {
+        self.next_seq > 0 || self.delayed.count() > 0
+    }
+
     /// Whether it is the `.dlq` of another queue.
     #[must_use]
     pub fn is_dlq(&self) -> bool {

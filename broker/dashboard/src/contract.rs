@@ -34,6 +34,7 @@ struct VersionView {
     types: String,
     registered_at: Time,
     registered_by: String,
+    token: String,
     fingerprint: String,
     is_shown: bool,
     /// It is the version before the one that is shown.
@@ -157,6 +158,7 @@ fn version_view(version: wire::SchemaVersion, shown: u32, older: Option<u32>) ->
         types,
         registered_at: Time::at(version.registered_at_ms),
         registered_by: version.registered_by,
+        token: version.token,
         fingerprint: version
             .fingerprint
             .iter()

@@ -30,6 +30,7 @@ struct Row {
     version: u32,
     registered_at: Time,
     registered_by: String,
+    owner: String,
 }
 
 #[derive(Template)]
@@ -39,6 +40,7 @@ struct ContractsPage {
     summary: String,
     command: &'static str,
     gen_commands: [&'static str; 4],
+    has_owners: bool,
     rows: Vec<Row>,
     pager: Pager,
 }
@@ -72,6 +74,7 @@ pub(super) async fn contracts(
         summary,
         command: "qwer-q contract register -q orders -p order.proto -m shop.v1.Order",
         gen_commands: GEN_COMMANDS,
+        has_owners: versions.iter().any(|version| !version.owner.is_empty()),
         rows: versions.into_iter().map(row).collect(),
         pager,
     }))
@@ -89,5 +92,6 @@ fn row(version: wire::SchemaVersion) -> Row {
         },
         version: version.version,
         registered_by: version.registered_by,
+        owner: version.owner,
     }
 }

@@ -34,6 +34,7 @@ pub(super) struct Question {
 
 struct GroupView {
     name: String,
+    owner: String,
     ack_floor: String,
     backlog: String,
     in_flight: String,
@@ -130,6 +131,7 @@ fn group(group: wire::GroupInfo, controls: &wire::Controls) -> GroupView {
     let own =
         controls.groups.iter().find(|own| own.name == group.name).cloned().unwrap_or_default();
     GroupView {
+        owner: group.owner,
         filter_counts: format!(
             "{} filtered out, {} not evaluated and delivered",
             count(own.filtered),

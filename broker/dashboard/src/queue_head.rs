@@ -33,6 +33,8 @@ pub(super) struct QueueHead {
     pub(super) up: (&'static str, &'static str),
     /// The router that the queue is a job type of.
     pub(super) router: Option<String>,
+    /// Empty if the queue has no owner.
+    pub(super) owner: String,
     pub(super) is_stream: bool,
     pub(super) mode: String,
     pub(super) schema_mode: String,
@@ -89,6 +91,7 @@ impl QueueHead {
             name: queue.name.clone(),
             up: if is_stream { ("/streams", "Streams") } else { ("/", "Queues") },
             router: qwerq_proto::router::name_of(queue).map(str::to_owned),
+            owner: queue.owner.clone(),
             is_stream,
             schema_mode: options.schema_mode.unwrap_or_default(),
             troubles: (tab != Tab::Messages)

@@ -38,6 +38,12 @@ pub struct SchemaVersion {
     pub registered_at: String,
     /// Who registered it.
     pub registered_by: String,
+    /// The name of the token that registered it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
+    /// The owner of the queue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
     /// The broker validates against it if a publisher declares no version.
     pub active: bool,
     /// Its publishers are refused.
@@ -56,6 +62,8 @@ impl From<wire::SchemaVersion> for SchemaVersion {
             fingerprint: hex::encode(&version.fingerprint),
             registered_at: format_ms(version.registered_at_ms),
             registered_by: version.registered_by,
+            token: non_empty(version.token),
+            owner: non_empty(version.owner),
             active: version.active,
             retired: version.retired,
         }

@@ -15,6 +15,9 @@ pub struct Group {
     /// Its name.
     #[schema(example = "billing")]
     pub name: String,
+    /// The `owner` of the qwerq.toml that declares it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
     /// The first position that the group has not settled.
     pub ack_floor: u64,
     /// Its backlog: the messages that it has not settled.
@@ -66,6 +69,7 @@ impl Group {
                 backing_off,
                 consumers,
                 blocked_keys,
+                owner,
             } = group.clone();
             let InForce { options, own: own_options, pauses } = InForce::of(queue, controls, &name);
             let (options, paused, pauses) =
@@ -73,6 +77,7 @@ impl Group {
             let set = filtered_group(controls, &name).cloned().unwrap_or_default();
             Group {
                 name,
+                owner: non_empty(owner),
                 ack_floor,
                 lag,
                 in_flight,

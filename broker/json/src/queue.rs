@@ -5,7 +5,7 @@ use qwerq_proto::wire;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::{Group, Pause, QueueOptions, Records, SchemaVersion};
+use crate::{Group, Pause, QueueOptions, Records, SchemaVersion, non_empty};
 
 /// A queue or stream, as it is now.
 #[derive(Debug, Serialize, ToSchema)]
@@ -13,6 +13,9 @@ pub struct Queue {
     /// Its name.
     #[schema(example = "orders")]
     pub name: String,
+    /// The `owner` of the qwerq.toml that declares it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
     /// Its backlog: the messages that not all groups have settled, delayed ones included.
     pub depth: u64,
     /// The size of these messages.
@@ -72,6 +75,7 @@ impl Queue {
             paused: controls.pause.is_some(),
             pauses: controls.pause.into_iter().map(Pause::from).collect(),
             name: queue.name,
+            owner: non_empty(queue.owner),
             depth: queue.depth,
             bytes: queue.bytes,
             ready: queue.ready,

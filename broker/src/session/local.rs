@@ -119,6 +119,7 @@ pub(crate) fn claim(right: Right, queue: &str) -> Claim<'_> {
         need: Need::Right(right),
         queue,
         group: None,
+        other_groups: &[],
         besides: None,
         items: &[],
         subscription: None,

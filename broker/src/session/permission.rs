@@ -39,6 +39,8 @@ pub enum Need {
     /// `publish`, `call` or `look` for the queue: the rights of those who may ask what has become
     /// of a message.
     Outcome,
+    /// `manage` for the queue, or for any of its groups.
+    AnyManager,
     /// This right for the queue; `admin` is for no queue.
     Right(Right),
 }
@@ -50,8 +52,11 @@ pub struct Claim<'a> {
     pub(super) need: Need,
     /// The queue that it is about; empty: none.
     pub(super) queue: &'a str,
-    /// The group for which it consumes. Then a right that is limited to this group is enough.
+    /// The group that it consumes for or changes. Then a right that is limited to this group is
+    /// enough.
     pub(super) group: Option<&'a str>,
+    /// The groups that it changes together with `group`.
+    pub(super) other_groups: &'a [wire::GroupUpdate],
     /// Another queue that it touches, and the right that this needs.
     pub(super) besides: Option<(Right, &'a str)>,
     /// The items that it publishes. A part among them needs `publish` for the queue of its waiting
@@ -81,12 +86,19 @@ impl Caller {
 
     fn demand(
         &self,
-        Claim { need, queue, group, besides, items, .. }: Claim<'_>,
+        Claim { need, queue, group, other_groups, besides, items, .. }: Claim<'_>,
     ) -> Result<(), wire::Error> {
         match need {
             Need::Right(Right::Consume) if group.is_some() => {
                 self.who.demand_group(queue, group)?
             }
+            Need::Right(Right::Manage) if group.is_some() => {
+                self.who.demand_manager(queue, group)?;
+                for other in other_groups {
+                    self.who.demand_manager(queue, Some(&other.group))?;
+                }
+            }
+            Need::AnyManager => self.who.demand_manager(queue, None)?,
             Need::Right(right) => self.who.demand(right, queue)?,
             Need::Any => self.who.demand_any(queue)?,
             Need::Outcome

@@ -31,7 +31,7 @@ pub struct Encoded<M> {
 macro_rules! claim {
     ($message:ident, $need:ident $(($right:ident))? $(, queue: $queue:ident)? $(, also: $also:ident)?) => {{
         let _ = $message;
-        let claim = Claim { need: Need::$need $((Right::$right))?, queue: "", group: None, besides: None, items: &[], subscription: None, action: None };
+        let claim = Claim { need: Need::$need $((Right::$right))?, queue: "", group: None, other_groups: &[], besides: None, items: &[], subscription: None, action: None };
         $(let claim = Claim { queue: &$message.$queue, ..claim };)?
         $(let claim = $also($message, claim);)?
         claim
@@ -192,6 +192,20 @@ fn committing<'a>(commit: &'a wire::CommitOffset, claim: Claim<'a>) -> Claim<'a>
     Claim { group: Some(&commit.group), ..claim }
 }
 
+/// A request about one group needs `manage` only for that group.
+fn of_group<'a>(request: &'a wire::GroupRequest, claim: Claim<'a>) -> Claim<'a> {
+    Claim { group: if_named(&request.group), ..claim }
+}
+
+/// A request about a message changes only the group that it names.
+fn of_message<'a>(message: &'a wire::MessageName, claim: Claim<'a>) -> Claim<'a> {
+    Claim { group: if_named(&message.group), ..claim }
+}
+
+fn if_named(group: &str) -> Option<&str> {
+    (!group.is_empty()).then_some(group)
+}
+
 /// On a stream no name means no group. Only the shard knows the mode, so it checks that case
 /// (`shard/delivery/group_rights.rs`).
 pub(super) fn named_or_default(group: &str) -> &str {
@@ -228,8 +242,14 @@ pub(super) fn with_options<'a>(
     }
 }
 
+/// A consumer may be deployed before the queue's owner, so the manager of a group may create its
+/// queue with the default options.
 fn creating<'a>(create: &'a wire::QueueCreate, claim: Claim<'a>) -> Claim<'a> {
-    with_options(create.options.as_ref(), claim)
+    let options = create.options.as_ref().filter(|given| **given != wire::QueueOptions::default());
+    match options {
+        Some(_) => with_options(options, claim),
+        None => Claim { need: Need::AnyManager, ..claim },
+    }
 }
 
 fn updating<'a>(update: &'a wire::QueueUpdate, claim: Claim<'a>) -> Claim<'a> {
@@ -264,9 +284,14 @@ pub(crate) fn action_of_change(change: &wire::ClusterChange) -> &'static str {
     }
 }
 
-/// Each kind of CONTROL has its own audit name.
+/// Each kind of CONTROL has its own audit name. One about groups needs `manage` only for those.
 fn kind_of_control<'a>(control: &'a wire::Control, claim: Claim<'a>) -> Claim<'a> {
-    Claim { action: Some(action_of_control(control)), ..claim }
+    Claim {
+        action: Some(action_of_control(control)),
+        group: if_named(&control.group),
+        other_groups: &control.others,
+        ..claim
+    }
 }
 
 /// What the audit trail calls a CONTROL.
@@ -279,7 +304,7 @@ pub(crate) fn action_of_control(control: &wire::Control) -> &'static str {
     match control.change {
         Some(wire::control::Change::Pause(_)) => pause,
         Some(wire::control::Change::Resume(_)) => resume,
-        Some(wire::control::Change::Update(_)) | None => update,
+        Some(wire::control::Change::Update(_) | wire::control::Change::Owner(_)) | None => update,
     }
 }
 

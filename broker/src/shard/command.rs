@@ -184,6 +184,9 @@ pub enum Protected {
     Everybody,
     /// A client that the broker knows.
     KnownClients,
+    /// A reader that the broker knows, whatever the queue's rule allows. Unlike `KnownClients`, it
+    /// does not fall back to the rule while the broker may not know every client.
+    Readers,
 }
 
 impl Protected {
@@ -195,6 +198,7 @@ impl Protected {
         match word {
             "" | "everybody" => Ok(Protected::Everybody),
             "known-clients" => Ok(Protected::KnownClients),
+            "readers" => Ok(Protected::Readers),
             _ => Err(ErrorCode::InvalidArgument.with(format!(
                 "compatibility is for `everybody` or for `known-clients`, not for `{word}`"
             ))),

@@ -1,9 +1,10 @@
-//! A token's grants: each is a permission for the queues that match a pattern. `consume` can be
-//! limited to the groups of a second pattern.
+//! A token's grants: each is a permission for the queues that match a pattern. `consume` and
+//! `manage` can be limited to the groups of a second pattern.
 //!
 //! Both patterns are one text, `orders:billing`. No name has a `:`, so a version that knows no
 //! groups matches no queue with it.
 
+use qwerq_core::Format;
 use qwerq_proto::name::{self, DLQ_SUFFIX};
 use qwerq_proto::{ErrorCode, excerpt, wire};
 
@@ -29,6 +30,20 @@ impl Grant {
         let (queues, groups) =
             text.split_once(':').map_or((text, None), |(queues, groups)| (queues, Some(groups)));
         Grant { right, queues: queues.to_owned(), groups: groups.map(str::to_owned) }
+    }
+
+    /// Whether it gives `right` for whole queues. Managing a group includes looking at its queue.
+    fn covers_queues(&self, right: Right) -> bool {
+        self.right.includes(right) && (self.groups.is_none() || right == Right::Look)
+    }
+
+    /// The oldest format that holds it.
+    fn format(&self) -> Format {
+        match (&self.groups, self.right) {
+            (None, _) => Format::TOKENS,
+            (Some(_), Right::Manage) => Format::V0_1_3,
+            (Some(_), _) => Format::GROUPS,
+        }
     }
 
     fn to_wire(&self) -> wire::TokenRight {
@@ -95,11 +110,14 @@ impl Grants {
                 )));
             }
             match &grant.groups {
-                Some(_) if right != Right::Consume => Err(refused(format!(
-                    "only `consume` can be limited to a group; grant `{}` for the queue `{}`",
-                    right.name(),
-                    grant.queues
-                ))),
+                Some(_) if !matches!(right, Right::Consume | Right::Manage) => {
+                    Err(refused(format!(
+                        "only `consume` and `manage` can be limited to a group; grant `{}` for the \
+                     queue `{}`",
+                        right.name(),
+                        grant.queues
+                    )))
+                }
                 Some(groups) if !is_pattern(groups) => Err(refused(format!(
                     "`{}` is neither the name of a group nor a pattern; write QUEUE:GROUP, such \
                      as `orders:billing` or `orders:billing.*`",
@@ -130,6 +148,11 @@ impl Grants {
         self.0.iter().any(|grant| grant.groups.is_some())
     }
 
+    /// The oldest format that holds them.
+    pub(super) fn format(&self) -> Format {
+        self.0.iter().map(Grant::format).fold(Format::TOKENS, Format::max)
+    }
+
     /// Whether they allow this for a whole queue. Dead letters belong to the queue that they come
     /// from: who may look at it sees them, and who manages it may do everything else with them.
     #[must_use]
@@ -139,35 +162,34 @@ impl Grants {
             Some(owner) => (Right::Manage, owner),
             None => (right, queue),
         };
-        self.0.iter().any(|grant| {
-            grant.groups.is_none() && grant.right.includes(right) && matches(&grant.queues, queue)
-        })
+        self.0.iter().any(|grant| grant.covers_queues(right) && matches(&grant.queues, queue))
     }
 
-    /// Whether they allow consuming for this group of a queue. `None`: for at least one of its
+    /// Whether they allow `right` for this group of a queue. `None`: for at least one of its
     /// groups.
-    pub(super) fn allow_group(&self, queue: &str, group: Option<&str>) -> bool {
+    pub(super) fn allow_group(&self, right: Right, queue: &str, group: Option<&str>) -> bool {
         let is_for_it = |grant: &Grant| {
             let has_group = grant
                 .groups
                 .as_ref()
                 .is_some_and(|groups| group.is_none_or(|group| matches(groups, group)));
-            has_group && grant.right == Right::Consume && matches(&grant.queues, queue)
+            has_group && grant.right == right && matches(&grant.queues, queue)
         };
-        self.allow(Right::Consume, queue) || !name::is_dlq(queue) && self.0.iter().any(is_for_it)
+        self.allow(right, queue) || !name::is_dlq(queue) && self.0.iter().any(is_for_it)
     }
 
-    /// The patterns of the groups of a queue to which rights are limited.
-    pub(super) fn groups_of(&self, queue: &str) -> Vec<&str> {
-        let of_queue =
-            self.0.iter().filter(|grant| !name::is_dlq(queue) && matches(&grant.queues, queue));
+    /// The patterns of the groups of a queue to which `right` is limited.
+    pub(super) fn groups_of(&self, right: Right, queue: &str) -> Vec<&str> {
+        let of_queue = self.0.iter().filter(|grant| {
+            grant.right == right && !name::is_dlq(queue) && matches(&grant.queues, queue)
+        });
         of_queue.filter_map(|grant| grant.groups.as_deref()).collect()
     }
 
     /// Whether they allow this for some queue, whichever it is.
     #[must_use]
     pub fn allow_somewhere(&self, right: Right) -> bool {
-        self.0.iter().any(|grant| grant.right.includes(right))
+        self.0.iter().any(|grant| grant.groups.is_none() && grant.right.includes(right))
     }
 
     /// Whether they allow anything for a queue.
@@ -276,7 +298,7 @@ mod tests {
                 vec![right("consume", "orders.dlq:billing")],
                 "grant the permission `manage` for `orders`",
             ),
-            (vec![right("look", "orders:billing")], "only `consume` can be limited to a group"),
+            (vec![right("look", "orders:billing")], "can be limited to a group"),
             (vec![right("admin", "*:billing")], "use `manage` for specific queues"),
             (vec![right("consume", "orders:")], "`` is neither the name of a group"),
             (

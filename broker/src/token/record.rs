@@ -55,7 +55,7 @@ impl Record {
     /// The oldest format that holds it.
     #[must_use]
     pub fn format(&self) -> Format {
-        if Grants::stored(&self.rights).name_groups() { Format::GROUPS } else { Format::TOKENS }
+        Grants::stored(&self.rights).format()
     }
 
     /// A new token.

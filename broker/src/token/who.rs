@@ -54,7 +54,7 @@ impl Who {
     pub fn may_consume(&self, queue: &str, group: Option<&str>) -> bool {
         match self {
             Who::Anybody(_) | Who::Admin => true,
-            Who::Token(named) => named.grants.allow_group(queue, group),
+            Who::Token(named) => named.grants.allow_group(Right::Consume, queue, group),
         }
     }
 
@@ -113,6 +113,33 @@ impl Who {
         }
     }
 
+    /// Refuses a change of this group of a queue, unless the token manages the group or the whole
+    /// queue. With `None`, managing any of its groups is enough.
+    ///
+    /// # Errors
+    /// `forbidden`.
+    pub(crate) fn demand_manager(
+        &self,
+        queue: &str,
+        group: Option<&str>,
+    ) -> Result<(), wire::Error> {
+        let Who::Token(named) = self else { return Ok(()) };
+        if named.grants.allow_group(Right::Manage, queue, group) {
+            return Ok(());
+        }
+
+        let error = self.forbidden(Right::Manage.name(), queue);
+        let own = named.grants.groups_of(Right::Manage, queue).join("`, `");
+        let Some(group) = group.map(excerpt).filter(|_| !own.is_empty()) else { return Err(error) };
+        let queue = excerpt(queue);
+        let message = format!(
+            "the token `{self}` may manage only the group `{}` of the queue `{queue}`, not \
+             `{group}`; use a token with --manage {queue}:{group}",
+            excerpt(&own)
+        );
+        Err(wire::Error { message, ..error }.detail("group", group))
+    }
+
     /// Refuses what needs any right for a queue, if it has none.
     ///
     /// # Errors
@@ -125,8 +152,10 @@ impl Who {
     /// the token is for.
     fn forbidden_group(&self, queue: &str, group: Option<&str>) -> wire::Error {
         let error = self.forbidden(Right::Consume.name(), queue);
-        let own =
-            if let Who::Token(named) = self { named.grants.groups_of(queue) } else { Vec::new() };
+        let own = match self {
+            Who::Token(named) => named.grants.groups_of(Right::Consume, queue),
+            Who::Anybody(_) | Who::Admin => Vec::new(),
+        };
         if own.is_empty() {
             return error;
         }

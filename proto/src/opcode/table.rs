@@ -63,10 +63,11 @@ macro_rules! opcode_table {
                     { repeat: always, needs: Known, queue: queue, large: true };
                 QueueList = 0x32, "QUEUE_LIST", client, QueueList -> QueueListResponse { repeat: always, needs: Seen(Look), large: true };
                 Seek = 0x50, "SEEK", client, GroupRequest -> Done
-                    { repeat: always, needs: Right(Manage), queue: queue, audit: "group.seek" };
+                    { repeat: always, needs: Right(Manage), queue: queue, also: of_group, audit: "group.seek" };
                 CommitOffset = 0x51, "COMMIT_OFFSET", client, CommitOffset -> Done
                     { repeat: always, needs: Right(Consume), queue: queue, also: committing };
-                GroupPreview = 0x52, "GROUP_PREVIEW", client, GroupRequest -> Done { repeat: always, needs: Right(Manage), queue: queue };
+                GroupPreview = 0x52, "GROUP_PREVIEW", client, GroupRequest -> Done
+                    { repeat: always, needs: Right(Manage), queue: queue, also: of_group };
                 ChangePreview = 0x53, "CHANGE_PREVIEW", client, ChangePreview -> ChangeEffect
                     { repeat: always, feature: V0_1_1("the preview of a change"), needs: Right(Look), queue: queue };
                 QueueCreate = 0x60, "QUEUE_CREATE", client, QueueCreate -> QueueInfoResponse
@@ -81,7 +82,7 @@ macro_rules! opcode_table {
                     feature: V0_1_1("a purge of some messages"), needs: Right(Manage), queue: queue, audit: "messages.purge"
                 };
                 GroupCreate = 0x67, "GROUP_CREATE", client, GroupRequest -> Done
-                    { needs: Right(Manage), queue: queue, audit: "group.create" };
+                    { needs: Right(Manage), queue: queue, also: of_group, audit: "group.create" };
                 Control = 0x90, "CONTROL", client, Control -> Controlled {
                     repeat: unless_creating, feature: FlowControl("pauses and own options"),
                     needs: Right(Manage), queue: queue, also: kind_of_control
@@ -91,7 +92,7 @@ macro_rules! opcode_table {
                 LaneList = 0x94, "LANE_LIST", client, LaneList -> Lanes
                     { repeat: always, id: always, feature: FlowControl("lanes"), needs: Right(Look), queue: queue };
                 GroupDelete = 0x68, "GROUP_DELETE", client, GroupRequest -> Done
-                    { needs: Right(Manage), queue: queue, audit: "group.delete" };
+                    { needs: Right(Manage), queue: queue, also: of_group, audit: "group.delete" };
                 Peek = 0x69, "PEEK", client, Peek -> Fetched { repeat: always, needs: Right(Look), queue: queue, large: true };
                 CancelDelayed = 0xa0, "CANCEL_DELAYED", client, CancelDelayed -> DelayedCancelled {
                     repeat: unless_naming_a_message, id: always, feature: FlowControl("cancelling a delayed message"),
@@ -112,12 +113,18 @@ macro_rules! opcode_table {
                     { repeat: always, feature: Status("requests about single messages"), needs: Right(Look), queue: queue, large: true };
                 MessageGet = 0xc2, "MESSAGE_GET", client, MessageName -> MessageInfo
                     { repeat: always, feature: Status("requests about single messages"), needs: Right(Look), queue: queue, large: true };
-                MessageRetry = 0xc4, "MESSAGE_RETRY", client, MessageName -> Done
-                    { feature: Status("requests about single messages"), needs: Right(Manage), queue: queue, audit: "message.retry" };
-                MessageReject = 0xc5, "MESSAGE_REJECT", client, MessageName -> Done
-                    { feature: Status("requests about single messages"), needs: Right(Manage), queue: queue, audit: "message.reject" };
-                MessageDrop = 0xc6, "MESSAGE_DROP", client, MessageName -> Done
-                    { feature: Status("requests about single messages"), needs: Right(Manage), queue: queue, audit: "message.drop" };
+                MessageRetry = 0xc4, "MESSAGE_RETRY", client, MessageName -> Done {
+                    feature: Status("requests about single messages"),
+                    needs: Right(Manage), queue: queue, also: of_message, audit: "message.retry"
+                };
+                MessageReject = 0xc5, "MESSAGE_REJECT", client, MessageName -> Done {
+                    feature: Status("requests about single messages"),
+                    needs: Right(Manage), queue: queue, also: of_message, audit: "message.reject"
+                };
+                MessageDrop = 0xc6, "MESSAGE_DROP", client, MessageName -> Done {
+                    feature: Status("requests about single messages"),
+                    needs: Right(Manage), queue: queue, also: of_message, audit: "message.drop"
+                };
                 Find = 0xd0, "FIND", client, Find -> Found
                     { repeat: always, id: always, feature: V0_1_1("`find`"), needs: Right(Look), queue: queue };
                 MessageStatus = 0xd2, "MESSAGE_STATUS", client, MessageStatus -> MessageStatusResponse

@@ -379,6 +379,8 @@ type wireSchemaVersion struct {
 	Retired        bool   `wire:"9,retired"`
 	ResultType     string `wire:"10,result_type"`
 	Router         string `wire:"11,router"`
+	Owner          string `wire:"12,owner"`
+	Token          string `wire:"13,token"`
 }
 
 type wireSchemaList struct {
@@ -443,6 +445,7 @@ type wireQueueUpdate struct {
 	Options       *wireQueueOptions `wire:"2,options"`
 	Labels        []*wireHeader     `wire:"3,labels"`
 	RemovedLabels []string          `wire:"4,removed_labels"`
+	ChangesMode   bool              `wire:"5,changes_mode"`
 }
 
 type wireQueueName struct {
@@ -488,6 +491,7 @@ type wireQueueInfo struct {
 	Unmatched        uint64             `wire:"15,unmatched"`
 	UnmatchedDropped uint64             `wire:"16,unmatched_dropped"`
 	Records          *wireRecordsInfo   `wire:"17,records"`
+	Owner            string             `wire:"18,owner"`
 }
 
 type wireGroupInfo struct {
@@ -498,6 +502,7 @@ type wireGroupInfo struct {
 	BackingOff  uint64 `wire:"5,backing_off"`
 	Consumers   uint32 `wire:"6,consumers"`
 	BlockedKeys uint64 `wire:"7,blocked_keys"`
+	Owner       string `wire:"8,owner"`
 }
 
 type wirePurged struct {
@@ -546,6 +551,12 @@ type wireControl struct {
 	Update   *wireOptionChanges `wire:"6,update"`
 	CreateAt *wireStartAt       `wire:"7,create_at"`
 	Others   []*wireGroupUpdate `wire:"8,others"`
+	Owner    *wireOwnerChange   `wire:"9,owner"`
+}
+
+type wireOwnerChange struct {
+	From string `wire:"1,from"`
+	To   string `wire:"2,to"`
 }
 
 type wireGroupUpdate struct {

@@ -24,8 +24,9 @@ pub(super) struct RightsArgs {
     /// Register contracts, and choose the active version
     #[arg(long, value_name = "QUEUE[,QUEUE...]", value_delimiter = ',')]
     contract: Vec<String>,
-    /// Create, change, purge and delete queues, consumer groups and dead letters; includes --look
-    #[arg(long, value_name = "QUEUE[,QUEUE...]", value_delimiter = ',')]
+    /// Create, change, purge and delete queues, consumer groups and dead letters; includes --look.
+    /// With :GROUP, change only that consumer group
+    #[arg(long, value_name = "QUEUE[:GROUP][,...]", value_delimiter = ',')]
     manage: Vec<String>,
     /// All permissions, including token and cluster management
     #[arg(long)]

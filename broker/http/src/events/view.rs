@@ -217,6 +217,7 @@ impl From<wire::GroupInfo> for GroupView {
             backing_off,
             consumers,
             blocked_keys,
+            owner: _,
         } = group;
         GroupView { name, ack_floor, lag, in_flight, backing_off, blocked_keys, consumers }
     }

@@ -6,9 +6,15 @@ use qwerq_core::{Queue, SchemaRecord};
 use qwerq_proto::{ErrorCode, router, wire};
 
 use super::View;
+use super::owners::owner_of;
 use crate::session::Requester;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::queue_of;
+use crate::token::Who;
+
+/// Separates the client from its token in the stored text `registered_by`. A field of its own would
+/// make every registration unreadable for older releases; this way they display both.
+const TOKEN_SEPARATOR: &str = " with token ";
 
 impl View<'_> {
     pub(in crate::shard) fn schema_get(
@@ -103,6 +109,15 @@ pub(in crate::shard) fn no_such_version(queue: &Queue, version: u32) -> wire::Er
     ErrorCode::SchemaNotFound.with(text).detail("queue", &queue.name)
 }
 
+/// Returns the text that records who has registered a version.
+pub(in crate::shard) fn registered_by(client: &str, who: &Who) -> String {
+    match who {
+        // The client chooses its name, which must not pass for a token.
+        Who::Anybody(_) => client.replace(TOKEN_SEPARATOR, &TOKEN_SEPARATOR.replace(' ', "_")),
+        Who::Admin | Who::Token(_) => format!("{client}{TOKEN_SEPARATOR}{who}"),
+    }
+}
+
 pub(in crate::shard) fn version_on_wire(
     queue: &Queue,
     record: &SchemaRecord,
@@ -110,6 +125,9 @@ pub(in crate::shard) fn version_on_wire(
     let label = queue.options.labels.get(router::LABEL);
     let service =
         label.filter(|it| record.reply_type.is_none() && router::is_valid(&queue.name, it));
+    let (client, token) =
+        record.registered_by.rsplit_once(TOKEN_SEPARATOR).unwrap_or((&record.registered_by, ""));
+
     wire::SchemaVersion {
         queue: queue.name.to_string(),
         version: record.version,
@@ -118,7 +136,9 @@ pub(in crate::shard) fn version_on_wire(
         result_type: record.result_type.clone().unwrap_or_default(),
         fingerprint: Bytes::copy_from_slice(&record.fingerprint),
         registered_at_ms: record.registered_at,
-        registered_by: record.registered_by.clone(),
+        registered_by: client.to_owned(),
+        token: token.to_owned(),
+        owner: owner_of(queue).to_owned(),
         active: queue.schemas().active().is_some_and(|active| active.version == record.version),
         retired: queue.schemas().is_retired(record.version),
         router: service.cloned().unwrap_or_default(),

@@ -16,6 +16,7 @@ pub(super) mod groups;
 pub(super) mod lanes;
 pub(super) mod listing;
 pub(super) mod messages;
+pub(super) mod owners;
 pub(super) mod queues;
 pub(super) mod records;
 pub(super) mod schedules;

@@ -8,7 +8,7 @@ use qwerq_core::options::{Mode, UnknownWord};
 use qwerq_core::{Millis, Obstacle, Queue, Rejection};
 use qwerq_proto::{ErrorCode, wire};
 
-use super::{View, contracts};
+use super::{View, contracts, owners};
 use crate::limits::{GROUPS_LISTED_MAX, LISTED_BYTES_MAX, LISTED_WHOLE_BYTES_MAX};
 use crate::policies::QueueView;
 use crate::queue_options::options_on_wire;
@@ -95,8 +95,11 @@ impl View<'_> {
 
     fn info(&self, queue: &Queue) -> wire::QueueInfo {
         let figures = self.queue_stats(queue, true);
+        let group_owners = owners::group_owners(queue);
+        let owner_of_group = |name: &str| group_owners.get(&queue.group(name)?.id).copied();
         let groups =
             figures.groups.into_iter().take(GROUPS_LISTED_MAX).map(|group| wire::GroupInfo {
+                owner: owner_of_group(&group.name).unwrap_or_default().to_owned(),
                 name: group.name,
                 ack_floor: group.ack_floor,
                 lag: group.lag,
@@ -126,6 +129,7 @@ impl View<'_> {
             unmatched: figures.activity.unmatched_kept + figures.activity.unmatched_dropped.count,
             unmatched_dropped: figures.activity.unmatched_dropped.count,
             records: self.records_info(queue),
+            owner: owners::owner_of(queue).to_owned(),
         }
     }
 

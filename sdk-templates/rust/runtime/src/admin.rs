@@ -141,6 +141,27 @@ impl Client {
         self.ask_needing(needs, op::QueueUpdate, &request).await
     }
 
+    /// Like [`Client::update_queue`], but may also change the mode of a queue that has never held a
+    /// message.
+    ///
+    /// # Errors
+    /// Fails with `wrong-mode` if the mode cannot change, or with `unsupported` if the broker is
+    /// older than 0.1.3; see [`Error`].
+    pub async fn update_queue_and_mode(
+        &self,
+        queue: &str,
+        options: QueueOptions,
+    ) -> Result<QueueInfo, Error> {
+        let request = wire::QueueUpdate {
+            name: queue.to_owned(),
+            options: Some(options),
+            changes_mode: true,
+            ..wire::QueueUpdate::default()
+        };
+        let needs = feature::Feature::V0_1_3.needed_for("changing the mode of a queue");
+        self.ask_needing(needs, op::QueueUpdate, &request).await
+    }
+
     /// Sets and removes labels of a queue. The SQS port keeps attributes and tags in them.
     ///
     /// # Errors
@@ -152,8 +173,12 @@ impl Client {
         labels: Vec<wire::Header>,
         removed_labels: Vec<String>,
     ) -> Result<QueueInfo, Error> {
-        let request =
-            wire::QueueUpdate { name: queue.to_owned(), options: None, labels, removed_labels };
+        let request = wire::QueueUpdate {
+            name: queue.to_owned(),
+            labels,
+            removed_labels,
+            ..wire::QueueUpdate::default()
+        };
         let needs = feature::Feature::V0_1_1.needed_for("the attributes and tags of SQS");
         self.ask_needing(needs, op::QueueUpdate, &request).await
     }

@@ -104,9 +104,20 @@ impl Client {
         self.control(target, Change::Update(changes)).await
     }
 
+    /// Replaces the owner `from` of a queue or group with `to`. An empty name stands for no owner.
+    ///
+    /// # Errors
+    /// Fails with `queue-exists` or `group-exists` if a third owner has it, or with `unsupported`
+    /// if the broker is older than 0.1.3; see [`Error`].
+    pub async fn change_owner(&self, target: &Target, from: &str, to: &str) -> Result<(), Error> {
+        let change = wire::OwnerChange { from: from.to_owned(), to: to.to_owned() };
+        self.control(target, Change::Owner(change)).await.map(drop)
+    }
+
     async fn control(&self, target: &Target, change: Change) -> Result<wire::Controlled, Error> {
         let needed = match &change {
             Change::Update(changes) => needed_by(changes),
+            Change::Owner(_) => feature::Feature::V0_1_3.needed_for("owners"),
             _ => None,
         };
         self.ask_needing(needed, op::Control, &target.request(change)).await

@@ -26,6 +26,30 @@ impl Client {
         unless(ErrorCode::Unsupported, reply)
     }
 
+    /// Checks that the broker records owners, which it does from version 0.1.3 on.
+    ///
+    /// # Errors
+    /// Fails with `unsupported` if the broker is too old; see [`Error`].
+    pub async fn check_knows_owners(&self) -> Result<(), Error> {
+        let needed = feature::Feature::V0_1_3.needed_for("owners");
+        let request = wire::QueueList { limit: 1, ..wire::QueueList::default() };
+        self.ask_needing(needed, op::QueueList, &request).await.map(drop)
+    }
+
+    /// Checks that the token has the `manage` permission for a group, or for its whole queue.
+    /// Succeeds if the broker is too old to support the check.
+    ///
+    /// # Errors
+    /// Fails with `forbidden`; see [`Error`].
+    pub async fn check_may_manage_group(&self, queue: &str, group: &str) -> Result<(), Error> {
+        // The broker refuses a seek to nowhere after the permission check, and counts no messages.
+        let request = wire::GroupRequest {
+            start_at: Some(wire::StartAt::default()),
+            ..group_request(queue, group, None)
+        };
+        unless(ErrorCode::Forbidden, self.ask(op::GroupPreview, &request).await)
+    }
+
     /// Checks that the token has the `manage` permission for a queue. Succeeds if the broker is too
     /// old to support the check.
     ///

@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 use qwerq_contracts::compatibility::{
     Candidate, Reader, Verdict, describe, is_break, is_stricter_rule,
 };
-use qwerq_core::Queue;
-use qwerq_core::options::{Against, Level, Rules};
+use qwerq_core::options::{Against, Compatibility, Direction, Level, Rules};
+use qwerq_core::{Queue, QueueOptions};
 use qwerq_proto::{ErrorCode, Excerpt, ONEOF_MEMBER_RULE, printable, wire};
 
 use crate::shard::admin::Planner;
@@ -69,7 +69,8 @@ impl Planner<'_> {
         check: &Check,
     ) -> Progress {
         let now = self.view.clock.now();
-        let versions = versions_that_count(queue, known);
+        let rule = rule_for(queue, protected);
+        let versions = versions_that_count(queue, known, rule);
         if versions.is_empty() {
             return Progress::Done(Checked::default());
         }
@@ -89,15 +90,16 @@ impl Planner<'_> {
                 wanted,
             );
         };
-        let mut findings = verdict.findings(&versions, queue.options.compatibility);
+        let mut findings = verdict.findings(&versions, rule);
         // Only the value rules of the active version hold for publishers today.
         findings.retain(|finding| !is_stricter_rule(finding) || finding.version == versions[0]);
-        findings.splice(0..0, verdict.reused_fields(&rolled_back, queue.options.compatibility));
+        findings.splice(0..0, verdict.reused_fields(&rolled_back, rule));
         let by_rule = findings.iter().any(is_break);
-        let broken = readers.check(verdict, queue, &mut findings, now);
+        let broken = readers.check(verdict, rule, &mut findings, now);
         let checked = Checked { findings, refused: by_rule, broken, ..Checked::default() };
         let mut checked = match (protected, self.view.why_unknown(now)) {
             (Protected::Everybody, _) => checked,
+            (Protected::Readers, _) => Checked { refused: !checked.broken.is_empty(), ..checked },
             (Protected::KnownClients, Some(reason)) => {
                 Checked { untrusted_because: reason, ..checked }
             }
@@ -142,9 +144,21 @@ impl Planner<'_> {
     }
 }
 
-/// The versions that a candidate is compared with, the active one first.
-fn versions_that_count(queue: &Queue, known: Option<u32>) -> Vec<u32> {
+/// The rule by which changes are judged. Running readers need forward compatibility, even if the
+/// queue's own rule does not ask for it.
+fn rule_for(queue: &Queue, protected: Protected) -> Compatibility {
     let rule = queue.options.compatibility;
+    match (protected, rule.level, rule.direction) {
+        (Protected::Readers, Level::None, _) => QueueOptions::default().compatibility,
+        (Protected::Readers, _, Direction::Backward) => {
+            Compatibility { direction: Direction::Full, ..rule }
+        }
+        _ => rule,
+    }
+}
+
+/// The versions that a candidate is compared with, the active one first.
+fn versions_that_count(queue: &Queue, known: Option<u32>, rule: Compatibility) -> Vec<u32> {
     let schemas = queue.schemas();
     let active = schemas.active().map(|record| record.version);
     if rule.level == Level::None || (active.is_some() && active == known) {
@@ -168,7 +182,7 @@ pub(in crate::shard::admin) fn refusal(
     protected: Protected,
     clients: Option<String>,
 ) -> Option<wire::Error> {
-    let for_clients = protected == Protected::KnownClients && checked.untrusted_because.is_empty();
+    let for_clients = protected != Protected::Everybody && checked.untrusted_because.is_empty();
     let hits = |finding: &wire::SchemaFinding| {
         finding.rule != ONEOF_MEMBER_RULE && finding.clients.iter().any(|client| client.breaks)
     };

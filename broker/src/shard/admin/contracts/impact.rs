@@ -4,6 +4,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use qwerq_contracts::compatibility::{Reader, Verdict, is_break};
+use qwerq_core::options::Compatibility;
 use qwerq_core::{Millis, Queue};
 use qwerq_proto::{ONEOF_MEMBER_RULE, wire};
 
@@ -117,7 +118,7 @@ impl ReadingClients {
     pub(in crate::shard) fn check(
         &self,
         verdict: &Verdict,
-        queue: &Queue,
+        rule: Compatibility,
         findings: &mut Vec<wire::SchemaFinding>,
         now: Millis,
     ) -> BTreeSet<ClientName> {
@@ -139,7 +140,7 @@ impl ReadingClients {
         let mut hit: Vec<Vec<usize>> = vec![Vec::new(); findings.len()];
         let mut broken_kinds = BTreeSet::new();
         for (kind, reader) in kinds.iter().enumerate() {
-            let breaks = verdict.breaks(reader, queue.options.compatibility);
+            let breaks = verdict.breaks(reader, rule);
             if !breaks.is_empty() {
                 broken_kinds.insert(kind);
             }
@@ -288,7 +289,7 @@ mod tests {
             Verdict::check(&version(0, "string"), &[version(1, "int32")], &readers.wanted())
                 .expect("they can be compared");
         let mut findings = verdict.findings(&[1], queue.options.compatibility);
-        let broken = readers.check(&verdict, queue, &mut findings, 0);
+        let broken = readers.check(&verdict, queue.options.compatibility, &mut findings, 0);
         assert_eq!((broken.len(), findings.len()), (CLIENTS, FIELDS));
         for finding in &findings {
             let hit = if finding.path == "M.f1" { CLIENTS } else { CLIENTS / 2 };

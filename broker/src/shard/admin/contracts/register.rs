@@ -20,7 +20,7 @@ use crate::shard::admin::committer::Committer;
 use crate::shard::admin::queues::field_options::{check_keeps_fields, fields_lost_by};
 use crate::shard::command::{Compare, RegisterCommand};
 use crate::shard::connections::reply::{Handled, NoReply};
-use crate::shard::inspect::contracts::version_on_wire;
+use crate::shard::inspect::contracts::{registered_by, version_on_wire};
 use crate::shard::lookup::check_new_queue;
 
 /// Asks the connection to compare versions. The command comes back with the verdict, unless the
@@ -269,7 +269,7 @@ impl Planner<'_> {
             .view
             .sessions
             .get(command.requester.session)
-            .map(|session| session.client.to_string());
+            .map(|session| registered_by(&session.client.to_string(), &session.caller.who));
         SchemaRecord {
             version: queue.schemas().next_version(),
             message_type: contract.message_type().to_owned(),

@@ -88,6 +88,10 @@ impl Committer<'_> {
     ) -> Handled<wire::Controlled> {
         // A new group begins behind what was published before.
         self.commit()?;
+        if let Some(Change::Owner(change)) = &request.change {
+            return self.change_owner(request, change);
+        }
+
         let (request, note) = self.planner().with_stored_lane(request);
         let (mut plans, mut notes) =
             self.planner().plan_controls(&request.queue, Some(&request), &request.others)?;
@@ -379,7 +383,7 @@ fn changed(
             }
             Ok(Own { options, ..before })
         }
-        Some(Change::Resume(false)) | None => {
+        Some(Change::Resume(false) | Change::Owner(_)) | None => {
             refused("no action was specified: set `pause`, `resume` or `update`")
         }
     }

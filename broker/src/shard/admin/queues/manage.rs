@@ -39,11 +39,15 @@ impl Committer<'_> {
         &mut self,
         update: &wire::QueueUpdate,
     ) -> Handled<wire::QueueInfo> {
-        let (queue, given) =
-            (queue_of(self.state(), &update.name)?, update.options.clone().unwrap_or_default());
-        let options = self
-            .planner()
-            .with_labels(self.planner().plan_update(queue, &given)?, &changed_labels(update)?)?;
+        if update.changes_mode {
+            // The batch may hold the queue's first message.
+            self.commit()?;
+        }
+        let queue = queue_of(self.state(), &update.name)?;
+        let given = update.options.clone().unwrap_or_default();
+        let options = self.planner().plan_options(queue, &given, update.changes_mode)?;
+        let options = self.planner().with_labels(options, &changed_labels(update)?)?;
+
         self.commit_alone(Body::QueueUpdated { queue: queue.id, options })?;
         self.planner().follow_policy(&update.name);
         self.view().queue_info(&update.name)
@@ -126,16 +130,29 @@ impl Planner<'_> {
         }
     }
 
-    /// The options that a queue has after an update.
+    /// The options that a queue has after an update that keeps its mode.
     pub(in crate::shard::admin) fn plan_update(
         &self,
         queue: &Queue,
         given: &wire::QueueOptions,
     ) -> Result<QueueOptions, wire::Error> {
+        self.plan_options(queue, given, false)
+    }
+
+    fn plan_options(
+        &self,
+        queue: &Queue,
+        given: &wire::QueueOptions,
+        may_change_mode: bool,
+    ) -> Result<QueueOptions, wire::Error> {
         let options = merged(&queue.options, given, false)?;
         if options.mode != queue.options.mode {
-            return Err(ErrorCode::WrongMode
-                .with("a queue cannot become a stream, nor a stream a queue; create another one"));
+            if !may_change_mode {
+                let text =
+                    "a queue cannot become a stream, nor a stream a queue; create another one";
+                return Err(ErrorCode::WrongMode.with(text));
+            }
+            self.check_mode_can_change(queue)?;
         }
         if queue.is_dlq()
             && (given.on_failure.is_some()

@@ -5,4 +5,6 @@ pub(super) mod field_options;
 pub(super) mod labels;
 pub(super) mod lane_names;
 pub(in crate::shard) mod manage;
+mod mode;
 pub(super) mod own_options;
+mod owner;
