@@ -72,6 +72,9 @@ pub fn json_schema() -> String {
         "type": "object",
         "additionalProperties": false,
         "properties": {
+            "owner": text("The team that owns the queues and groups that this file declares."),
+            "protect_readers": flag("Refuse a contract change that breaks a client known to the \
+                broker."),
             "from": described(one_or_more, "The folder of .proto files, a list of folders, or an \
                 image built by buf or protoc."),
             "include": texts("Additional folders to search for imports."),
@@ -126,6 +129,12 @@ fn shape(shape: Shape) -> Value {
         Shape::Text => json!({ "type": "string" }),
         Shape::Word(words) => json!({ "enum": words }),
         Shape::Duration => duration(DURATION),
+        Shape::Boolean => json!({ "type": "boolean" }),
+        Shape::Fingerprints => {
+            let pattern = "^[0-9a-fA-F]{12,64}$";
+            let one = json!({ "type": "string", "pattern": pattern });
+            json!({ "type": ["string", "array"], "pattern": pattern, "items": one })
+        }
         Shape::Priority => json!({ "type": "integer", "minimum": 0, "maximum": PRIORITY_MAX }),
         Shape::Body => json!({ "type": ["object", "string"] }),
         Shape::Headers => json!({ "type": "object", "additionalProperties": { "type": "string" } }),

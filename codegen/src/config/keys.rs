@@ -14,6 +14,9 @@ pub(super) enum Shape {
     Word(&'static [&'static str]),
     /// Text such as `30s`, or `0`.
     Duration,
+    Boolean,
+    /// A fingerprint, or a list of them.
+    Fingerprints,
     /// A priority.
     Priority,
     /// A table or text.
@@ -90,6 +93,20 @@ const QUEUE: &[Key] = &[
         "proto",
         Shape::Text,
         "The file that defines the message or service, if several files do.",
+        &[],
+    ),
+    key(
+        "approve_break",
+        Shape::Fingerprints,
+        "The fingerprint of a contract version that may break the compatibility rule, or a list of \
+         them. Other versions are checked as usual.",
+        &["force", "allow_break", "approved_break"],
+    ),
+    key(
+        "protect_readers",
+        Shape::Boolean,
+        "Refuse a contract change that breaks a client known to the broker. Default: the value at \
+         the top of the file.",
         &[],
     ),
     key(

@@ -4,6 +4,7 @@
 //! This module parses the file and locates errors. `queue` parses `[[queue]]` tables, and
 //! [`crate::folder`] resolves their contracts.
 
+mod approval;
 mod json_schema;
 mod keys;
 mod output;
@@ -28,6 +29,7 @@ use crate::{
     output::MANIFEST,
 };
 
+pub use approval::Approvals;
 pub use json_schema::json_schema;
 pub use output::{Addition, GoPackages, LanguageName, OutputConfig, OutputTable};
 pub use queue::{Carried, GroupConfig, Options, QueueConfig, ScheduleConfig};
@@ -58,6 +60,8 @@ pub struct Config {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Keys {
+    owner: Option<Spanned<String>>,
+    protect_readers: Option<bool>,
     from: Option<Texts>,
     #[serde(default)]
     include: Vec<PathBuf>,
@@ -127,6 +131,7 @@ impl Config {
         let mut mistakes = Vec::new();
         let (queues, routers) = queue::queues(top.get_mut().remove("queue"), &mut mistakes);
         let keys = Keys::deserialize(toml::de::Deserializer::from(top)).map_err(wrong)?;
+        mistakes.extend(keys.owner.as_ref().and_then(|owner| queue::invalid_name("team", owner)));
         if mistakes.is_empty() {
             let outputs = keys.output.iter().map(|table| table.output.clone()).collect();
             return Ok(Some(Config {
@@ -237,6 +242,18 @@ impl Config {
     pub fn excluding(mut self, more: &[String]) -> Config {
         self.keys.exclude.extend_from_slice(more);
         self
+    }
+
+    /// Returns the team that owns the queues and groups that the file declares.
+    #[must_use]
+    pub fn owner(&self) -> Option<&str> {
+        self.keys.owner.as_ref().map(|owner| owner.get_ref().as_str())
+    }
+
+    /// Returns the top-level `protect_readers`, which a `[[queue]]` may override.
+    #[must_use]
+    pub fn protect_readers(&self) -> Option<bool> {
+        self.keys.protect_readers
     }
 
     /// Returns the `[[output]]` tables.

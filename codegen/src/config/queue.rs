@@ -10,6 +10,7 @@ use qwerq_proto::{excerpt, name};
 use toml::Spanned;
 use toml::de::DeValue;
 
+use super::approval::Approvals;
 use super::keys::Section;
 use super::router::{self, RouterTable};
 use super::table::{ConfigError, Table, Value, each};
@@ -27,6 +28,10 @@ pub struct QueueConfig {
     /// The defining file, relative to the .proto folder. Needed only if several files define the
     /// type.
     pub proto: Option<Spanned<String>>,
+    /// The key `approve_break`.
+    pub approvals: Approvals,
+    /// The key `protect_readers`, which overrides the one at the top of the file.
+    pub protect_readers: Option<bool>,
     /// The queue options. For a service, they apply to each of its queues.
     pub options: Options,
     /// The key `sqs_attributes`, with each value as text.
@@ -147,6 +152,8 @@ fn queue(table: &mut Table<'_, '_>) -> Option<QueueConfig> {
     let [name, message, reply, result, service, jobs, proto] =
         ["name", "message", "reply", "result", "service", "jobs", "proto"]
             .map(|key| table.text(key));
+    let approvals = Approvals::take(table);
+    let protect_readers = table.boolean("protect_readers");
     let options = table.options();
     let [sqs_attributes, sqs_tags] =
         ["sqs_attributes", "sqs_tags"].map(|key| attributes(table, key));
@@ -191,8 +198,18 @@ fn queue(table: &mut Table<'_, '_>) -> Option<QueueConfig> {
     let carried = message
         .map(|message| Carried::Message { message, reply, result })
         .or(service.or(jobs).map(Carried::Service));
-    let queue =
-        QueueConfig { name, carried, proto, options, sqs_attributes, sqs_tags, groups, schedules };
+    let queue = QueueConfig {
+        name,
+        carried,
+        proto,
+        approvals,
+        protect_readers,
+        options,
+        sqs_attributes,
+        sqs_tags,
+        groups,
+        schedules,
+    };
     if let Some(name) = queue.name.as_ref().filter(|_| queue.has_settings()) {
         check_name(table, "queue", name);
     }
@@ -259,17 +276,19 @@ fn name(table: &mut Table<'_, '_>, of: &str, help: &str) -> Option<Spanned<Strin
 }
 
 fn check_name(table: &mut Table<'_, '_>, of: &str, name: &Spanned<String>) {
-    if !name::is_valid(name.get_ref()) {
-        let help = format!(
+    table.mistakes.extend(invalid_name(of, name));
+}
+
+/// Returns the error for the name of a queue, group or the like, if it is invalid.
+pub(super) fn invalid_name(of: &str, name: &Spanned<String>) -> Option<ConfigError> {
+    (!name::is_valid(name.get_ref())).then(|| ConfigError {
+        at: name.span().start,
+        what: format!("`{}` cannot be the name of a {of}", excerpt(name.get_ref())),
+        help: format!(
             "use 1 to {} characters from A-Z a-z 0-9 . _ -, starting with a letter or a digit",
             name::NAME_BYTES_MAX
-        );
-        table.note(
-            name.span().start,
-            format!("`{}` cannot be the name of a {of}", excerpt(name.get_ref())),
-            help,
-        );
-    }
+        ),
+    })
 }
 
 fn refuse_repeated<'a>(

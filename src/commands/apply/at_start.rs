@@ -1,9 +1,9 @@
 //! `serve --apply`: applies qwerq.toml to the broker of this process, before that is ready.
 //!
-//! Runs the same steps as `qwer-q apply`, without `--prune` and `--force`. Because no operator
-//! reviews the plan, it skips rollbacks, changes that would remove stored messages, and whatever
-//! conflicts with the broker's state (see `drift`). Only an invalid file stops the broker. Each
-//! cluster node applies its file through the leader.
+//! Runs the same steps as `qwer-q apply`, without `--prune`, `--force` and `--take-over`. Because
+//! no operator reviews the plan, it skips rollbacks, changes that would remove stored messages, and
+//! whatever conflicts with the broker's state (see `drift`). Only an invalid file stops the broker.
+//! Each cluster node applies its file through the leader.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use qwerq_broker::troubles::Skipped;
 use qwerq_proto::{COMMAND_LINE, ErrorCode};
 use tokio::time::sleep;
 
-use super::plan::{Compiled, Plan, Run, removed_jobs};
+use super::plan::{Compiled, Plan, Run, TakeOver, removed_jobs};
 use super::registry::Registry;
 use super::report::Report;
 use super::{PLANS_MAX, drift, offline, steps, wanted};
@@ -63,6 +63,7 @@ impl StartFile {
             broker: Registry::Live(&client),
             compiled: Compiled::default(),
             forced: &[],
+            take_over: TakeOver::default(),
             is_dry: false,
             prunes: false,
         };
@@ -81,7 +82,7 @@ impl StartFile {
             }
 
             // A node with an older file must not take newer job types out of their router.
-            for queue in removed_jobs::plan(&self.queues, &found, &mut plans, false) {
+            for queue in removed_jobs::plan(&run, &self.queues, &found, &mut plans, false) {
                 tracing::warn!(
                     "--apply: the file has no rpc for {queue}; `qwer-q apply` removes \
                     it from its router"
@@ -130,11 +131,17 @@ impl StartFile {
 fn is_about_state(error: &qwerq::Error) -> bool {
     use ErrorCode::{
         ContractRequired, InvalidArgument, SchemaIncompatible, SchemaViolation, StorageFull,
+        WrongMode,
     };
     matches!(
         error.code(),
         Some(
-            ContractRequired | InvalidArgument | SchemaIncompatible | SchemaViolation | StorageFull
+            ContractRequired
+                | InvalidArgument
+                | SchemaIncompatible
+                | SchemaViolation
+                | StorageFull
+                | WrongMode
         )
     )
 }

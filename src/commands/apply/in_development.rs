@@ -1,8 +1,9 @@
-//! Applies qwerq.toml for `qwer-q dev`, like `apply --prune` with `--force` for every queue.
+//! Applies qwerq.toml for `qwer-q dev`, like `apply --prune` with `--force` and `--take-over` for
+//! every queue.
 
 use std::path::Path;
 
-use super::plan::{Compiled, Run};
+use super::plan::{Compiled, Run, TakeOver};
 use super::registry::Registry;
 use super::report::Report;
 use crate::broker::{self, BrokerArgs};
@@ -19,13 +20,14 @@ pub(crate) fn run(config: &Path, broker: &BrokerArgs) -> Result<(), Failure> {
 
     let mut report = Report::in_development(config);
     let queues = super::read(config, &mut report)?;
-    let forced: Vec<String> = queues.iter().map(|queue| queue.name.clone()).collect();
+    let names: Vec<String> = queues.iter().map(|queue| queue.name.clone()).collect();
     broker::block_on(async {
         let client = broker.connect().await?;
         let run = Run {
             broker: Registry::Live(&client),
             compiled: Compiled::default(),
-            forced: &forced,
+            forced: &names,
+            take_over: TakeOver(&names),
             is_dry: false,
             prunes: true,
         };

@@ -12,6 +12,7 @@ mod mistakes;
 pub(super) mod offline;
 mod plan;
 mod registry;
+mod repeats;
 mod report;
 mod steps;
 mod wanted;
@@ -27,7 +28,7 @@ use qwerq_proto::{name, size};
 
 pub(super) use self::at_start::StartFile;
 use self::mistakes::Mistakes;
-use self::plan::{Action, Kind, Plan, Run, Undeclared, removed_jobs};
+use self::plan::{Action, Kind, Plan, Run, TakeOver, Undeclared, removed_jobs};
 use self::registry::Registry;
 use self::report::Report;
 pub(super) use self::report::annotation;
@@ -51,7 +52,8 @@ Examples:
   qwer-q apply --dry-run                        # show what would change
   qwer-q apply --dry-run --annotations github   # in a pull request
   qwer-q apply --prune                          # also reset undeclared options
-  qwer-q apply --force orders                   # an intended break";
+  qwer-q apply --force orders                   # an intended break
+  qwer-q apply --take-over orders               # become its owner";
 
 /// How often a run makes a plan, if others change the same queues meanwhile.
 const PLANS_MAX: usize = 8;
@@ -69,6 +71,10 @@ pub(crate) struct ApplyArgs {
     prune: bool,
     #[command(flatten)]
     force: ForceArgs,
+    /// Give this queue or router to the file's `owner`, with the groups that the file declares on
+    /// it; * is a wildcard. Can be repeated
+    #[arg(long, value_name = "QUEUE")]
+    take_over: Vec<String>,
     /// Also print CI annotations that mark the affected lines in a pull request
     #[arg(long, value_enum, value_name = "WHERE", conflicts_with = "json")]
     annotations: Option<Where>,
@@ -84,12 +90,16 @@ pub(crate) fn run(args: &ApplyArgs) -> Result<(), Failure> {
     let queues = read(&args.config, &mut report)?;
     args.force
         .check(queues.iter().filter(|queue| queue.contract.is_some()).map(|queue| &queue.name))?;
+    let take_over = TakeOver(&args.take_over);
+    take_over.check(&queues)?;
+
     broker::block_on(async {
         let client = args.broker.connect().await?;
         let run = Run {
             broker: Registry::Live(&client),
             compiled: plan::Compiled::default(),
             forced: &args.force.queues,
+            take_over,
             is_dry: args.dry_run,
             prunes: args.prune,
         };
@@ -139,6 +149,10 @@ async fn apply(
             unrelated queues",
         );
     }
+    if !found.has_0_1_3 && queues.iter().any(|queue| queue.owner.is_some()) {
+        note("warning: the broker is too old to record owners, so `owner` protects nothing yet");
+    }
+
     let changes = match plans.iter().map(|plan| plan.changes.len()).sum() {
         0 => return report.summary(&unchanged(&report.config, &plans, &found.others)),
         1 => "1 change".to_owned(),
@@ -204,7 +218,7 @@ async fn judged(
     let mut plans = plan_all(run, queues, &found).await?;
     let mistakes = take_mistakes(&mut plans);
     if mistakes.is_empty() {
-        for queue in removed_jobs::plan(queues, &found, &mut plans, true) {
+        for queue in removed_jobs::plan(run, queues, &found, &mut plans, true) {
             if !run.is_dry {
                 let allowed = client.check_may_manage(queue).await;
                 allowed

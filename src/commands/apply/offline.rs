@@ -12,7 +12,7 @@ use qwerq_core::QueueOptions;
 use qwerq_proto::wire;
 
 use super::mistakes::Mistakes;
-use super::plan::{Compiled, Plan, Run, on_wire};
+use super::plan::{Compiled, Plan, Run, TakeOver, on_wire};
 use super::registry::{Registry, Stored};
 use super::steps::Step;
 use super::wanted::{self, Given, Queue};
@@ -31,6 +31,16 @@ impl Declared {
     pub(crate) fn of(repository: &Repository) -> Declared {
         let mut mistakes = Mistakes::default();
         Declared { queues: wanted::queues(repository, &mut mistakes), mistakes }
+    }
+
+    /// Returns whether `approve_break` names the contract of `queue`.
+    pub(crate) fn approves_break(&self, queue: &str) -> bool {
+        self.queues.iter().any(|it| it.name == queue && it.is_break_approved())
+    }
+
+    /// Returns the line that would approve a break of `queue`, if the file declares its contract.
+    pub(crate) fn approval_line(&self, queue: &str) -> Option<String> {
+        self.queues.iter().find(|it| it.name == queue)?.approval_line()
     }
 
     /// Returns the errors that `apply` would report on a broker that matches `base`, and a warning
@@ -78,6 +88,7 @@ fn dry_run(base: &[Queue]) -> Run<'_> {
         broker: Registry::Offline(base),
         compiled: Compiled::default(),
         forced: &[],
+        take_over: TakeOver::default(),
         is_dry: true,
         prunes: false,
     }
@@ -125,7 +136,7 @@ fn state_after(queue: &Queue, plan: Plan) -> Setup {
     for wire::GroupUpdate { group, update, .. } in groups {
         let wire::OptionChanges { set, filter, .. } = update.unwrap_or_default();
         let (options, filter) = (set.unwrap_or_default(), filter.unwrap_or_default());
-        setup.groups.insert(group, Group { options, filter, is_paused: false });
+        setup.groups.insert(group, Group { options, filter, ..Group::default() });
     }
     setup
 }

@@ -1,7 +1,7 @@
 //! Prints a plan and the errors in a file: as a diff, as JSON, and as annotations for a pull
 //! request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use qwerq_broker::quantity::counted;
@@ -15,11 +15,12 @@ use serde_json::{Value, json};
 use super::ApplyArgs;
 use super::plan::removed_jobs::Leftover;
 use super::plan::{Action, Change, Kind, Plan, Undeclared};
+use super::repeats::{self, PrintedDiffs, Shared};
 use crate::broker::setup::Found;
 use crate::commands::contract::{print_findings, repository_top};
 use crate::failure::Failure;
 use crate::output::annotation::{Annotator, Spot};
-use crate::output::{Output, keys};
+use crate::output::{Output, keys, note};
 
 /// The most mistakes that an error lists.
 const MISTAKES_MAX: usize = 50;
@@ -35,6 +36,7 @@ pub(super) struct Report {
     /// Whether breaking changes are accepted although the user has not forced them.
     warns_of_breaks: bool,
     annotator: Option<Annotator>,
+    printed_diffs: PrintedDiffs,
     /// The folders that the names of .proto files are relative to.
     pub(super) folders: Vec<PathBuf>,
     pub(super) config: String,
@@ -90,6 +92,7 @@ impl Report {
             is_log: false,
             warns_of_breaks: false,
             annotator,
+            printed_diffs: PrintedDiffs::default(),
             folders: Vec::new(),
             config: args.config.display().to_string(),
         }
@@ -102,6 +105,7 @@ impl Report {
             is_log: true,
             warns_of_breaks: false,
             annotator: None,
+            printed_diffs: PrintedDiffs::default(),
             folders: Vec::new(),
             config: config.display().to_string(),
         }
@@ -126,40 +130,23 @@ impl Report {
 
     /// Prints the changes, and then what the broker has beyond the file.
     pub(super) fn plans(&mut self, plans: &[Plan], found: &Found) -> Result<(), Failure> {
-        // A router's job types share their files, so each edit refreshes all of them.
-        let mut refreshes: BTreeMap<&str, Vec<(&str, &Change)>> = BTreeMap::new();
-        for plan in plans {
-            let router = router::split(&plan.queue).filter(|_| plan.refreshes_job && !self.is_json);
-            for change in &plan.changes {
-                match router.filter(|_| change.kind == Kind::Contract) {
-                    Some((router, _)) => {
-                        refreshes.entry(router).or_default().push((&plan.queue, change))
-                    }
-                    None => self.change(&plan.queue, change)?,
-                }
-            }
-            let mut findings = plan.changes.iter().flat_map(|change| &change.findings);
-            if self.warns_of_breaks && findings.any(is_break) {
-                self.line(format!(
-                    "warning: accepted a breaking change to {0}; `qwer-q apply` refuses it \
-                     without `--force {0}`",
-                    plan.queue
-                ))?;
-            }
-        }
-        for (router, jobs) in refreshes {
-            let (queue, change) = jobs[0];
-            self.change(queue, change)?;
-            if jobs.len() > 1 {
-                let more = counted(jobs.len() as u64 - 1, "more job type", "more job types");
-                self.line(format!("~ the files of {more} of {router}"))?;
-            }
-        }
+        self.changes(plans)?;
 
-        for plan in plans {
-            plan.undeclared
-                .iter()
-                .try_for_each(|undeclared| self.undeclared(&plan.queue, undeclared))?;
+        let is_json = self.is_json;
+        let key = |_: &Plan, it: &Undeclared| {
+            (!is_json).then(|| undeclared_line(it, &it.kind.subject(&it.name, ""), ""))
+        };
+        for shared in repeats::merge(plans, |plan| &plan.undeclared, key) {
+            if shared.others.is_empty() {
+                self.undeclared(&shared.plan.queue, shared.item)?;
+                continue;
+            }
+            let jobs = format!("{} job types of {}", shared.others.len() + 1, shared.router);
+            let subject = match shared.item.name.as_str() {
+                "" => jobs,
+                name => shared.item.kind.subject(name, &jobs),
+            };
+            self.line(undeclared_line(shared.item, &subject, &self.config))?;
         }
         let others = &found.others;
         let shown = if self.is_json { others.len() } else { OTHERS_MAX };
@@ -185,7 +172,74 @@ impl Report {
         for plan in plans {
             plan.leftover.iter().try_for_each(|leftover| self.leftover(&plan.queue, leftover))?;
         }
+
+        let mut printed = BTreeSet::new();
+        for (place, text) in plans.iter().flat_map(|plan| &plan.warnings) {
+            if printed.insert(text) {
+                self.warning(place, "qwer-q apply", text)?;
+            }
+        }
         self.output.flush()
+    }
+
+    /// Prints the changes. As text, one that several job types of a router share is printed once.
+    fn changes(&mut self, plans: &[Plan]) -> Result<(), Failure> {
+        let is_json = self.is_json;
+        let is_refresh = |plan: &Plan, change: &Change| {
+            plan.is_job && plan.refreshes_files && change.kind == Kind::Contract && !is_json
+        };
+        let key = |plan: &Plan, change: &Change| match change.action {
+            _ if is_json => None,
+            _ if is_refresh(plan, change) => Some(Vec::new()),
+            // Each new queue is listed with all of its settings.
+            Action::Create if change.kind != Kind::Group => None,
+            action => {
+                let mut text =
+                    vec![format!("{action:?} {}", change.kind.subject(&change.name, ""))];
+                text.extend(lines(change, &mut PrintedDiffs::default()));
+                text.extend(change.findings.iter().map(describe));
+                Some(text)
+            }
+        };
+        let mut changes = repeats::merge(plans, |plan| &plan.changes, key);
+        changes.sort_by_key(|shared| is_refresh(shared.plan, shared.item));
+
+        for Shared { plan, item: change, router, others } in changes {
+            self.change(&plan.queue, change)?;
+            if others.is_empty() {
+                continue;
+            }
+            let more = counted(others.len() as u64, "more job type", "more job types");
+            let (sign, _) = change.action.sign_and_word();
+            self.line(if is_refresh(plan, change) {
+                format!("~ the files of {more} of {router}")
+            } else {
+                format!("{sign} the same for {more} of {router}: {}", others.join(", "))
+            })?;
+        }
+
+        for plan in plans {
+            let mut findings = plan.changes.iter().flat_map(|change| &change.findings);
+            if self.warns_of_breaks && !plan.is_break_approved && findings.any(is_break) {
+                self.line(format!(
+                    "warning: accepted a breaking change to {0}; `qwer-q apply` refuses it \
+                     without `--force {0}`",
+                    plan.queue
+                ))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Prints a warning about a place in the file. With `--json` it goes to stderr.
+    fn warning(&mut self, place: &Place, title: &str, text: &str) -> Result<(), Failure> {
+        if self.is_json {
+            note(format!("warning: {text}"));
+            return Ok(());
+        }
+        self.line(format!("warning: {text}"))?;
+        let Some(annotator) = &self.annotator else { return Ok(()) };
+        self.output.line(annotator.line("warning", Some(spot(place)), title, text))
     }
 
     /// Prints the backlog of each router that the file lacks, such as that of a renamed service.
@@ -211,25 +265,14 @@ impl Report {
                 "name": null,
                 "waiting": leftover.waiting,
                 "dead": leftover.dead,
-                "schedules": leftover.schedules,
+                "schedules": leftover.schedules.len(),
             }));
         }
-        let text = leftover.describe(queue);
-        self.line(format!("warning: {text}"))?;
-        let Some(annotator) = &self.annotator else { return Ok(()) };
-        self.output.line(annotator.line(
-            "warning",
-            Some(spot(&leftover.place)),
-            "removed job type",
-            &text,
-        ))
+        self.warning(&leftover.place, "removed job type", &leftover.describe(queue))
     }
 
-    fn undeclared(
-        &mut self,
-        queue: &str,
-        Undeclared { kind, name, key, guards_messages }: &Undeclared,
-    ) -> Result<(), Failure> {
+    fn undeclared(&mut self, queue: &str, undeclared: &Undeclared) -> Result<(), Failure> {
+        let Undeclared { kind, name, key, .. } = undeclared;
         if self.is_json {
             let mut object = json!({"action": "undeclared", "kind": kind.word(), "queue": queue, "name": (!name.is_empty()).then_some(name)});
             if let Some((key, value)) = key {
@@ -237,23 +280,7 @@ impl Report {
             }
             return self.output.json(&object);
         }
-        let key = match key {
-            Some((key, Some(value))) => {
-                format!("{key} = {} of ", Excerpt::<1_024>::from(keys::written(value)))
-            }
-            Some((key, None)) => format!("{key} of "),
-            None => String::new(),
-        };
-        let why = if *guards_messages {
-            "; its default could delete messages, so only the file can reset it"
-        } else {
-            ""
-        };
-        self.line(format!(
-            "? {key}{} is not in {}, and stays{why}",
-            kind.subject(name, queue),
-            self.config
-        ))
+        self.line(undeclared_line(undeclared, &kind.subject(name, queue), &self.config))
     }
 
     /// Prints only the contracts that have a break, for a run that is refused.
@@ -310,7 +337,7 @@ impl Report {
         }
         let ((sign, word), subject) =
             (change.action.sign_and_word(), change.kind.subject(&change.name, queue));
-        let lines = lines(change);
+        let lines = lines(change, &mut self.printed_diffs);
         self.line(format!("{sign} {subject}"))?;
         lines.iter().try_for_each(|line| self.line(line))?;
         if self.is_log {
@@ -357,8 +384,25 @@ fn spot(place: &Place) -> Spot {
     }
 }
 
-/// The lines below the heading of a change.
-fn lines(change: &Change) -> Vec<String> {
+/// The line for something of `subject` that the broker has and the file `config` lacks.
+fn undeclared_line(undeclared: &Undeclared, subject: &str, config: &str) -> String {
+    let key = match &undeclared.key {
+        Some((key, Some(value))) => {
+            format!("{key} = {} of ", Excerpt::<1_024>::from(keys::written(value)))
+        }
+        Some((key, None)) => format!("{key} of "),
+        None => String::new(),
+    };
+    let why = if undeclared.guards_messages {
+        "; its default could delete messages, so only the file can reset it"
+    } else {
+        ""
+    };
+    format!("? {key}{subject} is not in {config}, and stays{why}")
+}
+
+/// The lines below the heading of a change, without the diffs that are `printed` already.
+fn lines(change: &Change, printed: &mut PrintedDiffs) -> Vec<String> {
     let mut lines = Vec::new();
     for value in &change.values {
         for (sign, side) in [('-', &value.before), ('+', &value.after)] {
@@ -367,12 +411,17 @@ fn lines(change: &Change) -> Vec<String> {
             }));
         }
     }
-    lines.extend(
-        change
-            .diff
-            .lines()
-            .map(|line| format!("    {}", printable::line(line)).trim_end().to_owned()),
-    );
+
+    let (new, repeated): (Vec<_>, Vec<_>) =
+        change.diffs.iter().partition(|diff| printed.insert(diff));
+    for line in new.into_iter().flat_map(|diff| diff.lines()) {
+        lines.push(format!("    {}", printable::line(line)).trim_end().to_owned());
+    }
+    if !repeated.is_empty() {
+        let files = counted(repeated.len() as u64, "file changes", "files change");
+        lines.push(format!("    {files} as shown above"));
+    }
+
     lines.extend(change.notes.iter().map(|note| format!("    note: {note}")));
     lines
 }

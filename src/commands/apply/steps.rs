@@ -3,6 +3,7 @@
 //!
 //! The `plan` module chooses the steps.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use qwerq::{Client, StartAt, Target};
@@ -17,8 +18,13 @@ const PAUSE: Duration = Duration::from_secs(60);
 /// When a step is taken. The steps of one phase do not depend on each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
+    /// Claims the existing queue and groups, so that a concurrent run of another owner fails before
+    /// it changes them.
+    Owners,
     /// The queue, with the options that need no contract.
     Queue,
+    /// Claims a new queue.
+    NewOwner,
     /// Keeps messages and deliveries back.
     Hold,
     /// Changes or removes what the new contract would break.
@@ -28,7 +34,7 @@ pub(super) enum Phase {
     Lanes,
     /// They come before new filters, so that a message which a filter drops is there for them.
     NewGroups,
-    /// Existing groups, and schedules.
+    /// Existing groups, the owners of new ones, and schedules.
     Members,
     /// Ends what `Hold` and `Clear` began, enforces value rules, and refuses groups that are not
     /// declared.
@@ -43,6 +49,8 @@ pub(super) enum Step {
     UpdateQueue(Box<wire::QueueOptions>),
     /// The labels to set, and the names of those to remove.
     UpdateLabels(Vec<wire::Header>, Vec<String>),
+    /// Changes the owner of a group, or without one that of the queue.
+    ChangeOwner(Option<String>, wire::OwnerChange),
     Register(wire::SchemaRegister),
     /// Creates the group that keeps all messages.
     Hold,
@@ -75,8 +83,8 @@ pub(super) async fn take(
     Ok(())
 }
 
-/// Whether another client has created or deleted something since the plan was made. Planning again
-/// resolves this.
+/// Whether another client has created, deleted or claimed something since the plan was made.
+/// Planning again resolves this.
 pub(super) fn is_conflict(error: &qwerq::Error) -> bool {
     use ErrorCode::{
         GroupExists, GroupNotFound, QueueExists, QueueNotFound, ScheduleExists, ScheduleNotFound,
@@ -129,19 +137,62 @@ pub(super) async fn check_rights(
     queue: &str,
     steps: &[(Phase, Step)],
 ) -> Result<(), qwerq::Error> {
-    if steps.iter().any(|(_, step)| !matches!(step, Step::Register(_))) {
-        client.check_may_manage(queue).await?;
-    }
-    if steps
-        .iter()
-        .any(|(_, step)| matches!(step, Step::CreateSchedule(_) | Step::UpdateSchedule(_)))
-    {
-        client.check_may_publish(queue).await?;
+    let needed: BTreeSet<_> = steps.iter().flat_map(|(_, step)| step.permissions()).collect();
+    let manages_queue = needed.contains(&Permission::ManageQueue);
+    let manages_group = needed.iter().any(|it| matches!(it, Permission::ManageGroup(_)));
+
+    for permission in needed {
+        match permission {
+            Permission::ManageGroup(_) if manages_queue => {}
+            Permission::ManageGroup(group) => client.check_may_manage_group(queue, group).await?,
+            Permission::CreateQueue if manages_queue || manages_group => {}
+            Permission::CreateQueue | Permission::ManageQueue => {
+                client.check_may_manage(queue).await?
+            }
+            Permission::Publish => client.check_may_publish(queue).await?,
+        }
     }
     Ok(())
 }
 
+/// What a step needs of the token.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Permission<'a> {
+    ManageQueue,
+    ManageGroup(&'a str),
+    /// Creating the queue without options, which the manager of any of its groups may do.
+    CreateQueue,
+    Publish,
+}
+
 impl Step {
+    fn permissions(&self) -> Vec<Permission<'_>> {
+        match self {
+            Step::Register(_) => Vec::new(),
+            Step::CreateQueue(options) if **options == wire::QueueOptions::default() => {
+                vec![Permission::CreateQueue]
+            }
+            Step::CreateQueue(_)
+            | Step::UpdateQueue(_)
+            | Step::UpdateLabels(..)
+            | Step::ChangeOwner(None, _)
+            | Step::Hold
+            | Step::Release => vec![Permission::ManageQueue],
+            Step::ChangeOwner(Some(group), _)
+            | Step::CreateGroup(group, ..)
+            | Step::UpdateGroup(group, _)
+            | Step::PauseGroup(group)
+            | Step::ResumeGroup(group) => vec![Permission::ManageGroup(group)],
+            Step::UpdateGroups(updates) => {
+                updates.iter().map(|update| Permission::ManageGroup(&update.group)).collect()
+            }
+            Step::CreateSchedule(_)
+            | Step::UpdateSchedule(_)
+            | Step::DeleteSchedule(_)
+            | Step::PauseSchedule(_) => vec![Permission::ManageQueue, Permission::Publish],
+        }
+    }
+
     /// The step as the change of one group among several, if it creates or changes one.
     pub(super) fn as_group_update(&self) -> Option<wire::GroupUpdate> {
         let (group, changes, create_at) = match self {
@@ -161,6 +212,13 @@ impl Step {
         match self {
             Step::CreateQueue(options) => {
                 client.create_queue(queue, (**options).clone()).await.map(drop)
+            }
+            Step::UpdateQueue(options) if options.mode.is_some() => {
+                client.update_queue_and_mode(queue, (**options).clone()).await.map(drop)
+            }
+            Step::ChangeOwner(name, change) => {
+                let target = group(name.as_deref().unwrap_or_default());
+                client.change_owner(&target, &change.from, &change.to).await
             }
             Step::UpdateQueue(options) => {
                 client.update_queue(queue, (**options).clone()).await.map(drop)

@@ -7,8 +7,11 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use qwerq::StartAt;
-use qwerq_codegen::config::{Carried, Config, GroupConfig, Options, QueueConfig, ScheduleConfig};
+use qwerq_codegen::config::{
+    Approvals, Carried, Config, GroupConfig, Options, QueueConfig, ScheduleConfig,
+};
 use qwerq_codegen::diagnostic::Place;
+use qwerq_codegen::lock::Lock;
 use qwerq_contracts::Fingerprint;
 use qwerq_proto::controls::{INHERIT, NO_FILTER};
 use qwerq_proto::queue_option::QueueOption;
@@ -17,6 +20,7 @@ use qwerq_sqs::declared::Declared;
 use toml::Spanned;
 
 use super::mistakes::Mistakes;
+use super::plan::removed_jobs;
 use crate::broker::setup::HOLDING_GROUP;
 use crate::broker::{suggestion, valid_name};
 use crate::commands::r#gen::repository::Repository;
@@ -42,11 +46,27 @@ pub(super) struct Queue {
     pub(super) contract: Option<Given<(wire::SchemaRegister, Fingerprint)>>,
     /// The service whose router has this queue as a job type.
     pub(super) router: Option<String>,
+    /// The file's `owner`.
+    pub(super) owner: Option<String>,
+    pub(super) extent: Extent,
+    pub(super) approvals: Approvals,
+    pub(super) protect_readers: Option<bool>,
     pub(super) options: Vec<GivenOption>,
     /// `None`: the file names no attribute or tag of SQS.
     pub(super) sqs: Option<Given<Declared>>,
     pub(super) groups: Vec<Group>,
     pub(super) schedules: Vec<Schedule>,
+}
+
+/// How much of a queue the file declares.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Extent {
+    /// The queue itself.
+    Queue,
+    /// At most groups. The queue may or may not be another team's.
+    Groups,
+    /// At most groups, and the lock has the queue's contract from the broker.
+    Foreign,
 }
 
 #[derive(Debug, Clone)]
@@ -97,9 +117,29 @@ impl Queue {
             || !self.schedules.is_empty()
     }
 
+    /// Whether `approve_break` names the contract's fingerprint.
+    pub(super) fn is_break_approved(&self) -> bool {
+        self.contract.as_ref().is_some_and(|contract| self.approvals.contains(&contract.value.1))
+    }
+
+    /// The line of qwerq.toml that would approve a break by its contract.
+    pub(super) fn approval_line(&self) -> Option<String> {
+        self.contract.as_ref().map(|contract| Approvals::line_for(&contract.value.1))
+    }
+
+    /// Whether the file declares nothing of the queue, except perhaps groups.
+    fn is_reference(&self) -> bool {
+        self.contract.is_none()
+            && self.options.is_empty()
+            && self.sqs.is_none()
+            && self.schedules.is_empty()
+    }
+
     /// Overrides the settings that a job type inherits from its router, key by key.
     fn override_with(&mut self, own: Queue) {
         override_options(&mut self.options, own.options);
+        self.approvals.extend(own.approvals);
+        self.protect_readers = own.protect_readers.or(self.protect_readers);
         match (&mut self.sqs, own.sqs) {
             (Some(inherited), Some(Given { value, .. })) => {
                 inherited.value.attributes.extend(value.attributes);
@@ -155,6 +195,8 @@ pub(super) fn queues(repository: &Repository, mistakes: &mut Mistakes) -> Vec<Qu
                 {
                     // The outer file may set up a queue whose contract the inner one names.
                     known.contract = queue.contract;
+                    known.approvals.extend(queue.approvals);
+                    known.protect_readers = known.protect_readers.or(queue.protect_readers);
                 } else {
                     let what =
                         format!("the queue `{}` is also declared at {}", queue.name, known.place);
@@ -163,7 +205,44 @@ pub(super) fn queues(repository: &Repository, mistakes: &mut Mistakes) -> Vec<Qu
             }
         }
     }
+
+    let owner = repository.files.iter().find_map(Config::owner);
+    let protect_readers = repository.files.iter().find_map(Config::protect_readers);
+    for queue in &mut queues {
+        queue.owner = owner.map(str::to_owned);
+        queue.protect_readers = queue.protect_readers.or(protect_readers);
+    }
+    if let Some(config) = repository.files.first() {
+        set_extents(&mut queues, config);
+    }
     queues
+}
+
+/// Marks the tables that only refer to their queue.
+fn set_extents(queues: &mut [Queue], config: &Config) {
+    if !queues.iter().any(Queue::is_reference) {
+        return;
+    }
+    let lock = Lock::read(config.folder());
+    let is_from_broker = |name: &str| match &lock {
+        Ok(lock) => {
+            let mut contracts = lock.iter().flat_map(Lock::contracts);
+            contracts.any(|contract| contract.queue == name && contract.version > 0)
+        }
+        // A merge conflict in the lock must not expose another team's settings to `--prune`.
+        Err(_) => true,
+    };
+
+    for at in 0..queues.len() {
+        let queue = &queues[at];
+        if !queue.is_reference() {
+            continue;
+        }
+        // The queue of an rpc that was removed from the file's router is still its own.
+        let was_own_job = removed_jobs::siblings(queues, &queue.name).next().is_some();
+        let is_foreign = is_from_broker(&queue.name) && !(was_own_job && queue.groups.is_empty());
+        queues[at].extent = if is_foreign { Extent::Foreign } else { Extent::Groups };
+    }
 }
 
 struct Reader<'a> {
@@ -233,6 +312,10 @@ impl Reader<'_> {
                 place: place.clone(),
                 contract,
                 router: type_name.filter(|_| is_router).map(|name| name.get_ref().clone()),
+                owner: None,
+                extent: Extent::Queue,
+                approvals: table.approvals.clone(),
+                protect_readers: table.protect_readers,
                 options: options.clone(),
                 sqs: sqs.clone(),
                 groups,

@@ -21,9 +21,15 @@ pub(super) fn print(versions: &[SchemaVersion], json: bool) -> Result<(), Failur
     output.flush()
 }
 
+/// The owner and the token have a column only if a version has one.
 fn version_table(versions: &[SchemaVersion]) -> Table {
-    let columns =
-        ["QUEUE", ">VERSION", "MESSAGE", "REPLY", "STATE", "REGISTERED", "BY", "FINGERPRINT"];
+    let has_owners = versions.iter().any(|version| !version.owner.is_empty());
+    let has_tokens = versions.iter().any(|version| !version.token.is_empty());
+    let mut columns =
+        vec!["QUEUE", ">VERSION", "MESSAGE", "REPLY", "STATE", "REGISTERED", "BY", "FINGERPRINT"];
+    columns.extend(has_owners.then_some("OWNER"));
+    columns.extend(has_tokens.then_some("TOKEN"));
+
     let ways = [
         ("FINGERPRINT", Way::Out),
         ("BY", Way::Out),
@@ -40,7 +46,7 @@ fn version_table(versions: &[SchemaVersion]) -> Table {
             Answer::Reply(name) => name.to_owned(),
             Answer::Result(name) => format!("{name} (result)"),
         };
-        table.row(vec![
+        let mut cells = vec![
             version.queue.clone(),
             version.version.to_string(),
             version.message_type.clone(),
@@ -49,7 +55,11 @@ fn version_table(versions: &[SchemaVersion]) -> Table {
             timestamp::format_ms(version.registered_at_ms),
             version.registered_by.clone(),
             hex::encode(&version.fingerprint)[..12.min(2 * version.fingerprint.len())].to_owned(),
-        ]);
+        ];
+        let or_dash = |text: &str| if text.is_empty() { "-" } else { text }.to_owned();
+        cells.extend(has_owners.then(|| or_dash(&version.owner)));
+        cells.extend(has_tokens.then(|| or_dash(&version.token)));
+        table.row(cells);
     }
     table
 }

@@ -1,6 +1,6 @@
 //! Renders the exported qwerq.toml. `tree.rs` supplies the contract paths.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq::Schema;
 use qwerq_broker::quantity::counted;
@@ -29,8 +29,9 @@ pub(super) fn text(
     all_options: bool,
 ) -> (String, Vec<String>) {
     let mut file = File { text: String::new(), notes: Vec::new(), all_options };
+    file.owner(queues);
     if !contracts.is_empty() {
-        file.text = format!("from = \"{PROTO}\"\n");
+        file.text.push_str(&format!("from = \"{PROTO}\"\n"));
     }
     for (name, queue) in queues {
         if let Some(router) = routers.iter().find(|router| router.queues.contains(name)) {
@@ -111,6 +112,21 @@ struct File {
 }
 
 impl File {
+    /// Adds the key `owner` if all queues have the same one.
+    fn owner(&mut self, queues: &BTreeMap<String, Setup>) {
+        let declared = queues.values().filter(|queue| !name::is_dlq(&queue.info.name));
+        let owners: BTreeSet<&str> = declared.map(|queue| queue.info.owner.as_str()).collect();
+        match Vec::from_iter(owners)[..] {
+            [] | [""] => {}
+            [owner] => self.text.push_str(&format!("owner = {}\n", keys::written(&owner.into()))),
+            _ => self.notes.push(
+                "`owner` is left out, because the queues do not all have the same one; export each \
+                 team's queues with --queue"
+                    .to_owned(),
+            ),
+        }
+    }
+
     fn add(&mut self, header: &str, name: &str, keys: Keys) {
         if !self.text.is_empty() {
             self.text.push('\n');

@@ -65,8 +65,11 @@ pub(crate) fn table(groups: &[Group]) -> Table {
     let is_plain =
         groups.iter().all(|group| group.in_force.pauses.is_empty() && options(group).is_empty());
     let left_out = if is_plain { 2 } else { 0 };
-    let mut table =
-        Table::new(&columns[..columns.len() - left_out]).giving_way(&ways[..ways.len() - left_out]);
+    let has_owners = groups.iter().any(|group| !group.info.owner.is_empty());
+    let mut shown = columns[..columns.len() - left_out].to_vec();
+    shown.extend(has_owners.then_some("OWNER"));
+
+    let mut table = Table::new(&shown).giving_way(&ways[..ways.len() - left_out]);
     for whole @ Group { info: group, in_force, .. } in groups {
         let cells = [
             group.name.clone(),
@@ -79,7 +82,10 @@ pub(crate) fn table(groups: &[Group]) -> Table {
             pauses_cell(&in_force.pauses, " (queue)", ""),
             list_cell(&options(whole)),
         ];
-        table.row(cells[..cells.len() - left_out].to_vec());
+        let owner = if group.owner.is_empty() { "-" } else { &group.owner };
+        let mut cells = cells[..cells.len() - left_out].to_vec();
+        cells.extend(has_owners.then(|| owner.to_owned()));
+        table.row(cells);
     }
     table
 }

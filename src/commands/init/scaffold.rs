@@ -57,12 +57,13 @@ pub(super) fn is_project(lang: Lang, dir: &Path) -> bool {
 impl Scaffold {
     pub(super) fn new(lang: Lang, dir: &Path) -> Scaffold {
         let is_new = !is_project(lang, dir);
-        let template = match lang {
+        let mut template = match lang {
             Lang::TypeScript => typescript(dir, is_new),
             Lang::Python => python(dir, is_new),
             Lang::Go => go(dir),
             Lang::Rust => rust(is_new),
         };
+        template.values.push(("owner", owner(dir)));
 
         let schema = config::json_schema();
         let mut files = if is_new { template.manifests.to_vec() } else { Vec::new() };
@@ -83,6 +84,15 @@ impl Scaffold {
             run: template.run.map(fill),
         }
     }
+}
+
+/// Derives an owner from the name of the project's directory, which may not exist yet.
+fn owner(dir: &Path) -> String {
+    let path = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
+    let folder = path.file_name().unwrap_or_default().to_string_lossy();
+    let words = folder.split(|character: char| !character.is_ascii_alphanumeric());
+    let owner = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-");
+    if qwerq_proto::name::is_valid(&owner) { owner } else { "my-team".to_owned() }
 }
 
 /// Returns whether a file, or a module of the same name, exists. A Go package is a whole folder.

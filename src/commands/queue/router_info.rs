@@ -64,8 +64,13 @@ pub(super) async fn print(
         count => format!("{count} of {} job types", queues.len()),
     };
     let facts = [("router", name.to_owned()), ("service", service), ("paused", paused)];
-    for (fact, value) in
-        facts.into_iter().chain(counts.map(|(fact, _, count)| (fact, count.to_string())))
+    let owners: BTreeSet<&str> =
+        queues.iter().map(|(info, _)| info.owner.as_str()).filter(|it| !it.is_empty()).collect();
+    let owner = (!owners.is_empty()).then(|| ("owner", Vec::from_iter(owners).join(", ")));
+    for (fact, value) in facts
+        .into_iter()
+        .chain(owner)
+        .chain(counts.map(|(fact, _, count)| (fact, count.to_string())))
     {
         table.row(vec![fact.to_owned(), value]);
     }

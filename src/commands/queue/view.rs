@@ -69,7 +69,7 @@ pub(crate) fn print(
         result => format!("{}, with the result {result}", contract_words(version)),
     };
     let contract = queue.contract.as_ref().map_or_else(|| "none".to_owned(), with_result);
-    let facts = vec![
+    let mut facts = vec![
         ("queue", queue.name.clone()),
         ("contract", contract),
         ("created_at", timestamp::format_ms(queue.created_at_ms)),
@@ -91,6 +91,10 @@ pub(crate) fn print(
         ("first_position", queue.first_seq.to_string()),
         ("next_position", queue.next_seq.to_string()),
     ];
+    if !queue.owner.is_empty() {
+        facts.insert(1, ("owner", queue.owner.clone()));
+    }
+
     let mut table = Table::new(&["FACT", "VALUE"]);
     let unmatched = (queue.unmatched > 0).then(|| {
         ("unmatched", format!("{} ({} dropped)", queue.unmatched, queue.unmatched_dropped))

@@ -4,6 +4,7 @@
 use super::{all_outputs, command, ends, queue};
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
+use crate::support::cli::done;
 use crate::support::project::{NOBODY, Project};
 use crate::support::rng::Rng;
 
@@ -106,6 +107,10 @@ fn check(seed: u64) {
         TEAMS.map(|_| vec![Revision { members: members.clone(), ..Revision::default() }]);
     for (team, history) in TEAMS.iter().zip(&histories) {
         ends(0, &broker, &history[0].check_out(team), &["apply"]);
+        // The offline check assumes that a queue has held messages, which fixes its mode.
+        let created = format!("{team}.Created");
+        done(&broker, &["publish", &created, "--body", "{}"]);
+        done(&broker, &["queue", "purge", &created, "--yes"]);
         consumer.ok(&broker.broker(), &[]);
     }
 

@@ -73,6 +73,7 @@ const CASES: &[(&[&str], &str)] = &[
 fn each_mistake_has_its_line_and_advice_and_changes_nothing() {
     let (broker, project) = (Broker::start(&[]), shop(""));
     done(&broker, &["queue", "create", "there"]);
+    done(&broker, &["publish", "there", "--body", "a"]);
     let before = trail(&broker);
     for (parts, expected) in CASES {
         let file = format!("{GOOD}{}\n", parts.concat());

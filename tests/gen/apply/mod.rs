@@ -1,6 +1,8 @@
 //! `qwer-q apply` and `qwer-q export` with a real broker. What a broker has is read here with the
 //! client, not with these commands.
 
+// Approved breaks, and protected readers.
+mod breaks;
 // Plans, a second run, flags, rights, and many queues.
 mod changes;
 // Queues that name each other for their dead letters.
@@ -11,12 +13,16 @@ mod drift;
 mod evolution;
 // Odd contracts and schedules, and a folder with files in it.
 mod export;
+// Three owners prune, hand over and deploy stale checkouts at random.
+mod handovers;
 // A file with one mistake.
 mod mistakes;
 // `contract breaking` predicts what `apply` refuses.
 mod offline;
 // The order of the steps, an interrupted run, and two runs at once.
 mod order;
+// Owners, tables with only groups, and tokens for one group.
+mod owners;
 // Random files.
 mod random;
 // Records of finished messages, and result types.

@@ -294,3 +294,33 @@ async fn apply_names_the_consumers_that_cannot_read_a_new_oneof_member() {
         &["warning: Step.erase", "`old-worker`", "(connected) cannot read it"],
     );
 }
+
+#[test]
+fn a_plan_states_what_job_types_share_once() {
+    let (broker, project) = applied(&[ROUTER, SHARED].concat());
+    for job in ["resize", "erase", "sweep"] {
+        done(&broker, &["group", "create", "extra", "-q", &format!("photos.{job}")]);
+    }
+    project.edit("qwerq.toml", "max_deliveries = 10", "max_deliveries = 11");
+    project.edit("messages.proto", "string id = 1;", "string id = 1; string album = 2;");
+
+    let plan = ends(4, &broker, &project, &["apply", "--dry-run"]);
+    for part in ["max_deliveries = 11", "string album", "group extra"] {
+        assert_eq!(plan.matches(part).count(), 1, "{part}: {plan}");
+    }
+    contains_all(&plan, &["the same for 2 more job types of photos", "of 3 job types of photos"]);
+    let json = ends(0, &broker, &project, &["apply", "--json"]);
+    assert_eq!(json.matches("max_deliveries").count(), 3, "{json}");
+}
+
+#[test]
+fn a_renamed_job_type_gets_the_command_that_stops_its_schedule() {
+    let (broker, project) = applied(&[ROUTER, OVERRIDE].concat());
+    project.edit("photos.proto", "Erase", "Remove");
+    project.edit("qwerq.toml", "photos.erase", "photos.remove");
+
+    let command = "schedule delete yearly -q photos.erase";
+    contains_all(&apply(&broker, &project, &["--prune"]), &[&format!("`qwer-q {command}`")]);
+    done(&broker, &words(command));
+    assert!(!apply(&broker, &project, &[]).contains("warning"));
+}

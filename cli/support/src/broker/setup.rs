@@ -33,6 +33,9 @@ pub struct Found {
     /// Default options for new queues. `None` if the broker is too old to report defaults and
     /// labels.
     pub defaults: Option<wire::QueueOptions>,
+    /// Whether the broker has version 0.1.3 or later. It then records owners, can change the mode
+    /// of an unused queue, and checks a contract against its readers under any rule.
+    pub has_0_1_3: bool,
 }
 
 /// The configuration of one queue.
@@ -54,6 +57,8 @@ pub struct Group {
     pub filter: String,
     /// Whether the group itself is paused.
     pub is_paused: bool,
+    /// Empty if it has no owner.
+    pub owner: String,
 }
 
 #[derive(Debug, Clone)]
@@ -115,7 +120,12 @@ pub async fn read(client: &Client, wants: impl Fn(&str) -> bool) -> Result<Found
         .filter(|(info, _)| info.depth > 0 && router::name_of(info).is_some())
         .map(|(info, _)| (info.name.clone(), info.depth))
         .collect();
+    let has_0_1_3 = match client.check_knows_owners().await {
+        Err(error) if error.code() == Some(ErrorCode::Unsupported) => false,
+        checked => checked.map(|()| true)?,
+    };
     Ok(Found {
+        has_0_1_3,
         queues,
         other_jobs,
         others: others.into_iter().map(|(info, _)| info.name).collect(),
@@ -125,17 +135,15 @@ pub async fn read(client: &Client, wants: impl Fn(&str) -> bool) -> Result<Found
 }
 
 fn setup(info: wire::QueueInfo, controls: wire::Controls) -> Setup {
-    let mut groups: BTreeMap<_, _> =
-        info.groups.iter().map(|group| (group.name.clone(), Group::default())).collect();
+    let mut groups: BTreeMap<String, Group> = BTreeMap::new();
+    for listed in &info.groups {
+        groups.entry(listed.name.clone()).or_default().owner.clone_from(&listed.owner);
+    }
     for own in controls.groups {
-        groups.insert(
-            own.name,
-            Group {
-                options: own.options.unwrap_or_default(),
-                filter: own.filter,
-                is_paused: own.pause.is_some(),
-            },
-        );
+        let group = groups.entry(own.name).or_default();
+        group.options = own.options.unwrap_or_default();
+        group.filter = own.filter;
+        group.is_paused = own.pause.is_some();
     }
     Setup { options: info.options.clone().unwrap_or_default(), info, groups, ..Setup::default() }
 }

@@ -240,9 +240,8 @@ impl Planner<'_> {
                 format!("version {version} becomes active again; is this checkout up to date?")
             }));
             if !old.sources.is_empty() && !new.sources.is_empty() {
-                change.diff =
-                    file_diffs((&old.sources, old.version.version), (&new.sources, number))
-                        .concat();
+                change.diffs =
+                    file_diffs((&old.sources, old.version.version), (&new.sources, number));
             }
             // The broker also names the clients that a change breaks, but it judges by the rule
             // that the queue has now.
@@ -265,23 +264,35 @@ impl Planner<'_> {
                     .contains(&finding.rule.as_str())
             });
         }
+
+        // A stale checkout still has the approval of its own time, which must not force a rollback.
+        let is_rollback = self.plan.rolls_back.is_some();
+        self.plan.is_break_approved = self.wanted.is_break_approved() && !is_rollback;
+        self.is_forced |= self.plan.is_break_approved;
+        if self.plan.is_break_approved && change.findings.iter().any(is_break) {
+            change.notes.push("the file approves this break".to_owned());
+        }
+
         // The broker treats a return to an earlier version as a breaking change if it drops a field
         // that was added since. `apply` allows such a rollback, so its request must set `force`.
         let needs_force = known.is_some() && change.findings.iter().any(is_break);
         if known.is_some() && !self.is_forced {
             allow_rollback(&mut change.findings);
         }
-        let (breaks, is_forced) =
-            (change.findings.iter().find(|finding| is_break(finding)), run.forced.contains(queue));
+        let breaks = change.findings.iter().find(|finding| is_break(finding));
+        let is_forced = self.is_forced;
         if let Some(first) = breaks.filter(|_| !is_forced) {
             let broken = match is_stricter_rule(first) {
                 true => "publishers, because the queue enforces its value rules".to_owned(),
                 false => format!("the rule {}", self.options.compatibility),
             };
-            let help = format!(
+            let mut help = format!(
                 "follow the `instead` suggestion, or use `--force {queue}` if no remaining client \
                  is affected"
             );
+            if let Some(line) = self.wanted.approval_line().filter(|_| !is_rollback) {
+                help.push_str(&format!("; `{line}` in the queue's table does the same"));
+            }
             self.plan.mistakes.note(
                 &place,
                 format!("the new contract of `{queue}` breaks {broken}"),

@@ -7,7 +7,10 @@
 mod contract;
 mod filters;
 mod groups;
+mod mode;
 mod options;
+mod owners;
+mod readers;
 pub(super) mod removed_jobs;
 mod router;
 mod schedules;
@@ -29,6 +32,8 @@ use toml::Value;
 pub(super) use self::contract::Compiled;
 use self::contract::Typed;
 pub(super) use self::options::on_wire;
+pub(super) use self::owners::TakeOver;
+use self::undeclared::Pruning;
 pub(super) use self::undeclared::Undeclared;
 use super::dead_letter_queues::Link;
 use super::mistakes::Mistakes;
@@ -79,8 +84,8 @@ pub(super) struct Change {
     pub(super) name: String,
     pub(super) place: Place,
     pub(super) values: Vec<Difference>,
-    /// How the .proto files differ, as `diff -u` shows it.
-    pub(super) diff: String,
+    /// How each .proto file differs, as `diff -u` shows it.
+    pub(super) diffs: Vec<String>,
     pub(super) findings: Vec<SchemaFinding>,
     pub(super) notes: Vec<String>,
 }
@@ -95,7 +100,7 @@ impl Change {
             name,
             place,
             values,
-            diff: String::new(),
+            diffs: Vec::new(),
             findings: Vec::new(),
             notes: Vec::new(),
         }
@@ -135,8 +140,14 @@ pub(super) struct Plan {
     pub(super) undeclared: Vec<Undeclared>,
     /// The work that is left in the queue, if its rpc was removed from a router.
     pub(super) leftover: Option<removed_jobs::Leftover>,
-    /// Whether the queue is a job type, and its contract keeps its version but gets new files.
-    pub(super) refreshes_job: bool,
+    /// Whether the file declares the queue as a job type of a router.
+    pub(super) is_job: bool,
+    /// Whether its contract keeps its version but gets new files.
+    pub(super) refreshes_files: bool,
+    /// Whether `approve_break` lets its new contract break the rule.
+    pub(super) is_break_approved: bool,
+    /// What the user should know, although the run goes on.
+    pub(super) warnings: Vec<(Place, String)>,
     /// The queue's final state, for validating dead letter queues.
     pub(super) link: Link,
     /// How many bytes the messages of its schedules have afterwards.
@@ -165,6 +176,7 @@ pub(super) struct Run<'a> {
     pub(super) broker: Registry<'a>,
     pub(super) compiled: Compiled,
     pub(super) forced: &'a [String],
+    pub(super) take_over: TakeOver<'a>,
     /// A dry run needs only the `look` permission.
     pub(super) is_dry: bool,
     /// It resets or removes what the file does not name.
@@ -185,8 +197,15 @@ struct Planner<'a> {
     contract_before: Option<Rc<Typed>>,
     contract: Option<Rc<Typed>>,
     has_new_contract: bool,
-    /// `--force` names it.
+    /// `--force` names it, or the file approves its new contract.
     is_forced: bool,
+    /// `--take-over` names it.
+    is_taken_over: bool,
+    /// The file changes only its own groups on another team's queue.
+    is_guest: bool,
+    /// The queue has never held a message, and the broker can change its mode.
+    may_change_mode: bool,
+    /// Whether the settings of the queue itself are pruned.
     prunes: bool,
     plan: Plan,
 }
@@ -197,12 +216,23 @@ impl Run<'_> {
         wanted: &wanted::Queue,
         broker: &Found,
     ) -> Result<Plan, Failure> {
-        let (found, mut wanted) = (broker.queues.get(&wanted.name), wanted.clone());
-        let undeclared = found
-            .map(|found| {
-                undeclared::find(&mut wanted, found, broker.defaults.as_ref(), self.prunes)
-            })
-            .unwrap_or_default();
+        let found = broker.queues.get(&wanted.name);
+        let is_taken_over = self.take_over.includes(&wanted.name, wanted.router.is_some());
+        let is_guest = owners::is_guest(wanted, found, is_taken_over);
+        let may_change_mode = broker.has_0_1_3
+            && found.is_some_and(|found| mode::may_change(wanted, found, is_taken_over));
+
+        let mut wanted = wanted.clone();
+        let mut undeclared = Vec::new();
+        if let Some(found) = found {
+            let defaults = broker.defaults.as_ref();
+            if may_change_mode {
+                mode::prepare_change(&mut wanted, found, defaults);
+            }
+            let pruning = Pruning { is_on: self.prunes, is_taken_over };
+            undeclared = undeclared::find(&mut wanted, found, defaults, is_guest, pruning);
+        }
+
         let mut planner = Planner {
             wanted: &wanted,
             found,
@@ -213,8 +243,16 @@ impl Run<'_> {
             contract: None,
             has_new_contract: false,
             is_forced: self.forced.contains(&wanted.name),
-            prunes: self.prunes,
-            plan: Plan { queue: wanted.name.clone(), undeclared, ..Plan::default() },
+            is_taken_over,
+            is_guest,
+            may_change_mode,
+            prunes: self.prunes && !is_guest,
+            plan: Plan {
+                queue: wanted.name.clone(),
+                is_job: wanted.router.is_some(),
+                undeclared,
+                ..Plan::default()
+            },
         };
         if let Err(error) = self.fill(&mut planner, broker).await {
             let help = match error.code() {
@@ -251,6 +289,8 @@ impl Run<'_> {
         planner.plan.link =
             Link::of(planner.wanted, planner.found.map(|found| &found.info), &planner.options);
         planner.plan_contract(self).await?;
+        planner.protect_readers(self, broker).await?;
+        planner.warn_of_leftover_rule();
         planner.plan_options(given);
         planner.plan_sqs(broker.defaults.is_some());
         planner.plan_router(broker.defaults.is_some());
@@ -263,6 +303,9 @@ impl Run<'_> {
             planner.change_groups_together();
         }
         planner.plan_schedules();
+        if let Some(client) = self.broker.client().filter(|_| broker.has_0_1_3) {
+            planner.plan_owners(client, self.is_dry).await?;
+        }
         planner.plan.steps.sort_by_key(|(phase, _)| *phase);
         planner.plan.changes.sort_by_key(|change| change.kind);
         let Some(client) = self.broker.client() else { return Ok(()) };
@@ -278,6 +321,10 @@ impl Run<'_> {
 impl Planner<'_> {
     fn step(&mut self, phase: Phase, step: Step) {
         self.plan.steps.push((phase, step));
+    }
+
+    fn warn(&mut self, place: &Place, warning: String) {
+        self.plan.warnings.push((place.clone(), warning));
     }
 
     /// Where the file names the contract, or else the queue.

@@ -103,7 +103,7 @@ impl Planner<'_> {
                     }
                     continue;
                 }
-                Some(before) if value.mode.is_some() => {
+                Some(before) if value.mode.is_some() && !self.may_change_mode => {
                     let what = format!(
                         "`{}` is a {}, and cannot become a {}",
                         self.wanted.name,

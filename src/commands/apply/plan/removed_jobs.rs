@@ -6,7 +6,8 @@ use qwerq_codegen::diagnostic::Place;
 use qwerq_proto::name::DLQ_SUFFIX;
 use qwerq_proto::router::{self, FORMER_LABEL, LABEL};
 
-use super::{Action, Kind, Plan};
+use super::owners::{is_another_owner, keyless_warning};
+use super::{Action, Kind, Plan, Run};
 use crate::broker::setup::{Found, Setup};
 use crate::commands::apply::wanted;
 
@@ -18,8 +19,8 @@ pub(in crate::commands::apply) struct Leftover {
     /// Unfinished jobs, including delayed and running ones.
     pub(in crate::commands::apply) waiting: u64,
     pub(in crate::commands::apply) dead: u64,
-    /// Schedules that still publish to the queue.
-    pub(in crate::commands::apply) schedules: u64,
+    /// The names of the schedules that still publish to the queue.
+    pub(in crate::commands::apply) schedules: Vec<String>,
 }
 
 impl Leftover {
@@ -28,13 +29,22 @@ impl Leftover {
         let counts = [
             (self.waiting, "waiting job", "waiting jobs"),
             (self.dead, "dead letter", "dead letters"),
-            (self.schedules, "active schedule", "active schedules"),
+            (self.schedules.len() as u64, "active schedule", "active schedules"),
         ];
         let counts = counts.into_iter().filter(|(count, ..)| *count > 0);
         let parts: Vec<_> = counts.map(|(count, one, many)| counted(count, one, many)).collect();
+
+        // After a rename, the old schedule would run the job a second time at every tick.
+        let delete = |name| format!("`qwer-q schedule delete {name} -q {queue}`");
+        let deletions: Vec<_> = self.schedules.iter().map(delete).collect();
+        let stop = match deletions.len() {
+            0 => String::new(),
+            1 => format!("stop the schedule with {}, ", deletions[0]),
+            _ => format!("stop the schedules with {}, ", deletions.join(" and ")),
+        };
         format!(
-            "{queue} has no rpc any more, but still has {}; keep an old worker running until it \
-             is empty, then stop the old workers and run `qwer-q queue delete {queue}`",
+            "{queue} has no rpc any more, but still has {}; {stop}keep an old worker running until \
+             it is empty, then stop the old workers and run `qwer-q queue delete {queue}`",
             parts.join(" and ")
         )
     }
@@ -52,14 +62,22 @@ pub(in crate::commands::apply) fn siblings<'a>(
 /// Extends `plans` by the removed job types. They leave their routers only if `detaches` is set.
 /// Returns the queues that were still in their router.
 pub(in crate::commands::apply) fn plan<'a>(
+    run: &Run<'_>,
     queues: &[wanted::Queue],
     found: &'a Found,
     plans: &mut Vec<Plan>,
     detaches: bool,
 ) -> Vec<&'a str> {
     let mut attached = Vec::new();
+    let our_owner = queues.first().and_then(|queue| queue.owner.as_deref());
     for (name, setup) in &found.queues {
         let Some(place) = former_router(queues, found, setup) else { continue };
+        let owner = &setup.info.owner;
+        let is_foreign = is_another_owner(owner, our_owner) && !run.take_over.includes(name, true);
+        if is_foreign && our_owner.is_some() {
+            continue;
+        }
+
         let index = plans.iter().position(|plan| plan.queue == *name).unwrap_or_else(|| {
             plans.push(Plan { queue: name.clone(), ..Plan::default() });
             plans.len() - 1
@@ -70,6 +88,8 @@ pub(in crate::commands::apply) fn plan<'a>(
             attached.push(name.as_str());
             if detaches {
                 plan.leave_router(place, service);
+                let warning = is_foreign.then(|| keyless_warning(&format!("queue {name}"), owner));
+                plan.warnings.extend(warning.map(|warning| (place.clone(), warning)));
             }
         }
         // With a contract of its own in the file, the queue is still in use.
@@ -106,11 +126,11 @@ fn leftover(place: &Place, setup: &Setup, found: &Found, plan: &Plan) -> Option<
         deleted.any(|change| change.kind == Kind::Schedule && change.name == name)
     };
     let active = setup.schedules.iter().filter(|(name, it)| !it.is_paused && !is_pruned(name));
-    let schedules = active.count() as u64;
+    let schedules: Vec<_> = active.map(|(name, _)| name.clone()).collect();
     let dead_letters = found.queues.get(&format!("{}{DLQ_SUFFIX}", setup.info.name));
     let dead = dead_letters.map_or(0, |queue| queue.info.depth);
     let waiting = setup.info.depth;
-    (waiting + dead + schedules > 0).then(|| Leftover {
+    (waiting + dead > 0 || !schedules.is_empty()).then(|| Leftover {
         place: place.clone(),
         waiting,
         dead,

@@ -1,8 +1,8 @@
 //! Plans the label that makes a declared queue a job type of its router.
 
 use qwerq_codegen::diagnostic::Place;
-use qwerq_proto::router::{FORMER_LABEL, LABEL};
-use qwerq_proto::wire;
+use qwerq_proto::router::{FORMER_LABEL, LABEL, split};
+use qwerq_proto::{excerpt, wire};
 use toml::Value;
 
 use super::{Difference, Plan, Planner};
@@ -20,6 +20,9 @@ impl Planner<'_> {
 
         match (before, &self.wanted.router) {
             (_, Some(service)) if before != Some(service) => {
+                if let Some(before) = before {
+                    self.warn_of_replaced_service(&contract.place, before, service);
+                }
                 self.plan.join_router(&contract.place, before, service);
             }
             // The compatibility rules allow a new reply type, but a responder takes no stored jobs.
@@ -39,6 +42,22 @@ impl Planner<'_> {
             }
             _ => {}
         }
+    }
+
+    /// Warns that the router gets another service. Without owners, a service that has moved to
+    /// another package looks like another team's service of the same name.
+    fn warn_of_replaced_service(&mut self, place: &Place, before: &str, service: &str) {
+        let owner = self.found.map(|found| found.info.owner.as_str());
+        if self.is_taken_over || owner == self.wanted.owner.as_deref() {
+            return;
+        }
+        let Some((router, _)) = split(&self.wanted.name) else { return };
+        let text = format!(
+            "{service} replaces {} as the service of router {router}; if that is another team's \
+             service, give this router its own `name`, and let them run `qwer-q apply` again",
+            excerpt(before)
+        );
+        self.warn(place, text);
     }
 }
 

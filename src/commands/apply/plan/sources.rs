@@ -40,10 +40,10 @@ impl Planner<'_> {
             Change::new(false, Kind::Contract, "", &self.place_of_contract(), Vec::new());
         change.notes.push(format!("only its files change, so it stays version {version}"));
         if !stored.sources.is_empty() && !new.sources.is_empty() {
-            change.diff = file_diffs((&stored.sources, version), (&new.sources, version)).concat();
+            change.diffs = file_diffs((&stored.sources, version), (&new.sources, version));
         }
         self.plan.changes.push(change);
-        self.plan.refreshes_job = self.wanted.router.is_some();
+        self.plan.refreshes_files = true;
         self.step(Phase::Finish, Step::Register(new.clone()));
         Ok(())
     }

@@ -2,7 +2,7 @@
 //! their rules.
 
 use qwerq_core::options::Labels;
-use qwerq_proto::{router, wire};
+use qwerq_proto::{OWNER_LABEL, router, wire};
 use qwerq_sqs::declared::Declared;
 
 use super::options::on_wire;
@@ -44,7 +44,11 @@ impl Planner<'_> {
         if labels == labels_before {
             return;
         }
-        let stays = |name: &String| labels.contains_key(name) || name.starts_with(router::LABEL);
+        let stays = |name: &String| {
+            labels.contains_key(name)
+                || name.starts_with(router::LABEL)
+                || name.starts_with(OWNER_LABEL)
+        };
         let removed = labels_before.into_keys().filter(|name| !stays(name)).collect();
         let values = differences(
             &keys::of_each_in_sqs(&before),

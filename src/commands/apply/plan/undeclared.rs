@@ -14,6 +14,7 @@ use toml::Value;
 
 use super::Kind;
 use super::options::{on_wire, overlay};
+use super::owners::is_another_owner;
 use crate::broker::setup::{Group, HOLDING_GROUP, Setup};
 use crate::commands::apply::wanted::{self, Given, GivenOption, ScheduleKey};
 use crate::output::keys;
@@ -45,30 +46,47 @@ impl Undeclared {
     }
 }
 
-/// Lists what stays. If it `prunes`, `wanted` gets the defaults of the rest. `defaults` are those
-/// of the broker, if it has given them.
+/// What the run resets.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Pruning {
+    /// `--prune` is set.
+    pub(super) is_on: bool,
+    /// `--take-over` names the queue, so the groups of other owners are pruned too.
+    pub(super) is_taken_over: bool,
+}
+
+/// Lists what stays. When pruning, `wanted` gets the defaults of the rest. `defaults` are those of
+/// the broker, if it has given them. For a guest, only the declared groups count.
 pub(super) fn find(
     wanted: &mut wanted::Queue,
     found: &Setup,
     defaults: Option<&wire::QueueOptions>,
-    prunes: bool,
+    is_guest: bool,
+    pruning: Pruning,
 ) -> Vec<Undeclared> {
-    let mut stay = options(wanted, found, defaults, prunes);
-    if wanted.contract.is_none() && found.info.contract.is_some() {
+    let prunes = pruning.is_on;
+    let mut stay = if is_guest { Vec::new() } else { options(wanted, found, defaults, prunes) };
+    if !is_guest && wanted.contract.is_none() && found.info.contract.is_some() {
         stay.push(Undeclared::new(Kind::Contract, ""));
     }
+
+    let owner = wanted.owner.as_deref();
     for (name, group) in found.groups.iter().filter(|(name, _)| *name != HOLDING_GROUP) {
+        let is_foreign = owner.is_some() && is_another_owner(&group.owner, owner);
         match wanted.groups.iter_mut().find(|declared| declared.name == *name) {
+            Some(_) if is_foreign && !pruning.is_taken_over => {}
             Some(declared) if prunes => prune_group(declared, group),
             Some(declared) => {
                 stay.extend(of_group(declared, group, found.options.retry_backoff_max_ms()))
             }
+            None if is_guest || is_foreign => {}
             // Its consumers may be those of another repository, so it keeps its filter and its
             // options.
             None => stay.push(Undeclared::new(Kind::Group, name)),
         }
     }
-    if !prunes {
+
+    if !prunes && !is_guest {
         stay.extend(of_sqs(wanted, found));
         for (name, schedule) in &found.schedules {
             match wanted.schedules.iter().find(|declared| declared.name == *name) {
@@ -82,7 +100,7 @@ pub(super) fn find(
 }
 
 /// The options that `all` has and the file does not name, each with its fields of `all`.
-fn unnamed(
+pub(super) fn unnamed(
     named: &[GivenOption],
     all: &wire::QueueOptions,
 ) -> Vec<(&'static QueueOption, wire::QueueOptions)> {
@@ -98,7 +116,7 @@ fn unnamed(
 }
 
 /// The fields of `all` that the key of an option sets.
-fn fields(option: &QueueOption, all: &wire::QueueOptions) -> wire::QueueOptions {
+pub(super) fn fields(option: &QueueOption, all: &wire::QueueOptions) -> wire::QueueOptions {
     let retry_backoff_max_ms =
         all.retry_backoff_max_ms.filter(|_| option.kind == ValueKind::Backoff);
     let mut fields = wire::QueueOptions { retry_backoff_max_ms, ..wire::QueueOptions::default() };
@@ -112,7 +130,9 @@ fn options(
     defaults: Option<&wire::QueueOptions>,
     prunes: bool,
 ) -> Vec<Undeclared> {
-    let defaults = defaults_for(found, defaults);
+    let mut declared = wanted.options.iter().filter_map(|(_, given)| given.value.as_ref());
+    let mode = declared.find_map(|value| value.mode.as_deref()).unwrap_or(found.options.mode());
+    let defaults = defaults_for(found, mode, defaults);
     let mut differing = unnamed(&wanted.options, &found.options);
     differing.retain(|(option, value)| *value != fields(option, &defaults));
     let mut pruned = found.options.clone();
@@ -141,15 +161,18 @@ fn options(
     stay
 }
 
-/// The options of a new queue of the same mode.
-fn defaults_for(found: &Setup, of_broker: Option<&wire::QueueOptions>) -> wire::QueueOptions {
+/// The options of a new queue of this mode.
+pub(super) fn defaults_for(
+    found: &Setup,
+    mode: &str,
+    of_broker: Option<&wire::QueueOptions>,
+) -> wire::QueueOptions {
     // The schema mode has no built-in default.
     let built_in = wire::QueueOptions {
         schema_mode: found.options.schema_mode.clone(),
         ..wire::QueueOptions::default()
     };
-    let mode =
-        wire::QueueOptions { mode: found.options.mode.clone(), ..wire::QueueOptions::default() };
+    let mode = wire::QueueOptions { mode: Some(mode.to_owned()), ..wire::QueueOptions::default() };
     let of_queues = merged(&QueueOptions::default(), of_broker.unwrap_or(&built_in), false);
     on_wire(&of_queues.and_then(|defaults| merged(&defaults, &mode, true)).unwrap_or_default())
 }

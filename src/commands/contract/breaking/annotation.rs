@@ -4,7 +4,7 @@ use qwerq_codegen::diagnostic::Diagnostics;
 use qwerq_contracts::compatibility::{describe, is_break};
 
 use super::contracts::Snapshot;
-use super::{Checked, by_finding};
+use super::{Checked, Standing, by_finding};
 use crate::commands::apply::annotation;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -18,7 +18,10 @@ pub(super) fn print(
 ) -> Result<(), Failure> {
     let annotator = Annotator::new(|| super::revision::top(contracts.folder()));
     for (finding, queues) in by_finding(checked) {
-        let kind = if is_break(finding) { "error" } else { "warning" };
+        let is_refused =
+            |one: &Checked| one.standing == Standing::Breaking && queues.contains(&&*one.queue);
+        let is_error = is_break(finding) && checked.iter().any(is_refused);
+        let kind = if is_error { "error" } else { "warning" };
         // A contract that came from a broker has its line in the lock.
         let in_lock = || {
             contracts.line_in_lock(queues[0]).map(|(file, line)| Spot {

@@ -6,6 +6,7 @@
 
 mod against;
 mod annotation;
+mod approval;
 mod contracts;
 mod revision;
 
@@ -101,6 +102,8 @@ enum Standing {
     Same,
     Compatible,
     Breaking,
+    /// It breaks the rule, but qwerq.toml approves that.
+    Approved,
 }
 
 impl Standing {
@@ -111,6 +114,7 @@ impl Standing {
             Standing::Same => "same",
             Standing::Compatible => "compatible",
             Standing::Breaking => "breaking",
+            Standing::Approved => "approved",
         }
     }
 }
@@ -125,7 +129,8 @@ struct Checked {
 
 pub(super) async fn run(args: &BreakingArgs) -> Result<(), Failure> {
     // The exit code must distinguish a breaking change from a failed comparison.
-    let (now, mut base, checked) = compare(args).map_err(Failure::into_usage)?;
+    let (now, mut base, mut checked) = compare(args).map_err(Failure::into_usage)?;
+    let hints = approval::approve(args, &now, &mut checked).map_err(Failure::into_usage)?;
     let declared = std::mem::take(&mut base.declared);
     let mistakes = validate(args, &now, declared, &checked).await.map_err(Failure::into_usage)?;
     let mut output = Output::stdout();
@@ -148,8 +153,10 @@ pub(super) async fn run(args: &BreakingArgs) -> Result<(), Failure> {
     }
     if broken == 0 {
         if !args.json {
+            let is_approved = checked.iter().any(|one| one.standing == Standing::Approved);
+            let verdict = if is_approved { "every break is approved" } else { "nothing breaks" };
             output.line(format!(
-                "{}: nothing breaks, {compared}",
+                "{}: {verdict}, {compared}",
                 counted(checked.len() as u64, "contract", "contracts")
             ))?;
         }
@@ -160,7 +167,7 @@ pub(super) async fn run(args: &BreakingArgs) -> Result<(), Failure> {
         "{} {verb} rule, {compared}",
         counted(broken as u64, "contract", "contracts")
     ));
-    let failure = base.doubt.into_iter().fold(failure, Failure::context);
+    let failure = base.doubt.into_iter().chain(hints).fold(failure, Failure::context);
     Err(failure.next_step(
         "follow the `instead` suggestion; if nobody uses the old version any more, register the \
          contract with --force",
@@ -281,6 +288,9 @@ fn print(checked: &[Checked], output: &mut Output) -> Result<(), Failure> {
             ))?,
             Standing::Compatible => output.line(format!("{queue}: changed, allowed by {rule}"))?,
             Standing::Breaking => output.line(format!("{queue}: breaks the rule {rule}"))?,
+            Standing::Approved => {
+                output.line(format!("{queue}: breaks the rule {rule}, which is approved"))?
+            }
         }
     }
     Ok(())

@@ -1,0 +1,209 @@
+//! Records the file's `owner` on the queues and groups that it declares, and keeps the run from
+//! changing those of other owners.
+//!
+//! This runs last, because it judges the changes that the other modules have planned.
+
+use qwerq::Client;
+use qwerq_codegen::config::matches;
+use qwerq_codegen::diagnostic::Place;
+use qwerq_proto::controls::named;
+use qwerq_proto::{ErrorCode, excerpt, router, wire};
+use toml::Value;
+
+use super::{Change, Difference, Kind, Planner};
+use crate::broker::setup::Setup;
+use crate::commands::apply::steps::{Phase, Step};
+use crate::commands::apply::wanted::{self, Extent};
+use crate::failure::Failure;
+
+/// The patterns of `--take-over`.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::commands::apply) struct TakeOver<'a>(pub(in crate::commands::apply) &'a [String]);
+
+impl TakeOver<'_> {
+    /// Whether a pattern matches the queue, or names the router of a job type.
+    pub(super) fn includes(self, queue: &str, is_job: bool) -> bool {
+        let router = router::split(queue).filter(|_| is_job).map(|(router, _)| router);
+        self.0.iter().any(|pattern| matches(pattern, queue) || router == Some(pattern.as_str()))
+    }
+
+    /// Refuses a pattern that matches no queue of the file.
+    pub(in crate::commands::apply) fn check(self, queues: &[wanted::Queue]) -> Result<(), Failure> {
+        let is_used = |pattern: &String| {
+            let alone = TakeOver(std::slice::from_ref(pattern));
+            queues.iter().any(|queue| alone.includes(&queue.name, queue.router.is_some()))
+        };
+        let Some(unknown) = self.0.iter().find(|pattern| !is_used(pattern)) else { return Ok(()) };
+        let text = format!("--take-over: the file declares no queue `{}`", excerpt(unknown));
+        Err(Failure::usage(text).next_step("correct the name, or declare the queue first"))
+    }
+}
+
+/// Whether the file only declares its groups on a queue that is not its own.
+pub(super) fn is_guest(wanted: &wanted::Queue, found: Option<&Setup>, is_taken_over: bool) -> bool {
+    match wanted.extent {
+        Extent::Queue => false,
+        Extent::Groups => {
+            let owner = found.map_or("", |found| &found.info.owner);
+            // A table with nothing but a name declares a queue, unless it refers to a contract, or
+            // to a queue that has an owner, such as a shared dead letter queue.
+            let has_contract = found.is_some_and(|found| found.info.contract.is_some());
+            let is_reference =
+                has_contract || !wanted.groups.is_empty() || !owner.is_empty() && !is_taken_over;
+            is_reference && wanted.owner.as_deref().unwrap_or_default() != owner
+        }
+        Extent::Foreign => true,
+    }
+}
+
+/// Whether `stored` names an owner, and it is not the file's.
+pub(super) fn is_another_owner(stored: &str, of_file: Option<&str>) -> bool {
+    !stored.is_empty() && of_file != Some(stored)
+}
+
+/// Describes a change that a file without `owner` makes to something owned.
+pub(super) fn keyless_warning(subject: &str, owner: &str) -> String {
+    format!(
+        "this changes {subject}, which `{owner}` owns; if that is this team, add `owner = \
+         \"{owner}\"` to the top of the file"
+    )
+}
+
+/// The queue itself, or one of its groups.
+struct Subject<'a> {
+    group: Option<&'a str>,
+    place: &'a Place,
+    /// Its owner now, which is empty if it has none. `None`: it does not exist yet.
+    owner: Option<&'a str>,
+}
+
+impl Subject<'_> {
+    fn is_changed_by(&self, change: &Change) -> bool {
+        self.group == (change.kind == Kind::Group).then_some(change.name.as_str())
+    }
+}
+
+impl Planner<'_> {
+    pub(super) async fn plan_owners(
+        &mut self,
+        client: &Client,
+        is_dry: bool,
+    ) -> Result<(), qwerq::Error> {
+        let wanted = self.wanted;
+        let found = self.found;
+        let queue = Subject {
+            group: None,
+            place: &wanted.place,
+            owner: found.map(|found| found.info.owner.as_str()),
+        };
+        let groups = wanted.groups.iter().map(|group| Subject {
+            group: Some(&group.name),
+            place: &group.place,
+            owner: found
+                .and_then(|found| found.groups.get(&group.name))
+                .map(|it| it.owner.as_str()),
+        });
+        let subjects = (!self.is_guest).then_some(queue).into_iter().chain(groups);
+
+        let new_owner = wanted.owner.as_deref().unwrap_or_default();
+        for subject in subjects {
+            let owner = subject.owner.unwrap_or_default();
+            if owner == new_owner {
+                continue;
+            }
+            if !owner.is_empty() && !self.is_taken_over {
+                self.respect_owner(&subject, owner);
+            } else if is_dry || !owner.is_empty() || self.may_claim(client, &subject).await? {
+                self.claim(&subject, new_owner);
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses to declare another owner's queue, or to change another owner's group. A file without
+    /// `owner` only gets a warning.
+    fn respect_owner(&mut self, subject: &Subject<'_>, owner: &str) {
+        let is_changed = self.plan.changes.iter().any(|change| subject.is_changed_by(change));
+        let queue = &self.wanted.name;
+        let group = subject.group.unwrap_or_default();
+        let router = router::split(queue).filter(|_| self.plan.is_job).map(|(router, _)| router);
+        let handle = router.unwrap_or(queue);
+
+        match &self.wanted.owner {
+            // A queue's owner may list the groups of its consumers, for `groups = "declared"`.
+            Some(_) if subject.group.is_some() && !is_changed => {}
+            Some(ours) => {
+                let name = named(queue, group, None);
+                self.plan.mistakes.note(
+                    subject.place,
+                    format!("{name} is owned by `{owner}`, so `{ours}` may not configure it"),
+                    format!(
+                        "leave its settings to `{owner}`, choose another name, or move it here \
+                         with `--take-over {handle}`"
+                    ),
+                );
+            }
+            None if is_changed => {
+                // All job types of a router share one warning.
+                let name = match (router, subject.group) {
+                    (Some(router), None) => format!("router {router}"),
+                    _ => named(handle, group, None),
+                };
+                self.warn(subject.place, keyless_warning(&name, owner));
+            }
+            None => {}
+        }
+    }
+
+    /// Whether the token may record an owner. If not, this only warns: a token with nothing but
+    /// `contract` can still apply a file that declares nothing but contracts.
+    async fn may_claim(
+        &mut self,
+        client: &Client,
+        subject: &Subject<'_>,
+    ) -> Result<bool, qwerq::Error> {
+        let queue = &self.wanted.name;
+        let checked = match subject.group {
+            Some(group) => client.check_may_manage_group(queue, group).await,
+            None => client.check_may_manage(queue).await,
+        };
+        match checked {
+            Err(error) if error.code() == Some(ErrorCode::Forbidden) => {
+                let name = named(queue, subject.group.unwrap_or_default(), None);
+                let text = format!("{name} gets no owner, because the token may not manage it");
+                self.warn(subject.place, text);
+                Ok(false)
+            }
+            checked => checked.map(|()| true),
+        }
+    }
+
+    /// Plans the change to the owner `to`, which is empty to remove the owner.
+    fn claim(&mut self, subject: &Subject<'_>, to: &str) {
+        let from = subject.owner.unwrap_or_default();
+        let shown = |owner: &str| (!owner.is_empty()).then(|| Value::from(owner));
+        let difference =
+            Difference { key: "owner".to_owned(), before: shown(from), after: shown(to) };
+        let kind = if subject.group.is_some() { Kind::Group } else { Kind::Queue };
+        let name = subject.group.unwrap_or_default();
+        match self.plan.changes.iter_mut().find(|it| it.kind == kind && it.name == name) {
+            Some(change) => change.values.push(difference),
+            None => {
+                let change = Change::new(false, kind, name, subject.place, vec![difference]);
+                self.plan.changes.push(change);
+            }
+        }
+
+        let phase = match (subject.owner, subject.group) {
+            (Some(_), _) => Phase::Owners,
+            (None, None) => Phase::NewOwner,
+            (None, Some(_)) => Phase::Members,
+        };
+        // Otherwise the registration would create the queue, before it can be claimed.
+        if phase == Phase::NewOwner && self.plan.steps.iter().all(|(it, _)| *it != Phase::Queue) {
+            self.step(Phase::Queue, Step::CreateQueue(Box::default()));
+        }
+        let change = wire::OwnerChange { from: from.to_owned(), to: to.to_owned() };
+        self.step(phase, Step::ChangeOwner(subject.group.map(str::to_owned), change));
+    }
+}

@@ -1,0 +1,111 @@
+//! The checks of a contract that go beyond its compatibility rule: `protect_readers`, and a rule
+//! that was switched off and forgotten.
+
+use std::collections::BTreeSet;
+
+use qwerq::SchemaFinding;
+use qwerq_core::options::Level;
+use qwerq_proto::wire::SchemaRegister;
+use qwerq_proto::{ErrorCode, ONEOF_MEMBER_RULE};
+
+use super::{Planner, Run};
+use crate::broker::setup::Found;
+
+impl Planner<'_> {
+    /// Refuses a new contract that breaks a client known to the broker, if the file asks for that.
+    /// `approve_break` does not pass this check, because a pull request cannot see who is running.
+    pub(super) async fn protect_readers(
+        &mut self,
+        run: &Run<'_>,
+        broker: &Found,
+    ) -> Result<(), qwerq::Error> {
+        let wanted = self.wanted;
+        let queue = &wanted.name;
+        let has_contract = self.found.is_some_and(|found| found.info.contract.is_some());
+        let is_checked = wanted.protect_readers == Some(true)
+            && has_contract
+            && self.has_new_contract
+            && !run.forced.contains(queue);
+        let (true, Some(client), Some(contract)) =
+            (is_checked, run.broker.client(), &wanted.contract)
+        else {
+            return Ok(());
+        };
+
+        if !broker.has_0_1_3 && self.options_before.compatibility.level == Level::None {
+            self.plan.mistakes.note(
+                &contract.place,
+                format!(
+                    "the broker is too old to protect the readers of `{queue}` under the rule none"
+                ),
+                format!("update the broker, or use `--force {queue}`"),
+            );
+            return Ok(());
+        }
+        let request = SchemaRegister {
+            dry_run: true,
+            compatibility_for: if broker.has_0_1_3 { "readers" } else { "" }.to_owned(),
+            ..contract.value.0.clone()
+        };
+        let findings = match client.register_contract(&request).await {
+            Err(error) if run.is_dry && error.code() == Some(ErrorCode::Forbidden) => {
+                let text = format!(
+                    "the readers of `{queue}` are not checked, because that needs the permission \
+                     `contract`"
+                );
+                self.warn(&contract.place, text);
+                return Ok(());
+            }
+            checked => checked?.findings,
+        };
+
+        if let Some(broken) = broken_readers(&findings) {
+            self.plan.mistakes.note(
+                &contract.place,
+                format!("protect_readers: the new contract of `{queue}` breaks {broken}"),
+                format!(
+                    "update those clients first; if `qwer-q contract clients {queue}` shows that \
+                     they are gone, use `--force {queue}`"
+                ),
+            );
+        }
+        Ok(())
+    }
+
+    /// Warns if the broker still has `compatibility = "none"` after the line was removed.
+    pub(super) fn warn_of_leftover_rule(&mut self) {
+        let mut keys = self.plan.undeclared.iter().filter_map(|undeclared| undeclared.key.as_ref());
+        let is_left_over = self.wanted.contract.is_some()
+            && self.options.compatibility.level == Level::None
+            && keys.any(|(key, _)| key == "compatibility");
+        if is_left_over {
+            let text = format!(
+                "the broker still has `compatibility = \"none\"` for {}, so it accepts every \
+                 breaking change; reset it with `qwer-q apply --prune`, or write the rule into the \
+                 file",
+                self.wanted.name
+            );
+            self.warn(&self.place_of_contract(), text);
+        }
+    }
+}
+
+/// Names the clients that the findings break, and the changes that break them.
+fn broken_readers(findings: &[SchemaFinding]) -> Option<String> {
+    let mut clients = BTreeSet::new();
+    let mut paths = BTreeSet::new();
+    // A client that cannot read a new member of a oneof still reads the rest.
+    for finding in findings.iter().filter(|finding| finding.rule != ONEOF_MEMBER_RULE) {
+        for client in finding.clients.iter().filter(|client| client.breaks) {
+            clients.insert(format!("`{}`", client.client));
+            paths.insert(finding.path.as_str());
+        }
+    }
+
+    let more = match paths.len() {
+        0 | 1 => String::new(),
+        count => format!(" and {} more", count - 1),
+    };
+    let first = paths.first()?;
+    Some(format!("{} at {first}{more}", Vec::from_iter(clients).join(", ")))
+}

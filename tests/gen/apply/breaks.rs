@@ -1,0 +1,118 @@
+//! `approve_break`, `protect_readers`, and a compatibility rule that was switched off.
+
+use qwerq_proto::{Opcode, wire};
+
+use super::{apply, ends, queue, shop};
+use crate::support::broker::Broker;
+use crate::support::cli::contains_all;
+use crate::support::project::Project;
+use crate::support::raw::Raw;
+
+const TOTAL: &str = "int64 total_cents = 3;";
+
+/// A repository whose `shop.v1.Order` has `field` in place of its total.
+fn orders(top: &str, keys: &str, field: &str) -> Project {
+    let project = shop(&format!("{top}\n{}{keys}\n", queue("orders", "shop.v1.Order")));
+    project.edit("order.proto", TOTAL, field);
+    project
+}
+
+/// Finds the line that an error suggests.
+fn approval(said: &str) -> &str {
+    said.split('`').find(|part| part.starts_with("approve_break = ")).expect(said)
+}
+
+/// Connects the service `billing`, which reads every field.
+fn reader(broker: &Broker) -> Raw {
+    let mut raw = Raw::connect(broker.address);
+    let hello = wire::Hello {
+        min_protocol: qwerq_proto::PROTOCOL_VERSION,
+        max_protocol: qwerq_proto::PROTOCOL_VERSION,
+        client_name: "billing".to_owned(),
+        ..wire::Hello::default()
+    };
+    raw.send(Opcode::Hello, None, &hello);
+    raw.expect::<wire::HelloAck>(Opcode::HelloAck);
+    raw.consume("orders", "billing", 1);
+    raw
+}
+
+#[test]
+fn an_approval_lets_one_fingerprint_pass_both_checks() {
+    let broker = Broker::start(&[]);
+    let main = orders("", "", TOTAL);
+    apply(&broker, &main, &[]);
+    let against = main.path("").display().to_string();
+    let breaking = ["contract", "breaking", "--against", &against, "--annotations", "github"];
+
+    let text = "string total_cents = 3;";
+    let said = ends(1, &broker, &orders("", "", text), &breaking);
+    let line = approval(&said);
+    assert_eq!(approval(&ends(1, &broker, &orders("", "", text), &["apply"])), line);
+
+    let other = orders("", line, "double total_cents = 3;");
+    ends(1, &broker, &other, &breaking);
+    ends(1, &broker, &other, &["apply"]);
+
+    let approved = orders("", line, text);
+    let verdict = ends(0, &broker, &approved, &breaking);
+    assert!(verdict.contains("which is approved") && !verdict.contains("::error"), "{verdict}");
+    contains_all(&apply(&broker, &approved, &[]), &["the file approves this break"]);
+
+    // The approval of a stale checkout does not undo a later break.
+    apply(&broker, &other, &["--force", "orders"]);
+    ends(1, &broker, &approved, &["apply"]);
+    let short = orders("", "approve_break = ['abc']", text);
+    contains_all(&ends(2, &broker, &short, &["apply"]), &["`abc` is not a fingerprint"]);
+}
+
+#[test]
+fn a_leftover_rule_none_is_warned_of_until_it_is_pruned() {
+    let broker = Broker::start(&[]);
+    assert!(!apply(&broker, &orders("", "compatibility = 'none'", TOTAL), &[]).contains("warning"));
+
+    let project = orders("", "", TOTAL);
+    contains_all(&apply(&broker, &project, &[]), &["warning: the broker still has `compatibility"]);
+    assert!(!apply(&broker, &project, &["--prune"]).contains("warning"));
+}
+
+#[test]
+fn protected_readers_stop_a_change_under_every_rule() {
+    let protects = "protect_readers = true";
+    let reserved = "reserved 3; reserved 'total_cents';";
+    for rule in ["wire-json", "wire,backward", "none"] {
+        let broker = Broker::start(&[]);
+        let keys = format!("compatibility = '{rule}'");
+        apply(&broker, &orders(protects, &keys, TOTAL), &[]);
+        let _billing = reader(&broker);
+
+        for project in [
+            orders(protects, &keys, reserved),
+            orders("", &format!("{keys}\n{protects}"), reserved),
+        ] {
+            let said = ends(1, &broker, &project, &["apply"]);
+            contains_all(
+                &said,
+                &["breaks `billing` at shop.v1.Order.total_cents", "--force orders"],
+            );
+        }
+        let exempt = orders(protects, &format!("{keys}\nprotect_readers = false"), reserved);
+        ends(4, &broker, &exempt, &["apply", "--dry-run"]);
+
+        apply(&broker, &orders(protects, &keys, &format!("{TOTAL} string note = 9;")), &[]);
+        apply(&broker, &orders(protects, &keys, reserved), &["--force", "orders"]);
+    }
+}
+
+#[test]
+fn an_approved_break_waits_for_protected_readers() {
+    let broker = Broker::start(&[]);
+    apply(&broker, &orders("", "", TOTAL), &[]);
+    let text = "string total_cents = 3;";
+    let said = ends(1, &broker, &orders("", "", text), &["apply"]);
+    let approved = orders("protect_readers = true", approval(&said), text);
+    ends(4, &broker, &approved, &["apply", "--dry-run"]);
+
+    let _billing = reader(&broker);
+    contains_all(&ends(1, &broker, &approved, &["apply"]), &["breaks `billing`"]);
+}

@@ -1,0 +1,220 @@
+//! Teams that share a broker: owners, tables with only groups, and tokens for one group.
+
+use serde_json::Value;
+
+use super::{apply, ends, export_and_compare, queue, setup, shop, trail};
+use crate::support::broker::Broker;
+use crate::support::cli::{contains_all, done, fails, json_lines, words};
+use crate::support::project::Project;
+use crate::support::raw::Raw;
+
+const SETTINGS: &str = "max_deliveries = 30
+sqs_tags = { team = 'shop' }
+schedule = [{ name = 'yearly', cron = '@yearly', body = { id = 'a' } }]
+";
+
+const CONSUMER: &str = "[[queue]]
+name = 'orders'
+group = [{ name = 'billing', max_in_flight = 3 }]
+";
+
+const OUTPUT: &str = "[[output]]\nlang = 'python'\nout = 'out'\n";
+
+/// A repository that declares `orders`. `top` has its top-level keys.
+fn orders(top: &str, keys: &str) -> Project {
+    shop(&format!("{top}\n{}{keys}", queue("orders", "shop.v1.Order")))
+}
+
+fn router(top: &str, package: &str, rpc: &str) -> Project {
+    let project = Project::new(&format!("{top}\n[[queue]]\njobs = '{package}.Jobs'\n"));
+    let rpcs = format!("rpc {rpc}(Task) returns (Task); rpc Cleanup(Task) returns (Task);");
+    let types = format!("service Jobs {{ {rpcs} }} message Task {{ string id = 1; }}");
+    project.write("jobs.proto", &format!("syntax = 'proto3'; package {package}; {types}"));
+    project
+}
+
+fn info(broker: &Broker, name: &str) -> Value {
+    json_lines(broker, &["queue", "info", name, "--json"]).remove(0)
+}
+
+/// The settings of a protected broker.
+fn exported(broker: &Broker) -> String {
+    let project = Project::empty();
+    ends(0, broker, &project, &["export"]);
+    project.read("qwerq.toml")
+}
+
+fn token(broker: &Broker, flags: &str) -> String {
+    done(broker, &words(&format!("token create ci {flags}"))).trim().to_owned()
+}
+
+#[test]
+fn a_consumer_prunes_only_its_own_groups() {
+    let broker = Broker::start(&[]);
+    let owner = orders("", SETTINGS);
+    let consumer = Project::new(&[CONSUMER, OUTPUT].concat());
+    apply(&broker, &owner, &[]);
+    consumer.ok(&broker.broker(), &[]);
+    assert!(!apply(&broker, &consumer, &[]).contains('?'));
+
+    consumer.edit("qwerq.toml", ", max_in_flight = 3", "");
+    contains_all(&apply(&broker, &consumer, &["--prune"]), &["-   max_in_flight", "made 1 change"]);
+    consumer.write("qwerq.lock", "<<<<<<< HEAD\n");
+    apply(&broker, &consumer, &["--prune"]);
+    ends(0, &broker, &owner, &["apply", "--dry-run"]);
+}
+
+#[test]
+fn the_owner_declares_a_stream_after_a_worker_has_created_its_queue() {
+    let broker = Broker::start(&[]);
+    let mut worker = Raw::hello(broker.address);
+    worker.consume("orders", "billing", 1);
+    apply(&broker, &Project::new(&format!("owner = 'billing'\n{CONSUMER}")), &[]);
+
+    let owner = orders("owner = 'shop'", "mode = 'stream'");
+    apply(&broker, &owner, &[]);
+    let fresh = Broker::start(&[]);
+    apply(&fresh, &owner, &[]);
+    assert_eq!(info(&broker, "orders")["options"], info(&fresh, "orders")["options"]);
+
+    done(&broker, &["publish", "orders", "--body", r#"{"id": "a"}"#]);
+    let delivered = worker.take_one();
+    worker.ack(&delivered);
+    contains_all(&done(&broker, &["peek", "orders"]), &["\"a\""]);
+    owner.edit("qwerq.toml", "'stream'", "'queue'");
+    contains_all(&ends(1, &broker, &owner, &["apply"]), &["cannot become a queue"]);
+}
+
+#[test]
+fn another_owner_is_refused_until_it_takes_the_queue_over() {
+    let mut broker = Broker::start(&[]);
+    let first = orders("owner = 'shop'", SETTINGS);
+    let second = orders("owner = 'sales'", "max_deliveries = 2");
+    apply(&broker, &first, &[]);
+    apply(&broker, &Project::new(&format!("owner = 'billing'\n{CONSUMER}")), &["--prune"]);
+    broker.kill();
+    broker.restart();
+
+    let before = setup(&broker);
+    contains_all(
+        &ends(1, &broker, &second, &["apply"]),
+        &["owned by `shop`", "--take-over orders"],
+    );
+    ends(1, &broker, &orders("owner = 'sales'", SETTINGS), &["apply"]);
+    ends(2, &broker, &second, &["apply", "--take-over", "order"]);
+    assert_eq!(setup(&broker), before);
+
+    let plan = apply(&broker, &second, &["--take-over", "orders"]);
+    contains_all(&plan, &["-   owner = \"shop\"", "+   owner = \"sales\""]);
+    contains_all(&ends(1, &broker, &first, &["apply"]), &["owned by `sales`"]);
+    assert_eq!(info(&broker, "orders")["groups"][0]["owner"], "billing");
+    contains_all(&trail(&broker), &["\"owner\"", "sales"]);
+}
+
+#[test]
+fn a_file_without_an_owner_is_warned_and_can_release_the_queue() {
+    let broker = Broker::start(&[]);
+    apply(&broker, &orders("owner = 'shop'", ""), &[]);
+    assert!(!apply(&broker, &orders("", ""), &[]).contains("warning"));
+
+    let keyless = orders("", "max_deliveries = 2");
+    contains_all(&apply(&broker, &keyless, &["--prune"]), &["warning: this changes queue orders"]);
+    assert_eq!(info(&broker, "orders")["owner"], "shop");
+    apply(&broker, &keyless, &["--take-over", "*"]);
+    assert_eq!(info(&broker, "orders")["owner"], Value::Null);
+}
+
+#[test]
+fn owners_are_shown_and_exported_and_need_no_new_format() {
+    let broker = Broker::start(&[]);
+    apply(&broker, &orders("owner = 'team-a'", "group = [{ name = 'audit' }]"), &[]);
+
+    for command in ["contract list", "queue info orders", "group list -q orders"] {
+        contains_all(&done(&broker, &words(command)), &["team-a"]);
+    }
+    for page in ["/contracts", "/queues/orders", "/api/v1/queues/orders"] {
+        contains_all(&broker.get(page).1, &["team-a"]);
+    }
+    contains_all(&export_and_compare(&broker).0.read("qwerq.toml"), &["owner = \"team-a\""]);
+    contains_all(&done(&broker, &["status"]), &["data: format 8"]);
+
+    done(&broker, &words("group delete audit -q orders"));
+    done(&broker, &words("group create audit -q orders"));
+    assert_eq!(info(&broker, "orders")["groups"][0]["owner"], Value::Null);
+}
+
+#[test]
+fn a_router_of_the_same_name_is_refused_or_warned_of() {
+    let broker = Broker::start(&[]);
+    let mail = router("owner = 'mail'", "mail", "Send");
+    apply(&broker, &mail, &[]);
+
+    let media = router("owner = 'media'", "media", "Resize");
+    contains_all(&ends(1, &broker, &media, &["apply"]), &["jobs.cleanup is owned by `mail`"]);
+    ends(0, &broker, &mail, &["apply", "--dry-run"]);
+
+    let said = apply(&broker, &router("", "media", "Resize"), &[]);
+    contains_all(&said, &["warning: media.Jobs replaces mail.Jobs", "router jobs, which `mail`"]);
+    apply(&broker, &media, &["--take-over", "jobs"]);
+    assert_eq!(info(&broker, "jobs.cleanup")["owner"], "media");
+}
+
+#[test]
+fn a_token_for_one_group_applies_that_group_and_nothing_else() {
+    let broker = Broker::protected(&[]);
+    let token = token(&broker, "--manage orders:billing");
+    let with_token = |command: &str| format!("{command} --auth-token {token}");
+    let consumer = Project::new(&format!("owner = 'billing'\n{CONSUMER}"));
+    ends(0, &broker, &consumer, &words(&with_token("apply")));
+    apply(&broker, &orders("owner = 'shop'", "group = [{ name = 'audit' }]"), &[]);
+    contains_all(&done(&broker, &["status"]), &["data: format 11, for release 0.1.3"]);
+
+    let before = exported(&broker);
+    for command in [
+        "queue purge orders --yes",
+        "queue delete orders --yes",
+        "queue pause orders",
+        "queue update orders --max-deliveries 1",
+        "queue create refunds",
+        "group create other -q orders",
+        "group delete audit -q orders",
+        "group pause audit -q orders",
+        "group update audit -q orders --max-in-flight 1",
+    ] {
+        contains_all(&fails(&broker, 1, &words(&with_token(command))), &["the token `ci`"]);
+    }
+    consumer.edit("qwerq.toml", "3 }", "4 }, { name = 'other' }");
+    let said = ends(1, &broker, &consumer, &words(&with_token("apply")));
+    contains_all(&said, &["may manage only the group `billing`", "nothing is changed"]);
+    assert_eq!(exported(&broker), before);
+
+    for command in ["pause billing", "resume billing", "delete billing"] {
+        done(&broker, &words(&with_token(&format!("group {command} -q orders"))));
+    }
+}
+
+#[test]
+fn a_token_with_only_contract_registers_under_its_name_but_records_no_owner() {
+    let broker = Broker::protected(&[]);
+    let token = token(&broker, "--contract orders --look orders");
+
+    let said = ends(0, &broker, &orders("owner = 'shop'", ""), &["apply", "--auth-token", &token]);
+    contains_all(&said, &["warning: queue orders gets no owner"]);
+    let version = json_lines(&broker, &words("contract history orders --json")).remove(0);
+    assert_eq!(version["token"], "ci");
+    assert!(!version["registered_by"].to_string().contains("token"));
+    contains_all(&done(&broker, &words("contract history orders")), &["TOKEN", " ci"]);
+    assert!(!done(&broker, &["status"]).contains("0.1.3 and later"));
+}
+
+#[test]
+fn a_prune_without_publish_changes_nothing() {
+    let broker = Broker::protected(&[]);
+    let token = token(&broker, "--contract orders --manage orders");
+    apply(&broker, &orders("", SETTINGS), &[]);
+
+    let before = exported(&broker);
+    let said = ends(1, &broker, &orders("", ""), &["apply", "--prune", "--auth-token", &token]);
+    contains_all(&said, &["`publish`", "nothing is changed"]);
+    assert_eq!(exported(&broker), before);
+}
