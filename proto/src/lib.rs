@@ -100,6 +100,10 @@ pub const OWN_DLQ_BASE: u64 = 1_000_000_000_000_000;
 /// the new fields.
 pub const V0_1_1: &str = "0.1.1";
 
+/// The `ended` text of the RECALL for a refused claim. Clients compare it to tell a refused claim
+/// from an operator's action, so it must not change.
+pub const CLAIM_REFUSED: &str = "the lease ended while the client was disconnected";
+
 /// The feature that brings everything added in version 0.1.2. Clients do not ask for it: a broker
 /// grants it together with [`V0_1_1`].
 pub const V0_1_2: &str = "0.1.2";

@@ -8,6 +8,9 @@ import (
 	"slices"
 )
 
+// claimRefused is the reason in the RECALL for a refused claim.
+const claimRefused = "the lease ended while the client was disconnected"
+
 func (s *session) onRecall(f frame) error {
 	var recall wireRecall
 	if err := f.decode(opRecall, &recall); err != nil {
@@ -42,7 +45,7 @@ func (s *session) endLeases(leases []*lease, why string, cancel bool) {
 		s.drop(l)
 	}
 	for _, l := range leases {
-		if r := l.run.Load(); cancel && r != nil && !r.holdsLease() {
+		if r := l.run.Load(); cancel && r != nil && !r.holdsLease() && !r.isSpared(why) {
 			go r.cancel(errors.New(why))
 		} else {
 			s.forfeit(l, why)
@@ -54,6 +57,12 @@ func (s *session) endLeases(leases []*lease, why string, cancel bool) {
 // holdsLease reports whether the handler has a message that can still be settled.
 func (r *run) holdsLease() bool {
 	return slices.ContainsFunc(r.deliveries, func(d *Delivery) bool { return d.lease != nil && d.lease.held })
+}
+
+// isSpared reports whether the handler continues although its lease ended for the reason why.
+// Nothing would run a last attempt again, so it finishes even if its claim is refused.
+func (r *run) isSpared(why string) bool {
+	return why == claimRefused && slices.ContainsFunc(r.deliveries, (*Delivery).IsLastAttempt)
 }
 
 // isEnded reports whether the broker has taken the message back. It needs no lock.

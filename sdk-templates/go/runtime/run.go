@@ -46,6 +46,7 @@ type run struct {
 	// Whether the call has outlived a connection, and what it blocks. See survivors.go.
 	survives atomic.Bool
 	excludes []exclusion // guarded by Client.mu
+	giveUp   *time.Timer // guarded by Client.mu
 }
 
 var returned = new(time.Timer)
@@ -82,6 +83,7 @@ func (r *run) cancel(reason error) {
 	s := r.subscription
 	r.settle(say{op: opNack, reason: reason.Error(), stack: r.whereItHangs()})
 	r.stop(reason)
+	r.limitSurvival()
 	s.client.log.say(r.line("a handler is cancelled", reason.Error()))
 	r.unlessReturned(returnTimeout, func() {
 		stuck := r.line("a handler is stuck", "still running 5 s after its context was cancelled")

@@ -1,8 +1,13 @@
 // A survivor is a handler call that was running when its connection ended. The broker may deliver
 // its message again. That copy, and other messages with its ordering key, stay buffered until the
-// survivor has returned.
+// survivor has returned, or has ignored its cancellation for too long.
 
 package qwerq
+
+import "time"
+
+// overlapWaitMin is the least time for which a cancelled survivor with a timeout blocks messages.
+const overlapWaitMin = 30 * time.Second
 
 // exclusion identifies a message or an ordering key within a consumer group.
 type exclusion struct {
@@ -43,9 +48,34 @@ func (c *Client) removeSurvivor(r *run) {
 			delete(c.excluded, excluded)
 		}
 	}
+	r.excludes = nil
+	if r.giveUp != nil {
+		r.giveUp.Stop()
+	}
 	for _, s := range c.subscriptions {
 		s.ring()
 	}
+}
+
+// limitSurvival bounds the time for which a cancelled handler blocks messages, since it may never
+// return. The caller must not hold Client.mu.
+func (r *run) limitSurvival() {
+	if !r.survives.Load() {
+		return
+	}
+	c := r.subscription.client
+	wait := c.settings.maxLease
+	if timeout := r.subscription.options.timeout; timeout > 0 {
+		wait = max(timeout, overlapWaitMin)
+	}
+
+	timer := time.AfterFunc(wait, func() { c.removeSurvivor(r) })
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if r.excludes == nil {
+		timer.Stop()
+	}
+	r.giveUp = timer
 }
 
 // mayStart reports whether no survivor blocks a buffered message. Plain loops are never blocked,

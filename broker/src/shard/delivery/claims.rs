@@ -3,14 +3,11 @@
 
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::{Body, Format, LeaseId, Millis, SubscriptionKey};
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{CLAIM_REFUSED, Opcode, wire};
 
 use crate::session::Requester;
 use crate::shard::Shard;
 use crate::shard::context::RequestContext;
-
-/// The reason in the RECALL for a refused claim.
-const LOST: &str = "the lease ended while the client was disconnected";
 
 impl Shard {
     /// Adds the entries that store and release claimable leases to the batch. No lease is stored
@@ -53,7 +50,7 @@ impl Shard {
         });
 
         if opcode == Opcode::ExtendVisibility {
-            self.send_recall_frames(to.session, &refused, LOST, true);
+            self.send_recall_frames(to.session, &refused, CLAIM_REFUSED, true);
         }
         if settle.confirm || !settle.lease_ids.is_empty() {
             self.settle(requester, opcode, &settle);

@@ -51,6 +51,12 @@ WATCH_PAUSE = 0.01
 OVERLAP_SNOOZE = 1.0
 """Seconds for which a message is snoozed while its previous attempt still runs in a thread."""
 
+OVERLAP_WAIT_MIN = 30.0
+"""The least seconds for which a cancelled handler with a timeout holds back other attempts."""
+
+CLAIM_REFUSED = "the lease ended while the client was disconnected"
+"""The reason in the RECALL for a refused claim."""
+
 _strong_references: Callable[[object], int] = getattr(sys, "getrefcount", lambda _: 0)
 
 
@@ -112,6 +118,10 @@ class Handling:
         self._hooks = [hook for hook in hooks if type(hook).handle is not Hooks.handle]
         self._batching = batching
         self._timeout = inf if timeout is None else timeout
+        # How long to wait for a cancelled handler, which may never return.
+        self._overlap_wait = (
+            connection.work.leases.max_lease if timeout is None else max(timeout, OVERLAP_WAIT_MIN)
+        )
         self._concurrency = concurrency
         # The initial context variables of each handler call.
         self._context = copy_context()
@@ -123,7 +133,7 @@ class Handling:
         # How many of them wait for messages.
         self._waiting = 0
         self._abandoned = Abandoned(subscription.queue)
-        # The abandoned threads, by the ID and sequence number of each of their messages.
+        # The waits for abandoned threads, by the ID and sequence number of each of their messages.
         self._overdue: dict[tuple[bytes, int], Future[Any]] = {}
         self._runs_in_loop = pooled is None and is_async(handler)
         self._limit = limit
@@ -367,7 +377,7 @@ class Handling:
         self._after_thread(messages, limit._release)
 
     def _after_thread(self, messages: Sequence[Message[Any]], act: Callable[[], None]) -> None:
-        """Calls `act` as soon as no abandoned thread works on `messages`."""
+        """Calls `act` as soon as the wait for any abandoned thread of `messages` is over."""
         for message in messages if self._overdue else ():
             if (thread := self._overdue.get(_identity(message))) is not None:
                 thread.add_done_callback(lambda _: act())
@@ -424,7 +434,10 @@ class Handling:
                 for message in work[0]
                 if message._lease is not None and message._lease.is_ended
             ]
-            if why := next((lease.lost_because for lease in ended if lease.cancels), ""):
+            why = next((lease.lost_because for lease in ended if lease.cancels), "")
+            # Nothing would run a last attempt again, so it finishes even if its claim is refused.
+            is_spared = why == CLAIM_REFUSED and any(one.is_last_attempt for one in work[0])
+            if why and not is_spared:
                 for lease in ended:
                     lease.is_logged = True
                 self._abandon(task, work[0], f"the handler is cancelled: {why}")
@@ -474,14 +487,34 @@ class Handling:
         if self._runs_in_loop:
             self._free_slot(task)
         self._abandoned.add(task, describe(messages))
+        if task in self._survivors:
+            self._wait_for(task).add_done_callback(lambda _: self._give_up_on_survivor(task))
         self._replace(task)
+
+    def _give_up_on_survivor(self, task: Task[None]) -> None:
+        if (returned := self._survivors.pop(task, None)) is not None:
+            returned()
+
+    def _wait_for(self, handler: Future[Any]) -> Future[None]:
+        """Returns a future that completes when a cancelled handler ends, or is presumed hung."""
+        over: Future[None] = self._loop.create_future()
+
+        def end(_: object = None) -> None:
+            timer.cancel()
+            if not over.done():
+                over.set_result(None)
+
+        timer = self._loop.call_later(self._overlap_wait, end)
+        handler.add_done_callback(end)
+        return over
 
     def _abandon_thread(self, call: Future[Any], argument: Any) -> None:
         messages = argument if self._batching else (argument,)
         self._abandoned.add(call, describe(messages))
+        wait = self._wait_for(call)
         for key in map(_identity, messages):
-            self._overdue[key] = call
-            call.add_done_callback(partial(self._overdue.pop, key))
+            self._overdue[key] = wait
+            wait.add_done_callback(partial(self._overdue.pop, key))
         if not self._ended.is_set():
             self._threads.replace()
 
@@ -494,8 +527,9 @@ class Handling:
                 continue
             message.snooze(OVERLAP_SNOOZE)
             warn(
-                f"{describe([message])}: snoozed, because its previous attempt still runs. A "
-                "thread cannot be killed; use `pool=qwerq.ProcessPool()` to enforce the timeout",
+                f"{describe([message])}: snoozed, because its previous attempt still runs. The "
+                f"wait ends {self._overlap_wait:g} s after its cancellation. A thread cannot be "
+                "killed; use `pool=qwerq.ProcessPool()` to enforce the timeout",
                 queue=message.queue,
             )
         return others

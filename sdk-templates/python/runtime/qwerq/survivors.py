@@ -1,7 +1,7 @@
 """Tracks survivors: handler calls that have outlived their connection.
 
 The broker may deliver their messages again, or later ones with the same ordering key. Those must
-wait until the survivor returns, even if it was cancelled.
+wait until the survivor returns, or has ignored its cancellation for too long.
 """
 
 from __future__ import annotations

@@ -92,6 +92,33 @@ def test_a_timed_out_job_does_not_start_beside_itself(run: Run) -> None:
     run(main())
 
 
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_a_job_is_retried_although_its_thread_never_returns(
+    run: Run, monkeypatch: pytest.MonkeyPatch, is_shared: bool
+) -> None:
+    monkeypatch.setattr("qwerq.handling.OVERLAP_WAIT_MIN", 0.0)
+    free = threading.Event()
+
+    def handler(message: qwerq.Message[bytes]) -> None:
+        if message.attempt == 1:
+            free.wait()
+
+    async def main() -> None:
+        limit = qwerq.SharedLimit(1) if is_shared else None
+        async with testing.StandIn() as broker:
+            broker.client.queue("scans").handle(handler, timeout=0.5, limit=limit)
+            await broker.client.queue("scans").publish(b"hangs")
+            [hangs] = broker.published
+            assert (await broker.deliver("scans", hangs)).retried
+
+            while (outcome := await broker.deliver("scans", hangs, attempt=2)).snoozed:
+                pass
+            assert outcome.acked
+            free.set()
+
+    run(main())
+
+
 @pytest.mark.parametrize("is_last", [False, True])
 def test_a_test_can_make_an_attempt_the_last(run: Run, is_last: bool) -> None:
     def handler(message: qwerq.Message[bytes]) -> None:

@@ -18,6 +18,9 @@ import { RetryError, SnoozeError, checkReturned, is, verdictOf } from "./verdict
 /** A handler that still runs so long after its cancellation is stuck. */
 export const STUCK_MS = 5_000;
 
+/** The least time for which a cancelled handler with a timeout holds back conflicting messages. */
+const OVERLAP_WAIT_MS_MIN = 30_000;
+
 /** So many cancelled handlers, and as many as may run at once, can still run before the subscription pauses. */
 const ABANDONED_MAX = 100;
 
@@ -164,9 +167,11 @@ export class Handlers {
   }
 
   #abandon(messages: Messages<unknown>, run: Run, reason: string): void {
-    const { log } = this.#connection.work;
+    const { log, leases, survivors } = this.#connection.work;
     const about = this.#about(messages);
     messages.forEach((message) => message.nack({ reason }));
+    // The handler may never return.
+    run.unlessEnded(this.#timeoutMs === Infinity ? leases.maxLeaseMs : Math.max(this.#timeoutMs, OVERLAP_WAIT_MS_MIN), () => survivors.remove(run));
     log.warn("a handler is cancelled", { ...about, why: reason });
     run.unlessEnded(STUCK_MS, () => log.warn("a handler is stuck", { ...about, unique: true, why: "it still runs 5 s after its signal was aborted" }));
     this.#running -= 1;

@@ -37,6 +37,9 @@ export const RAN_OUT = "the lease ran out after max_lease";
 /** Why an attempt fails that has outlasted the grace period. */
 export const CONSUMER_ENDED = "the consumer ended before it had settled the message";
 
+/** The reason in the RECALL for a refused claim. */
+const CLAIM_REFUSED = "the lease ended while the client was disconnected";
+
 const CONNECTION_ENDED = "its connection has ended";
 
 /** `Settle.lease_ids`: the field's number times eight, plus 2. */
@@ -116,7 +119,7 @@ export class Leases {
   readonly #held = new Set<Lease>();
   /** Those that are held by their ids, from the first time on that some are settled so. */
   #byId: Map<string, Lease> | undefined;
-  readonly #maxLeaseMs: number;
+  readonly maxLeaseMs: number;
   readonly #log: Log;
   readonly #changed: () => void;
   readonly #sayNow: () => void;
@@ -133,7 +136,7 @@ export class Leases {
   constructor(maxLeaseMs: number, log: Log, changed: () => void, sayNow: () => void = changed) {
     this.#sayNow = sayNow;
     this.#log = log;
-    this.#maxLeaseMs = maxLeaseMs;
+    this.maxLeaseMs = maxLeaseMs;
     this.#changed = changed;
   }
 
@@ -325,7 +328,7 @@ export class Leases {
         continue;
       }
       const part = lease.lengthMs / RENEW_PART;
-      if (now - lease.grantedAt >= this.#maxLeaseMs) {
+      if (now - lease.grantedAt >= this.maxLeaseMs) {
         this.#runOut(lease, now);
       } else if (isWaiting(lease) && now - lease.renewedAt > Math.max(lease.lengthMs, OVERDUE_MS_MIN)) {
         // The broker delivers the message again, so this copy would be handled twice.
@@ -369,8 +372,10 @@ export class Leases {
     for (const lease of recalled) {
       const { run } = lease;
       leaveLoop(lease);
+      // Nothing would run a last attempt again, so it finishes even if its claim is refused.
+      const isSpared = ended === CLAIM_REFUSED && run?.messages.some(({ isLastAttempt }) => isLastAttempt) === true;
       // The other messages of a batch go on.
-      if (cancel && run?.holdsOnly(lease.id) === true) {
+      if (cancel && !isSpared && run?.holdsOnly(lease.id) === true) {
         this.#remove(lease, "lost");
         run.cancel(ended, staleLease(ended));
       } else {
@@ -392,7 +397,7 @@ export class Leases {
     if (lease.renew && !this.#closed && now - renewedAt > lengthMs) {
       const blocked = `the event loop was blocked for up to ${seconds(now - renewedAt)}, and a lease of the queue ${queue} lasts ${seconds(lengthMs)}`;
       const why = `${blocked}. Move long computations to a worker thread, or set a longer visibility timeout.`;
-      this.warn(lease, renewedAt - lease.grantedAt + lengthMs / 3 >= this.#maxLeaseMs ? RAN_OUT : why);
+      this.warn(lease, renewedAt - lease.grantedAt + lengthMs / 3 >= this.maxLeaseMs ? RAN_OUT : why);
     }
   }
 
@@ -407,7 +412,7 @@ export class Leases {
 
   /** The handler goes on without renewals, so `sweep` cannot cancel it. */
   #outlive(lease: Lease): void {
-    lease.run?.cancelIn(lease.grantedAt + this.#maxLeaseMs + lease.lengthMs - performance.now());
+    lease.run?.cancelIn(lease.grantedAt + this.maxLeaseMs + lease.lengthMs - performance.now());
   }
 
   /** Logs a line about a message. */

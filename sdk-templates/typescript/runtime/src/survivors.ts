@@ -6,7 +6,8 @@ import type { Run } from "./handlers.js";
 
 /** The survivors of one client. A scope identifies a queue and a consumer group. */
 export class Survivors {
-  readonly #runs = new Set<Run>();
+  /** The keys that each call blocks. */
+  readonly #runs = new Map<Run, string[]>();
   readonly #keys = new Set<string>();
   readonly #returned: () => void;
 
@@ -19,20 +20,26 @@ export class Survivors {
     return this.#runs.size === 0;
   }
 
-  /** Tracks a call until its handler returns, even if it is cancelled before that. */
+  /** Tracks a call until its handler returns, even if it is cancelled, or until `remove`. */
   add(scope: string, run: Run): void {
     if (this.#runs.has(run)) {
       return;
     }
     const keys = run.messages.filter(({ held }) => held).map((message) => keyOf(scope, message));
-    this.#runs.add(run);
+    this.#runs.set(run, keys);
     keys.forEach((key) => this.#keys.add(key));
 
     run.onEnd(() => {
-      this.#runs.delete(run);
-      keys.forEach((key) => this.#keys.delete(key));
-      this.#returned();
+      this.remove(run);
     });
+  }
+
+  /** Unblocks the messages that wait for a call, if it is tracked. */
+  remove(run: Run): void {
+    this.#runs.get(run)?.forEach((key) => this.#keys.delete(key));
+    if (this.#runs.delete(run)) {
+      this.#returned();
+    }
   }
 
   /** Returns whether the message must wait for a survivor. */

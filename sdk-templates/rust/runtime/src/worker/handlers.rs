@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
+use qwerq_proto::CLAIM_REFUSED;
 use tokio::task::{AbortHandle, Id, JoinSet};
 use tokio::time::{Instant, Sleep};
 
@@ -26,6 +27,9 @@ use crate::worker::{Worker, attempt, stack};
 
 /// A handler that still runs this long after its cancellation is stuck.
 pub(crate) const STUCK_AFTER: Duration = Duration::from_secs(5);
+
+/// The least time for which a cancelled handler with a timeout holds back conflicting messages.
+const OVERLAP_WAIT_MIN: Duration = Duration::from_secs(30);
 
 /// When to look again at a handler that still waits for the connection's turn.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
@@ -44,6 +48,8 @@ pub(crate) struct Handlers {
     taken_back: Arc<WakeUp>,
     /// The handlers that began before the last disconnect and have not returned.
     survivors: HashMap<Id, Ctx>,
+    /// When each cancelled handler stops counting as a survivor, since it may never return.
+    given_up_at: HashMap<Id, Instant>,
     /// The client's number of disconnects when `survivors` was last filled.
     disconnects: usize,
 }
@@ -87,6 +93,7 @@ impl Handlers {
             timer,
             taken_back,
             survivors: HashMap::new(),
+            given_up_at: HashMap::new(),
             disconnects: 0,
         }
     }
@@ -146,6 +153,7 @@ impl Handlers {
                     }
                     if self.running.remove(&id).is_none() {
                         self.cancelled.remove(&id);
+                        self.given_up_at.remove(&id);
                     }
                 }
                 if !self.timer.is_elapsed() {
@@ -159,6 +167,7 @@ impl Handlers {
         self.timer.as_mut().reset(now + YEAR);
         self.cancel_late(now);
         self.report_stuck(now);
+        self.give_up_on_survivors(now);
     }
 
     /// Cuts all handlers short. One that blocks its thread does not notice, so its attempt fails
@@ -192,7 +201,9 @@ impl Handlers {
                 next = next.min(now + LOOK_AGAIN);
                 return false;
             };
-            if let Some(why) = ctx.taken_back() {
+            // Nothing would run a last attempt again, so it finishes even if its claim is refused.
+            let is_spared = |why: &str| why == CLAIM_REFUSED && ctx.is_last_attempt();
+            if let Some(why) = ctx.taken_back().filter(|why| !is_spared(why)) {
                 if ctx.cancel(worker, &why) {
                     self.shared.log.cancelled(worker.name, ctx, &why);
                 }
@@ -217,10 +228,25 @@ impl Handlers {
             }
             true
         });
-        self.cancelled.extend(
-            late.map(|(id, handler)| (id, (Handler { _slot: None, ..handler }, now + STUCK_AFTER))),
-        );
+        let overlap_wait = match worker.timeout {
+            Some(timeout) => timeout.max(OVERLAP_WAIT_MIN),
+            None => self.shared.settings.max_lease,
+        };
+        for (id, handler) in late {
+            self.cancelled.insert(id, (Handler { _slot: None, ..handler }, now + STUCK_AFTER));
+            self.given_up_at.insert(id, now + overlap_wait);
+        }
         self.wake_by(next);
+    }
+
+    /// Stops holding back messages for the cancelled handlers that have not returned in time.
+    fn give_up_on_survivors(&mut self, now: Instant) {
+        for (id, _) in self.given_up_at.extract_if(|_, at| *at <= now) {
+            self.survivors.remove(&id);
+        }
+        if let Some(next) = self.given_up_at.values().copied().min() {
+            self.wake_by(next);
+        }
     }
 
     fn report_stuck(&mut self, now: Instant) {
