@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import logging
 import math
-import struct
 import time
 from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
@@ -99,9 +98,7 @@ def _converter(field: Any) -> _Convert | None:
 def _element_converter(field: Any) -> _Convert | None:
     if field.message_type is not None:
         return partial(_message, field)
-    return {FieldDescriptor.TYPE_FLOAT: _float, FieldDescriptor.TYPE_DOUBLE: _double}.get(
-        field.type
-    )
+    return _float if field.type == FieldDescriptor.TYPE_FLOAT else None
 
 
 def _list(convert: _Convert | None, values: Any) -> Any:
@@ -132,17 +129,9 @@ def _map(convert: _Convert, values: Any) -> dict[Any, Any]:
     return converted
 
 
-def _double(value: Any) -> Any:
-    if isinstance(value, int) and float(value) != value:
-        raise ValueError("a double cannot hold this integer exactly; use float() to round it")
-    return value
-
-
 def _float(value: Any) -> Any:
     if isinstance(value, (float, int)) and _FLOAT_OVERFLOW <= abs(value) < math.inf:
         raise ValueError("the number is too large for a 32-bit float")
-    if isinstance(value, int) and struct.unpack("f", struct.pack("f", value))[0] != value:
-        raise ValueError("a float cannot hold this integer exactly; use float() to round it")
     return value
 
 
@@ -192,12 +181,22 @@ def _json(value: Any) -> Any:
     if value is None or isinstance(value, (str, float, Message)):
         return value
     if isinstance(value, int):
-        return _double(value)
+        if float(value) != value:
+            _warn_of_rounded_integer()
+        return value
     if isinstance(value, Mapping):
         return _map(_json, value)
     if isinstance(value, (list, tuple)):
         return _list(_json, value)
     raise ValueError(f"a {type(value).__name__} is not a JSON value")
+
+
+@cache
+def _warn_of_rounded_integer() -> None:
+    logging.getLogger("qwerq").warning(
+        "an integer in a Struct, ListValue or Value was rounded, because JSON numbers are doubles; "
+        "pass an ID as a str"
+    )
 
 
 @cache

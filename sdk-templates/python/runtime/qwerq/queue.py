@@ -13,6 +13,7 @@ from .codec import encode
 from .contract import (
     AnyContract,
     BaseContract,
+    Contract,
     decoder,
     encode_message,
     type_name,
@@ -638,6 +639,9 @@ class BaseQueue(Generic[T, Group, Body, Records]):
 
 class Queue(BaseQueue[T, str, T, KeepsRecords]):
     """A handle for publishing and consuming messages of type `T`. See `Client.queue`."""
+
+    # `Client.queue` returns this type only for a `Contract` or a name.
+    contract: Contract[Any] | None  # pyright: ignore[reportIncompatibleVariableOverride]
 
 
 class BaseResultQueue(BaseQueue[T, Group, Body, Records], Generic[T, R, Group, Body, Records]):

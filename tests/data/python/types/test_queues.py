@@ -4,10 +4,11 @@ import asyncio
 import copy
 import os
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Literal
 
 import pytest
 
+import acme_types
 import queues
 from acme_types.acme.money_pb2 import CURRENCY_EUR, Money
 from queues import qwerq, sync
@@ -96,3 +97,17 @@ def test_a_schedule_is_upserted_listed_and_deleted(q: sync.Queues) -> None:
     assert [q.orders.delete_schedule("acme") for _ in range(2)] == [True, False]
     with pytest.raises(qwerq.RefusedError, match="exactly one"):
         q.orders.upsert_schedule("acme", ORDER)
+
+
+def test_the_contract_of_a_queue_has_a_usable_type() -> None:
+    async def main() -> None:
+        address = os.environ["QWERQ_BROKER"]
+        async with acme_types.connect(address) as plain, queues.connect(address) as strict:
+            contract: acme_types.qwerq.Contract[Money] | None = plain.payments.contract
+            base: acme_types.qwerq.BaseContract[Money, Any, Any, Any] | None = plain.payments.contract
+            grouped: qwerq.BaseContract[Order, Literal["billing"], Any, Any] | None
+            grouped = strict.orders.contract
+            assert contract is base is acme_types.PAYMENTS
+            assert grouped is queues.ORDERS
+
+    asyncio.run(main())

@@ -15,7 +15,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from queues.shop_pb2 import Order, Values
 
 NOON = datetime(2026, 3, 1, 12, 0, 0, 5, timezone(timedelta(hours=9)))
-NUMBERS: list[object] = [0, -7, 0.5, 2**24 + 1, 2**53 + 1, 2**64, 1e300]
+NUMBERS: list[object] = [0, -7, 0.5, 2**24, 2**53, 2**64, 1e300]
 OTHERS: list[object] = ["false", "12", NOON, date(2026, 3, 1), timedelta(seconds=-1.5), object()]
 
 
@@ -60,9 +60,23 @@ def test_a_value_is_refused_or_arrives_unchanged(field: str) -> None:
     assert accepted
 
 
+def test_an_int_is_rounded_as_a_float_is(caplog: pytest.LogCaptureFixture) -> None:
+    nanoseconds = 1_798_000_000_123_456_789
+    rounded = Values(ratio=20_000_001.0, amount=float(nanoseconds))
+    assert Values(ratio=20_000_001, amount=nanoseconds) == rounded
+    assert not caplog.text
+
+    for _ in range(2):
+        assert Values(object={"at": nanoseconds}).object["at"] == float(nanoseconds)
+    assert caplog.text.count("was rounded") == 1
+
+    with pytest.raises(ValueError, match=r"Values\.ratio: the number is too large"):
+        Values(ratio=10**39)
+
+
 def test_errors_name_the_path() -> None:
-    with pytest.raises(ValueError, match=r"Values.object\['ids'\]\[1\]: a double cannot hold"):
-        Values(object={"ids": [1, 2**53 + 1]}, deadlines={"pay": NOON}, value="text")
+    with pytest.raises(ValueError, match=r"Values.object\['ids'\]\[1\]: a set is not a JSON"):
+        Values(object={"ids": [1, {2}]}, deadlines={"pay": NOON}, value="text")
     with pytest.raises(ValueError, match="card and cash are in one oneof"):
         Order(id="o-1", total=None, card="visa", cash=1)
 
