@@ -5,6 +5,7 @@ package qwerq
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"strconv"
 	"strings"
@@ -81,5 +82,39 @@ func TestTheDriversErrorCanBeFound(t *testing.T) {
 	tx := Tx(func(context.Context, string, ...any) (int, error) { return 0, sql.ErrTxDone })
 	if _, err := notesOutbox.Publish(t.Context(), tx, wrapperspb.String("a")); !errors.Is(err, sql.ErrTxDone) {
 		t.Fatal(err)
+	}
+}
+
+func TestRowCountsTellATestDoubleFromAFailedInsert(t *testing.T) {
+	for _, test := range []struct {
+		name    string
+		checked bool
+		counts  []int64
+		want    string
+	}{
+		{"a double", true, []int64{0}, ""},
+		{"a transaction that has written", true, []int64{1}, ""},
+		{"a new transaction", true, []int64{2, 1}, ""},
+		{"a pool", true, []int64{2, 2}, "would commit the message by itself"},
+		{"a double of a known transaction", false, []int64{0, 0}, ""},
+		{"a trigger that drops the row", false, []int64{0, 1}, "inserted 0 of 1 rows"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			counts := test.counts
+			tx := Tx(func(context.Context, string, ...any) (sql.Result, error) {
+				count := counts[0]
+				counts = counts[1:]
+				return driver.RowsAffected(count), nil
+			})
+			tx.needsCheck = test.checked
+
+			_, err := notesOutbox.Publish(t.Context(), tx, wrapperspb.String("a"))
+			if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
+				t.Errorf("got error %v, want %q", err, test.want)
+			}
+			if len(counts) > 0 {
+				t.Errorf("%d statements were not executed", len(counts))
+			}
+		})
 	}
 }

@@ -133,7 +133,7 @@ async fn typescript_with_drivers_and_orms() {
         .expect("a link");
     shop.generate("typescript", "typescript/src/queues");
     shop.run("typescript", Command::new("node").arg(modules.join("typescript/bin/tsc")));
-    shop.expect(&shop.run("typescript", Command::new("node").arg("build/drivers.js")), 9).await;
+    shop.expect(&shop.run("typescript", Command::new("node").arg("build/drivers.js")), 11).await;
 }
 
 #[tokio::test]

@@ -80,6 +80,27 @@ pub(super) async fn publish(url: &str, broker: &str) -> String {
         .await;
     transaction.rollback().await.expect("it rolls back");
 
+    // Concurrent inserts keep their order, although a transaction's first takes two statements.
+    let transaction = database.transaction().await.expect("it begins");
+    let steps = ["1", "2", "3"].map(|key| {
+        let options = PublishOptions::new().ordering_key(key);
+        outbox().outbox().row_with(&empty, options).expect("it is valid")
+    });
+    // As with `join!`, all first attempts are sent before any second one.
+    let mut inserts = steps.each_ref().map(OutboxInsert::checked);
+    for _ in 0..2 {
+        for (insert, row) in inserts.iter_mut().zip(&steps) {
+            let Some(sql) = insert.pending() else { continue };
+            let count = transaction.execute(sql, &[&row.parameter()]).await;
+            insert.record(count.expect("the table is there")).expect("a transaction is open");
+        }
+    }
+    let keys = "select string_agg(options ->> 'ordering_key', '' order by id) from qwerq_outbox \
+        where queue = 'outbox'";
+    let keys = transaction.query_one(keys, &[]).await.expect("the table is there");
+    assert_eq!(keys.get::<_, &str>(0), "123");
+    transaction.rollback().await.expect("it rolls back");
+
     let refused = execute_checked(&database, &row).await.expect_err("no transaction is open");
     assert!(refused.to_string().contains("would commit the message by itself"), "{refused}");
 

@@ -18,12 +18,14 @@ __all__ = ["execute", "execute_async"]
 # libpq's PQTRANS_IDLE.
 _IDLE = 0
 
-# Returns a row if an earlier statement has given the transaction an ID, which is never so in
-# autocommit mode. Otherwise it assigns an ID, so that the transaction's next probe succeeds.
+# Returns one row if an earlier statement has given the transaction an ID, which is never so in
+# autocommit mode. Otherwise it returns two, and assigns an ID so that the next probe succeeds. Only
+# a test double reports no row.
 _PROBE = (
-    "select 1 where (select case when pg_current_xact_id_if_assigned() is not null then true "
-    "else pg_current_xact_id() is null end)"
+    "select generate_series(1, (select case when pg_current_xact_id_if_assigned() is not null "
+    "then 1 when pg_current_xact_id() is not null then 2 end))"
 )
+_PROBE_FAILED = 2
 
 
 def execute(transaction: Any, statement: str, parameter: str) -> int | None:
@@ -48,14 +50,14 @@ def execute(transaction: Any, statement: str, parameter: str) -> int | None:
             "the function is for asyncio; use `await outbox...` of the generated package, not "
             "that of its module `sync`"
         )
-    return _row_count(result)
+    return _inserted(result)
 
 
 async def execute_async(transaction: Any, statement: str, parameter: str) -> int | None:
     """Runs the statement through asyncpg, psycopg, SQLAlchemy or a custom async function."""
     given = _connection_of(transaction)
     if inspect.isroutine(given):
-        return _row_count(await given(statement, parameter))
+        return _inserted(await given(statement, parameter))
     if not _is_async(given):
         if any(hasattr(given, name) for name in ("flush", "exec_driver_sql", "cursor")):
             raise TypeError(
@@ -77,7 +79,22 @@ async def execute_async(transaction: Any, statement: str, parameter: str) -> int
     _check_psycopg(given)
     async with given.cursor() as cursor:
         await cursor.execute(statement.replace("$1", "%s"), [parameter])
-        return _row_count(cursor)
+        return _inserted(cursor)
+
+
+def _inserted(result: object) -> int | None:
+    """Returns the row count of an insert, or None for the empty result of a test double."""
+    count = _row_count(result)
+    return count if count != 0 or _is_from_server(result) else None
+
+
+def _is_from_server(result: object) -> bool:
+    """Whether the result names its command, as with asyncpg and psycopg, or is SQLAlchemy's."""
+    return (
+        isinstance(result, str)
+        or isinstance(getattr(result, "statusmessage", None), str)
+        or isinstance(getattr(result, "returns_rows", None), bool)
+    )
 
 
 def _row_count(result: object) -> int | None:
@@ -133,14 +150,19 @@ def _in_dbapi(connection: Any, statement: str, parameter: str) -> int | None:
         if not is_django and not hasattr(connection, "autocommit") and hasattr(cursor, "rowcount"):
             _check_on_server(cursor)
         cursor.execute(statement.replace("$1", "%s"), [parameter])
-        return _row_count(cursor)
+        if _row_count(cursor) != 0 or _is_from_server(cursor):
+            return _row_count(cursor)
+
+        # Only a test double also reports no row for this statement.
+        cursor.execute("select 1", [])
+        return 0 if _row_count(cursor) else None
 
 
 def _check_on_server(cursor: Any) -> None:
     """Verifies the transaction of a wrapper that does not reveal whether it autocommits."""
     for _ in range(2):
         cursor.execute(_PROBE, [])
-        if _row_count(cursor) != 0:
+        if _row_count(cursor) != _PROBE_FAILED:
             return
     raise _commits_alone("a connection without a transaction", "begin one first")
 
@@ -180,7 +202,7 @@ def _in_sqlalchemy(connection: Any, statement: str, parameter: str) -> int | Non
         importlib.import_module("sqlalchemy").text(statement.replace("$1", ":rows")),
         {"rows": parameter},
     )
-    return _row_count(result)
+    return _inserted(result)
 
 
 def _commits_alone(what: str, advice: str) -> RefusedError:

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from contextlib import AbstractContextManager, nullcontext
 from datetime import datetime
 from typing import Any
 from uuid import UUID
@@ -95,3 +96,42 @@ def test_what_would_insert_nothing_is_refused_with_advice() -> None:
     with pytest.raises(qwerq.RefusedError, match="no queue takes more"):
         qwerq.SyncQueueOutbox(NOTES).publish(listener.execute, StringValue(value="x" * (16 << 20)))
     assert listener.heard == []
+
+
+class Connection:
+    """A DB-API connection that is its own cursor, and reports fixed row counts."""
+
+    def __init__(self, *, selected: int, inserted: int) -> None:
+        self.counts = {"select": selected, "insert": inserted}
+        self.inserts = 0
+        self.rowcount = -1
+
+    def cursor(self) -> AbstractContextManager[Connection]:
+        return nullcontext(self)
+
+    def execute(self, statement: str, parameters: object) -> Connection:
+        self.inserts += statement.startswith("insert")
+        self.rowcount = self.counts[statement.split()[0]]
+        return self
+
+
+def test_a_test_double_that_reports_no_rows_is_accepted() -> None:
+    double = Connection(selected=0, inserted=0)
+    qwerq.SyncQueueOutbox(NOTES).publish(double, StringValue())
+    qwerq.SyncQueueOutbox(NOTES).publish(double.execute, StringValue())
+    assert double.inserts == 2
+
+
+@pytest.mark.parametrize(
+    ("transaction", "expected"),
+    [
+        (Connection(selected=1, inserted=0), "inserted 0 of 1 rows"),
+        (Connection(selected=2, inserted=1), "without a transaction"),
+        (lambda statement, parameter: "INSERT 0 0", "inserted 0 of 1 rows"),
+    ],
+)
+def test_a_driver_that_inserts_nothing_or_autocommits_is_refused(
+    transaction: object, expected: str
+) -> None:
+    with pytest.raises(qwerq.RefusedError, match=expected):
+        qwerq.SyncQueueOutbox(NOTES).publish(transaction, StringValue())

@@ -29,15 +29,30 @@ static STATEMENT: LazyLock<String> = LazyLock::new(|| {
     INSERT.replace("qwerq_outbox", &format!("\"{schema}\".qwerq_outbox"))
 });
 
-/// Inserts only if an earlier statement has given the transaction an id, which is never so in
-/// autocommit mode. Otherwise it assigns an id, so that a second attempt succeeds.
-static CHECKED_STATEMENT: LazyLock<String> = LazyLock::new(|| {
-    format!(
-        "{}where (select case when pg_current_xact_id_if_assigned() is not null then true else \
-         pg_current_xact_id() is null end) order by n",
-        STATEMENT.trim_end_matches("order by n")
-    )
+/// The number of inserts in this transaction that await their second attempt.
+const DEFERRED: &str =
+    "cast(coalesce(nullif(current_setting('qwerq.deferrals', true), ''), '0') as int)";
+
+/// Inserts if an earlier statement has given the transaction an id, which is never so in autocommit
+/// mode. Otherwise, or if it would overtake a deferred insert, it defers itself.
+static FIRST_ATTEMPT: LazyLock<String> = LazyLock::new(|| {
+    insert_if(&format!(
+        "case when pg_current_xact_id_if_assigned() is not null and {DEFERRED} = 0 then true else \
+         set_config('qwerq.deferrals', cast({DEFERRED} + 1 as text), true) is null end"
+    ))
 });
+
+/// Inserts if a deferral is still recorded. In autocommit mode, it ends with its statement.
+static SECOND_ATTEMPT: LazyLock<String> = LazyLock::new(|| {
+    insert_if(&format!(
+        "case when {DEFERRED} > 0 then set_config('qwerq.deferrals', cast({DEFERRED} - 1 as \
+         text), true) is not null else pg_current_xact_id_if_assigned() is not null end"
+    ))
+});
+
+fn insert_if(condition: &str) -> String {
+    format!("{}where (select {condition}) order by n", STATEMENT.trim_end_matches("order by n"))
+}
 
 /// The outbox of the queue of contract `C`. Generated code has one for each queue:
 /// `queues::outbox().orders()`.
@@ -172,7 +187,8 @@ impl CheckedInsert {
     /// messages are inserted. Pass its row count to [`CheckedInsert::record`].
     #[must_use]
     pub fn pending(&self) -> Option<&'static str> {
-        (self.pending_rows > 0).then(|| CHECKED_STATEMENT.as_str())
+        let statement = if self.is_retry { &SECOND_ATTEMPT } else { &FIRST_ATTEMPT };
+        (self.pending_rows > 0).then(|| statement.as_str())
     }
 
     /// Records how many rows the pending statement has inserted.

@@ -6,24 +6,33 @@ import { type Driver, refuseIf } from "./transaction.js";
 const INSERT =
   "insert into qwerq_outbox (queue, message_id, payload, contract, options) select m ->> 'queue', coalesce(cast(m ->> 'id' as uuid), gen_random_uuid()), decode(m ->> 'payload', 'base64'), decode(m ->> 'contract', 'hex'), m -> 'options' from json_array_elements(cast(cast($1 as text) as json)) with ordinality as messages (m, n) order by n";
 
+/** Identifies an insert by the ID of its first message. */
+const KEY = "(cast(cast($1 as text) as json) -> 0 ->> 'id')";
+
+/** The keys of the inserts in this transaction that await their second attempt. */
+const DEFERRED = "coalesce(current_setting('qwerq.deferred', true), '')";
+
 /**
  * Holds if an earlier statement has given the transaction an ID, which is never so in autocommit
- * mode. Otherwise it assigns an ID, so that it holds for the transaction's next statement.
+ * mode. Otherwise, or if the insert would overtake a deferred one, the insert is deferred.
  */
-const IN_TRANSACTION = `case when pg_current_xact_id_if_assigned() is not null then true
-  when pg_current_xact_id() is not null
-  then set_config('qwerq.skipped', cast($1 as text), true) is null end`;
+const FIRST_ATTEMPT = `case when pg_current_xact_id_if_assigned() is not null and ${DEFERRED} = ''
+  then true else set_config('qwerq.deferred', ${DEFERRED} || ${KEY}, true) is null end`;
 
-/** Holds if `IN_TRANSACTION` has skipped these rows. */
-const WAS_SKIPPED = `pg_current_xact_id_if_assigned() is null
-  or current_setting('qwerq.skipped', true) = cast($1 as text)`;
+/** Holds once for a deferred insert. In autocommit mode, a deferral ends with its statement. */
+const SECOND_ATTEMPT = `case when strpos(${DEFERRED}, ${KEY}) > 0
+  then set_config('qwerq.deferred', regexp_replace(${DEFERRED}, ${KEY}, ''), true) is not null
+  else false end`;
+
+/** Holds unless the first attempt has inserted the rows, even in autocommit mode. */
+const UNVERIFIED_ATTEMPT = `${SECOND_ATTEMPT} or pg_current_xact_id_if_assigned() is null`;
 
 /** Inserts the `count` rows in `parameter`. Rejects if the driver reports fewer, or autocommits. */
 export async function insertRows(driver: Driver, parameter: string, count: number): Promise<void> {
   const statement = INSERT.replace("qwerq_outbox", tableName);
   const inserted = driver.needsCheck
-    ? await insertChecked(driver, statement, parameter)
-    : rowCount(await driver.execute(statement, parameter));
+    ? await insertChecked(driver, statement, parameter, count)
+    : insertedRows(await driver.execute(statement, parameter));
   if (inserted !== undefined && inserted < count) {
     throw invalid(
       `the outbox inserted ${String(inserted)} of ${String(count)} rows; roll back, and check ` +
@@ -37,23 +46,43 @@ async function insertChecked(
   driver: Driver,
   statement: string,
   parameter: string,
+  count: number,
 ): Promise<number | undefined> {
-  const insertIf = async (condition: string): Promise<number | undefined> => {
-    const ending = `where (select ${condition}) order by n returning 1 as inserted`;
-    const conditional = statement.replace(/order by n$/, () => ending);
-    const result = await driver.execute(conditional, parameter);
-    return rowCount(result) ?? returnedRows(result);
-  };
+  const insertIf = async (condition: string): Promise<number | undefined> =>
+    returnedRows(await driver.execute(reporting(statement, condition), parameter));
+  const noneInserted = count + 1;
 
-  const first = await insertIf(IN_TRANSACTION);
-  if (first === undefined) {
-    // The driver hides the result, so nothing can be verified. The rows must still be inserted.
-    await insertIf(WAS_SKIPPED);
+  // Both statements are queued at once, so that the caller's next statement cannot come between.
+  const assigned = Promise.resolve(driver.assignId?.());
+  const [first] = await Promise.all([insertIf(driver.isOpen ? "true" : FIRST_ATTEMPT), assigned]);
+  if (first === 0) {
+    // Only a test double returns no row.
     return undefined;
   }
-  const inserted = first > 0 ? first : await insertIf(IN_TRANSACTION);
-  refuseIf(inserted === 0, "a pool or a client without a transaction", "the transaction itself");
+  if (driver.isOpen) {
+    return first === noneInserted ? 0 : first;
+  }
+  if (first === undefined) {
+    // The driver hides the result, so nothing can be verified. The rows must still be inserted.
+    await insertIf(UNVERIFIED_ATTEMPT);
+    return undefined;
+  }
+
+  const inserted = first === noneInserted ? await insertIf(SECOND_ATTEMPT) : first;
+  const commitsAlone = inserted === noneInserted;
+  refuseIf(commitsAlone, "a pool or a client without a transaction", "the transaction itself");
   return inserted;
+}
+
+/**
+ * Makes the insert conditional. The result has a row for each inserted message or, if there is
+ * none, one row more than there are messages. So it is never empty, and its row count is enough.
+ */
+function reporting(statement: string, condition: string): string {
+  const insert = statement.replace(/order by n$/, () => `where (select ${condition}) order by n`);
+  return `with added as (${insert} returning 1) select 1 as inserted from added union all
+    select 0 from generate_series(0, json_array_length(cast(cast($1 as text) as json)))
+    where not exists (select from added)`;
 }
 
 /** Reads the row count from a result of pg or postgres.js. */
@@ -63,12 +92,23 @@ function rowCount(result: unknown): number | undefined {
   return typeof count === "number" ? count : undefined;
 }
 
-/** Counts the rows of the `returning` clause, for libraries that report no row count. */
+/** Reads the row count of a plain insert. An empty result without a command is a test double's. */
+function insertedRows(result: unknown): number | undefined {
+  const count = rowCount(result);
+  return count === 0 && !(result as { command?: unknown }).command ? undefined : count;
+}
+
+/** Counts the rows that a `reporting` statement has returned. */
 function returnedRows(result: unknown): number | undefined {
-  const rows = (result as { rows?: unknown } | undefined)?.rows ?? result;
+  // Sequelize returns the rows together with metadata.
+  const [head] = Array.isArray(result) ? (result as unknown[]) : [];
+  const rows = Array.isArray(head) ? head : ((result as { rows?: unknown } | null)?.rows ?? result);
   const isReturned = (row: unknown): boolean =>
     typeof row === "object" && row !== null && "inserted" in row;
-  return Array.isArray(rows) && rows.every(isReturned) ? rows.length : undefined;
+  const returned = Array.isArray(rows) && rows.every(isReturned) ? rows.length : undefined;
+  // A wrapper may count only changed rows, and report 0 for this query. So 0 alone proves nothing.
+  const count = rowCount(result);
+  return count === undefined || count === 0 ? returned : count;
 }
 
 /** Qualifies the table with the schema in `QWERQ_DATABASE_SCHEMA`, if that is set. */

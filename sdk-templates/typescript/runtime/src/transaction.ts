@@ -19,7 +19,13 @@ export interface Driver {
   readonly execute: Execute;
   /** Whether only the server can tell if a transaction is open. */
   readonly needsCheck: boolean;
+  /** Whether the library vouches for the transaction, so that the server only has to count the rows. */
+  readonly isOpen?: boolean;
+  /** Gives the transaction an ID, so that the check takes one attempt. Set for real drivers only, since a test double expects one statement. */
+  readonly assignId?: (() => PromiseLike<unknown>) | undefined;
 }
+
+const ASSIGN_ID = "select cast(pg_current_xact_id() as text)";
 
 /** What any of them may have. */
 interface Members {
@@ -28,6 +34,8 @@ interface Members {
   query?(statement: string, parameters: string[]): PromiseLike<unknown>;
   raw?(statement: string, bindings: { rows: string }): PromiseLike<unknown>;
   getTransactionStatus?(): string | null;
+  readonly queryRunner?: Members;
+  readonly ctx?: { readonly inTransaction?: unknown; readonly finish?: unknown };
   unsafe?(statement: string, parameters: string[]): PromiseLike<unknown>;
   $executeRawUnsafe?(statement: string, parameter: string): PromiseLike<unknown>;
 }
@@ -39,20 +47,25 @@ export function driverOf(transaction: Transaction): Driver {
   // Prisma comes first, because it has a member for each table, whatever its name.
   if (has("$executeRawUnsafe")) {
     refuseIf(has("$connect"), "Prisma's client", "the argument of `prisma.$transaction(async (tx) => ...)`");
-    return { execute: async (statement, parameter) => ({ rowCount: await given.$executeRawUnsafe!(statement, parameter) }), needsCheck: false };
+    return { execute: async (statement, parameter) => ({ command: "INSERT", rowCount: await given.$executeRawUnsafe!(statement, parameter) }), needsCheck: false };
   }
   // Neon has both methods, and its `unsafe` only builds a fragment.
   if (has("unsafe") && !has("query")) {
     refuseIf(has("begin") && !has("savepoint") && !has("release"), "a pool", "the argument of `sql.begin(async (tx) => ...)`");
-    return { execute: (statement, parameter) => given.unsafe!(statement, [parameter]), needsCheck: true };
+    const assignId = has("savepoint") || has("release") ? () => given.unsafe!(ASSIGN_ID, []) : undefined;
+    return { execute: (statement, parameter) => given.unsafe!(statement, [parameter]), needsCheck: true, assignId };
   }
   if (has("query")) {
+    refuseIf(typeof transaction === "function" && has("unsafe") && has("transaction"), "Neon's HTTP driver", "a client of its `Pool` after `begin`");
     refuseIf("idleCount" in given, "a pool", "a client of `pool.connect()` after `begin`");
     refuseIf(has("getTransactionStatus") && (given.getTransactionStatus!() ?? "I") === "I", "a client without a transaction", 'it after `await client.query("begin")`');
-    return { execute: (statement, parameter) => given.query!(statement, [parameter]), needsCheck: !has("getTransactionStatus") };
+    // TypeORM and pg-promise track their transactions. Older versions of pg do not.
+    const isOpen = (given.queryRunner ?? given)["isTransactionActive"] === true || (given.ctx?.inTransaction === true && !given.ctx.finish);
+    const assignId = "connectionParameters" in given ? () => given.query!(ASSIGN_ID, []) : undefined;
+    return { execute: (statement, parameter) => given.query!(statement, [parameter]), needsCheck: !has("getTransactionStatus"), isOpen, assignId };
   }
   if (has("raw") && has("transaction")) {
-    return { execute: (statement, rows) => given.raw!(statement.replace(/\$1/g, ":rows"), { rows }), needsCheck: true };
+    return { execute: (statement, rows) => given.raw!(statement.replace(/\$1/g, ":rows"), { rows }), needsCheck: true, isOpen: given["isTransaction"] === true };
   }
   const client = given._?.session?.client;
   if (client !== undefined) {

@@ -63,6 +63,22 @@ test("prismas_transaction_is_taken_and_its_client_is_not", async () => {
   assert.equal(heard.length, 1);
 });
 
+test("a_test_double_with_an_empty_answer_gets_one_statement", async () => {
+  for (const answer of [[], { rows: [] }, { rows: [], rowCount: 0 }, { rowCount: 1 }, [[], 0]]) {
+    let statements = 0;
+    const query = async (): Promise<unknown> => ((statements += 1), answer);
+    for (const double of [{ query }, { unsafe: query }, query]) {
+      await outbox.publish(double, {});
+    }
+    assert.equal(statements, 3, JSON.stringify(answer));
+  }
+});
+
+test("a_driver_that_inserts_nothing_is_refused", async () => {
+  await assert.rejects(outbox.publish(async () => ({ command: "INSERT", rowCount: 0 }), {}), /inserted 0 of 1 rows/);
+  await assert.rejects(outbox.publish({ query: async () => [{ inserted: 0 }, { inserted: 0 }] }, {}), /without a transaction/);
+});
+
 test("what_is_no_transaction_is_refused_with_advice", async () => {
   for (const other of [undefined, { name: "a" }, Object.assign(() => {}, { raw() {} })]) {
     await assert.rejects(outbox.publish(other as OutboxTransaction, {}), /pass a transaction of pg/);

@@ -9,6 +9,7 @@ import knex from "knex";
 import pg from "pg";
 import pgPromise from "pg-promise";
 import postgres from "postgres";
+import { Sequelize } from "sequelize";
 import { DataSource } from "typeorm";
 
 import { type OutboxTransaction, RefusedError, connect, outbox } from "./queues/index.js";
@@ -26,7 +27,29 @@ function breaksRules(error: unknown): boolean {
 /** Commits if the work succeeds, and rolls back if it throws. */
 type Transact = (work: (transaction: OutboxTransaction) => Promise<void>) => Promise<unknown>;
 
+/** Starts three publishes as a transaction's first writes. They must be stored in the order of the calls. */
+async function keepsOrder(driver: string, transact: Transact, isAwaited: boolean): Promise<void> {
+  const steps = ["1", "2", "3"];
+  let publishes: Promise<unknown> | undefined;
+  await transact(async (transaction) => {
+    publishes = Promise.all(steps.map((lane) => outbox.outbox.publish(transaction, {}, { lane })));
+    if (isAwaited) {
+      await publishes;
+    }
+  });
+  await publishes;
+
+  const taken = `delete from "My queues".qwerq_outbox where queue = 'outbox' returning id, options ->> 'lane' as lane`;
+  const { rows } = await pool.query<{ lane: string }>(`with taken as (${taken}) select lane from taken order by id`);
+  assert.deepEqual(rows.map(({ lane }) => lane), steps, driver);
+}
+
 async function use(driver: string, transact: Transact, ...commitAlone: unknown[]): Promise<void> {
+  await keepsOrder(driver, transact, true);
+  // A wrapper needs a second statement, which would come after the commit. Knex refuses statements once its callback has returned.
+  if (!["wrapper", "sequelize", "knex"].includes(driver)) {
+    await keepsOrder(`${driver}, not awaited`, transact, false);
+  }
   await transact(async (transaction) => {
     await assert.rejects(outbox.orders.publish(transaction, WRONG), breaksRules);
     const options = { headers: { note: NOTE }, orderingKey: driver, lane: "eu", priority: 7, ttlMs: 3_600_000 };
@@ -59,6 +82,9 @@ const byHand: Transact = async (work) => {
 };
 
 await use("pg", byHand, pool, client);
+// Older versions of pg do not report the transaction status.
+const older: OutboxTransaction = Object.assign(Object.create(client), { getTransactionStatus: undefined, query: client.query.bind(client) });
+await use("older-pg", (work) => byHand(() => work(older)), older);
 const reserved = await sql.reserve();
 await use("postgres.js", (work) => sql.begin((tx) => work(tx)), sql, reserved);
 reserved.release();
@@ -74,7 +100,10 @@ const promised = pgPromise()(url);
 await use("pg-promise", (work) => promised.tx((tx) => work(tx)), promised);
 const builder = knex({ client: "pg", connection: url });
 await use("knex", (work) => builder.transaction((tx) => work(tx)), builder);
-await Promise.all([orm.destroy(), promised.$pool.end(), builder.destroy()]);
+const sequelize = new Sequelize(url, { logging: false });
+const bound = (options: object): OutboxTransaction => ({ query: (text, bind) => sequelize.query(text, { bind, ...options }) });
+await use("sequelize", (work) => sequelize.transaction((transaction) => work(bound({ transaction }))), bound({}));
+await Promise.all([sequelize.close(), orm.destroy(), promised.$pool.end(), builder.destroy()]);
 
 // Neon's HTTP endpoint commits each statement. The local pool plays its part.
 neonConfig.fetchFunction = async (_url: string, { body }: { body: string }): Promise<Response> => {
@@ -87,6 +116,7 @@ await use("wrapper", (work) => byHand(() => work(wrap(client))), wrap(pool), neo
 
 // A wrapper that hides its results inserts each row once, also when publishes overlap.
 const silent: OutboxTransaction = { query: async (text, values) => void (await client.query(text, values)) };
+await keepsOrder("silent", (work) => byHand(() => work(silent)), true);
 const countRows = async (): Promise<number> => (await client.query('select from "My queues".qwerq_outbox')).rows.length;
 await client.query("begin");
 const before = await countRows();
