@@ -30,6 +30,18 @@ groups:
         annotations:
           summary: "The disk of QWER-Q will be full in a day"
           description: "{{ $labels.instance }} has {{ $value | humanize1024 }}B left a day from now at this pace."
+      - alert: QwerqMemoryHigh
+        expr: >-
+          qwerq_memory_used_bytes / (qwerq_memory_limit_bytes > 0) > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "QWER-Q is near its memory limit"
+          description: >-
+            {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory, and refuses publishes from 85%.
+            Largest queues:{{ range printf "sort_desc(topk(3, qwerq_queue_memory_bytes{instance=%q}))" $labels.instance | query }}
+            {{ .Labels.queue }} ({{ .Value | humanize1024 }}B){{ end }}. Consume or purge them, or raise the limit.
       # All nodes of a cluster have the time, so only the leader alerts.
       - alert: QwerqBackupOld
         expr: >-

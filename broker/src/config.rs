@@ -84,7 +84,10 @@ pub struct Config {
     pub http_connections: usize,
     /// Memory for requests and answers in progress, in bytes.
     pub memory_budget: u64,
-    /// Memory for the idempotency keys of all queues, in bytes.
+    /// The limit for the anonymous memory of the whole process, in bytes.
+    pub memory_limit: Option<u64>,
+    /// The memory of all idempotency keys, in bytes, at which queues with `dedup_max_keys = "auto"`
+    /// stop at a million keys.
     pub key_memory: u64,
     /// The counter of log lines that could not be written.
     pub log_lines_dropped: Arc<AtomicU64>,
@@ -121,6 +124,7 @@ impl Config {
             metrics_per_queue: None,
             http_connections: 4_096,
             memory_budget: 256 << 20,
+            memory_limit: None,
             key_memory: 1 << 30,
             log_lines_dropped: Arc::default(),
             otlp_endpoint: None,

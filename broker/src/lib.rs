@@ -22,6 +22,7 @@ mod disk_health;
 pub mod doctor;
 pub mod files;
 pub mod front_end;
+mod headroom;
 pub mod journal;
 mod limits;
 pub mod metrics;
@@ -48,8 +49,9 @@ pub mod troubles;
 
 pub use cluster::{ClusterConfig, NodeName, Recovery, RecoveryError, Survivor};
 pub use config::{Config, Durability};
-pub use limits::BUDGET_BYTES;
+pub use limits::{BUDGET_BYTES, MEMORY_LIMIT_MIN};
 pub use serve::{Addresses, ServeError, ServeOptions, Setup, serve, serve_after, serve_with};
+pub use system::memory;
 pub use system::past::Past;
 pub use system::raise_file_limit;
 pub use tls::TlsConfig;

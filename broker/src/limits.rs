@@ -302,6 +302,35 @@ const _: () = assert!(DELIVERED_BYTES_MAX + FRAME_BYTES_MAX as u64 <= BACKLOG_BY
 const _: () = assert!(BACKLOG_BYTES_MAX + FRAME_BYTES_MAX as u64 <= OUTBOX_BYTES_MAX as u64);
 const _: () = assert!(STALL_TIMEOUT.as_millis() < SILENCE.as_millis());
 
+// The memory limit. docs/operations/memory.md tells users of it.
+
+/// The smallest memory limit that can be set.
+pub const MEMORY_LIMIT_MIN: u64 = 32 << 20;
+
+/// From this percentage of the limit on, the broker trades speed for memory.
+pub(crate) const MEMORY_TIGHT_PERCENT: u64 = 70;
+
+/// From this percentage on, `status` warns.
+pub(crate) const MEMORY_WARNING_PERCENT: u64 = 80;
+
+/// From this percentage on, the largest queues stop growing.
+pub(crate) const MEMORY_LOW_PERCENT: u64 = 85;
+
+/// From this percentage on, only small queues grow.
+pub(crate) const MEMORY_SHORT_PERCENT: u64 = 88;
+
+/// From this percentage on, no queue grows.
+pub(crate) const MEMORY_FULL_PERCENT: u64 = 92;
+
+/// No publish may take the broker above this percentage. The rest is left for deliveries.
+pub(crate) const MEMORY_CEILING_PERCENT: u64 = 95;
+
+const _: () = assert!(MEMORY_TIGHT_PERCENT < MEMORY_WARNING_PERCENT);
+const _: () = assert!(MEMORY_WARNING_PERCENT < MEMORY_LOW_PERCENT);
+const _: () = assert!(MEMORY_LOW_PERCENT < MEMORY_SHORT_PERCENT);
+const _: () = assert!(MEMORY_SHORT_PERCENT < MEMORY_FULL_PERCENT);
+const _: () = assert!(MEMORY_FULL_PERCENT < MEMORY_CEILING_PERCENT);
+
 // A cluster.
 
 /// Largest frame between nodes.

@@ -21,7 +21,16 @@ const LAYERS: [&[&str]; 12] = [
     &["calls", "store"],
     &["policies", "traces", "journal", "tls"],
     &["metrics", "session", "files", "accept", "start_at", "calendar", "clock", "dead_letter"],
-    &["disk_health", "quantity", "queue_options", "runtime", "timestamp", "token", "token_mark"],
+    &[
+        "disk_health",
+        "headroom",
+        "quantity",
+        "queue_options",
+        "runtime",
+        "timestamp",
+        "token",
+        "token_mark",
+    ],
     &["checksum", "limits", "system"],
 ];
 

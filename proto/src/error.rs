@@ -163,7 +163,8 @@ codes! {
     Timeout = 2003, "timeout", "The deadline passed.";
     NoResponders = 2004, "no-responders", "Nobody serves calls on this queue.";
     ResponderLost = 2005, "responder-lost", "The responder disconnected before it replied.";
-    StorageFull = 2006, "storage-full", "The disk, or the space for the store, is almost full.";
+    StorageFull = 2006, "storage-full", "The disk, the space for the store, or the \
+        broker's memory is almost full.";
     Draining = 2007, "draining", "The broker is shutting down.";
     Cancelled = 2008, "cancelled", "The client cancelled the request.";
     Starting = 2009, "starting", "The broker is starting and is still loading its data.";

@@ -7,6 +7,9 @@
 use crate::wire::QueueOptions;
 use crate::{duration, size};
 
+/// The number that stands for `auto` in a field of the kind [`ValueKind::CountOrAuto`].
+pub const AUTO_COUNT: u64 = 1_000_000;
+
 /// One option of a queue.
 #[derive(Debug, Clone, Copy)]
 pub struct QueueOption {
@@ -67,6 +70,8 @@ pub enum ValueKind {
     Count,
     /// A positive integer or `none`, which is stored as 0.
     CountOrNone,
+    /// A positive integer or `auto`, which is stored as [`AUTO_COUNT`].
+    CountOrAuto,
     /// A duration; the field has milliseconds.
     Duration,
     /// A nonzero duration, stored in milliseconds.
@@ -277,8 +282,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         number: 15,
         name: "dedup_max_keys",
         flag: Some("dedup-max-keys"),
-        kind: ValueKind::Count,
-        default: "1000000, more while memory allows",
+        kind: ValueKind::CountOrAuto,
+        default: "auto, as many as memory allows",
         sentence: "Maximum number of idempotency keys to remember. At the limit, further \
             publishes with a key are refused.",
         field: Field::U64(|options| &mut options.dedup_max_keys),
@@ -492,6 +497,7 @@ impl ValueKind {
             ValueKind::Word(words) => words,
             ValueKind::Compatibility => "LEVEL[,DIRECTION[,AGAINST]]",
             ValueKind::Count | ValueKind::CountOrNone => "N",
+            ValueKind::CountOrAuto => "auto|N",
             ValueKind::Duration | ValueKind::DurationAboveZero | ValueKind::DurationOrNone => {
                 "DURATION"
             }
@@ -524,6 +530,7 @@ impl ValueKind {
                 | ValueKind::Backoff,
                 Value::Number(ms),
             ) => duration::format_ms(*ms),
+            (ValueKind::CountOrAuto, Value::Number(AUTO_COUNT)) => "auto".to_owned(),
             (ValueKind::Size, Value::Number(bytes)) => size::format(*bytes),
             (_, Value::Number(number)) => number.to_string(),
         }
@@ -552,6 +559,9 @@ impl QueueOption {
             ValueKind::Compatibility => self.kind.placeholder().to_owned(),
             ValueKind::CountOrNone | ValueKind::DurationOrNone => {
                 return format!("{}; 0: none.", sentence.trim_end_matches('.'));
+            }
+            ValueKind::CountOrAuto => {
+                return format!("{sentence} {AUTO_COUNT} means `auto`: as many as memory allows.");
             }
             _ => return sentence,
         };

@@ -2580,6 +2580,25 @@ pub struct StatusResponse {
     /// The oldest release that reads this format.
     #[prost(string, tag = "11")]
     pub oldest_release: ::prost::alloc::string::String,
+    /// The broker's memory limit. 0 if it has none, or does not report it.
+    #[prost(uint64, tag = "12")]
+    pub memory_limit_bytes: u64,
+    /// The memory that counts against the limit: anonymous memory, without the file cache.
+    #[prost(uint64, tag = "13")]
+    pub memory_used_bytes: u64,
+    /// Up to three of the checked queues that hold the most memory, largest first.
+    #[prost(message, repeated, tag = "14")]
+    pub memory_queues: ::prost::alloc::vec::Vec<QueueMemory>,
+}
+/// The memory that one queue holds.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueMemory {
+    /// The name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// An estimate of its memory.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
 }
 /// A problem that the broker has detected.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -39,7 +39,7 @@ fn the_page_for_users_has_every_flag() {
     let rows = QUEUE_OPTIONS.iter().filter_map(|option| {
         let words: Vec<String> = option.kind.words().map(|word| format!("`{word}`")).collect();
         let values = if words.is_empty() {
-            format!("`{}`", option.kind.placeholder())
+            format!("`{}`", option.kind.placeholder().replace('|', "`, `"))
         } else {
             words.join(", ")
         };

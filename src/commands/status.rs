@@ -9,7 +9,7 @@ use qwerq::Client;
 use qwerq_broker::quantity::{age, bytes, count, counted};
 use qwerq_broker::troubles::sentence;
 use qwerq_json::Status;
-use qwerq_proto::wire::{StatusResponse, Trouble};
+use qwerq_proto::wire::{QueueMemory, StatusResponse, Trouble};
 
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
@@ -182,6 +182,9 @@ fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
     if status.total > 0 {
         output.line("")?;
     }
+    if status.memory_limit_bytes > 0 {
+        output.line(memory_line(status))?;
+    }
     output.line(broker_line(status))?;
     output.flush()
 }
@@ -207,6 +210,18 @@ fn headline(status: &StatusResponse, queue: Option<&str>) -> String {
         (_, Some(queue)) => format!("{troubles} you in {queue}."),
         (_, None) if status.queues == 0 => format!("{troubles} you."),
         (_, None) => format!("{troubles} you: {all} checked, {} well.", count(well)),
+    }
+}
+
+fn memory_line(status: &StatusResponse) -> String {
+    let [used, limit] = [status.memory_used_bytes, status.memory_limit_bytes].map(bytes);
+    let describe = |held: &QueueMemory| format!("{} ({})", held.queue, bytes(held.bytes));
+    let queues: Vec<_> = status.memory_queues.iter().map(describe).collect();
+
+    if queues.is_empty() {
+        format!("memory: {used} of {limit}")
+    } else {
+        format!("memory: {used} of {limit}; most in {}", queues.join(", "))
     }
 }
 

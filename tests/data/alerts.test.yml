@@ -76,6 +76,27 @@ tests:
               summary: "The disk of QWER-Q will be full in a day"
               description: "fills has -460MiB left a day from now at this pace."
 
+  - name: memory near its limit, and a broker without a limit
+    interval: 1m
+    input_series:
+      - { series: 'qwerq_memory_used_bytes{instance="b"}', values: "860x10" }
+      - { series: 'qwerq_memory_limit_bytes{instance="b"}', values: "1000x10" }
+      - { series: 'qwerq_queue_memory_bytes{instance="b", queue="orders"}', values: "20x10" }
+      - { series: 'qwerq_queue_memory_bytes{instance="b", queue="reminders"}', values: "700x10" }
+      - { series: 'qwerq_memory_used_bytes{instance="unlimited"}', values: "860x10" }
+      - { series: 'qwerq_memory_limit_bytes{instance="unlimited"}', values: "0x10" }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: QwerqMemoryHigh }
+      - eval_time: 6m
+        alertname: QwerqMemoryHigh
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: b }
+            exp_annotations:
+              summary: "QWER-Q is near its memory limit"
+              description: >-
+                b uses 86% of its memory, and refuses publishes from 85%. Largest queues: reminders (700B) orders (20B).
+                Consume or purge them, or raise the limit.
+
   - name: a dead letter, for the ten minutes after it
     interval: 1m
     input_series:

@@ -36,6 +36,8 @@ mod frames;
 mod front_ends;
 // How a message gets its lane and priority, and when a lane is full.
 mod lane_options;
+// The memory limit: who is refused, and that all else goes on.
+mod memory_limit;
 // The status of one message, its progress, and waiting for its end.
 mod message_status;
 // Queues that come with their first message.

@@ -9,11 +9,14 @@ use super::report::skipped;
 
 /// Memory of a broker that is not a file's, in bytes.
 pub fn own_bytes(broker: &Broker) -> u64 {
-    let status =
-        fs::read_to_string(format!("/proc/{}/status", broker.pid())).expect("the broker runs");
-    let line =
-        status.lines().find_map(|line| line.strip_prefix("RssAnon:")).expect("Linux says it");
-    line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") << 10
+    anonymous_bytes(broker.pid()).expect("the broker runs")
+}
+
+/// The same of any process. `None` if it has exited.
+pub fn anonymous_bytes(pid: u32) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
+    Some(line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") << 10)
 }
 
 /// A control group within that of this process, whose processes have so much memory together. It

@@ -39,6 +39,16 @@ impl Column {
         }
     }
 
+    /// Returns the bytes that the column has allocated.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        match self {
+            Column::Same(_) => 0,
+            Column::Bytes(_, above) => above.len(),
+            Column::Shorts(_, above) => 2 * above.len(),
+            Column::Words(numbers) => 4 * numbers.capacity(),
+        }
+    }
+
     /// Compresses the column, which is complete.
     pub(crate) fn finish(&mut self) {
         let Column::Words(numbers) = self else { return };

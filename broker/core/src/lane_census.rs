@@ -2,7 +2,8 @@
 //!
 //! These counts are not maintained, so it reads the columns of all stored messages. It works in
 //! steps, and messages may be added or removed in between. It knows lanes by their hashes only. The
-//! broker's `shard/inspect/lanes.rs` reads their names.
+//! broker's `shard/inspect/lanes.rs` reads their names. Very many lanes are counted in several
+//! passes, so that the count also works when memory is short.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +12,12 @@ use crate::dispatch::{Dispatch, GroupKey};
 use crate::group::Group;
 use crate::ids::{Millis, Seq};
 use crate::queue::Queue;
+
+/// One pass over the messages counts about this many lanes, which takes 7 MB.
+const LANES_PER_PASS: usize = 65_536;
+
+/// More lanes than fit into this many passes make each pass larger, which bounds the time.
+const PASSES_MAX: usize = 64;
 
 /// The numbers of one lane.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -42,6 +49,9 @@ pub struct LaneCensus {
     /// The positions that are still to be counted. Later messages are left out, so the count ends.
     next: Seq,
     end: Seq,
+    /// The current pass counts the lanes whose hash leaves this remainder when divided by `passes`.
+    pass: u64,
+    passes: u64,
     limit: usize,
     /// These lanes are listed whatever their size is.
     wanted: BTreeSet<u64>,
@@ -61,6 +71,8 @@ impl LaneCensus {
         LaneCensus {
             next: 0,
             end: queue.next_seq(),
+            pass: 0,
+            passes: queue.stored_lanes.lanes().div_ceil(LANES_PER_PASS).clamp(1, PASSES_MAX) as u64,
             limit,
             wanted,
             counted,
@@ -82,17 +94,27 @@ impl LaneCensus {
         let mut done = 0;
         while done < work {
             if let Some(seq) = queue.messages().next_at(self.next).filter(|seq| *seq < self.end) {
-                self.count(queue, groups, dispatch, seq);
+                if self.is_in_pass(queue, seq) {
+                    self.count(queue, groups, dispatch, seq);
+                    done += groups.len();
+                }
                 self.next = seq + 1;
-                done += groups.len();
             } else if let Some((_, count)) = self.counted.pop_first() {
                 self.choose(count);
+            } else if self.pass + 1 < self.passes {
+                self.pass += 1;
+                self.next = 0;
             } else {
                 return Some(self.finish());
             }
             done += 1;
         }
         None
+    }
+
+    fn is_in_pass(&self, queue: &Queue, seq: Seq) -> bool {
+        let lane = || queue.messages().get(seq).map(|facts| facts.properties.lane);
+        self.passes == 1 || lane().is_some_and(|lane| lane % self.passes == self.pass)
     }
 
     fn count(&mut self, queue: &Queue, groups: &[&Group], dispatch: &Dispatch, seq: Seq) {

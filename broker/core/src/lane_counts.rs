@@ -23,6 +23,16 @@ impl LaneCounts {
         if lane == 0 { all - self.sum } else { self.named.get(lane).copied().unwrap_or(0) }
     }
 
+    /// Returns the number of named lanes that have messages.
+    pub(crate) fn lanes(&self) -> usize {
+        self.named.len()
+    }
+
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        const LANE_BYTES: u64 = 28;
+        self.lanes() as u64 * LANE_BYTES
+    }
+
     #[inline]
     pub(crate) fn add(&mut self, lane: u64) {
         if lane != 0 {

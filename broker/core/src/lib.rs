@@ -30,6 +30,7 @@ mod ids;
 mod interval;
 mod lane_census;
 mod lane_counts;
+mod memory;
 mod messages;
 pub mod options;
 mod packed_rows;

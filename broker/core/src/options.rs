@@ -304,7 +304,7 @@ pub struct QueueOptions {
     pub receipt_key: Option<[u8; 16]>,
 }
 
-/// The default of `dedup_max_keys`. Unlike other values it yields to [`crate::KeyMemory`].
+/// The default of `dedup_max_keys`, which users write as `auto`. Unlike other values it yields to [`crate::KeyMemory`].
 pub(crate) const DEDUP_MAX_KEYS: u64 = 1_000_000;
 
 /// The default of `keep_finished_bytes`.

@@ -24,6 +24,10 @@ const VERSION: u8 = 1;
 /// What the name of a queue's dead letter queue ends in.
 const DLQ_SUFFIX: &str = ".dlq";
 
+/// The invariant check recounts at most this many lanes. It runs at startup, where a second copy of
+/// the counts may not fit into memory.
+const RECOUNTED_LANES_MAX: usize = 65_536;
+
 /// A queue or stream.
 #[derive(Debug, Clone)]
 pub struct Queue {
@@ -277,7 +281,8 @@ impl Queue {
             self.name
         );
         assert!(
-            self.stored_lanes == self.count_lanes(0),
+            self.stored_lanes.lanes() > RECOUNTED_LANES_MAX
+                || self.stored_lanes == self.count_lanes(0),
             "queue `{}`: the counts of its lanes differ from its messages",
             self.name
         );

@@ -137,6 +137,12 @@ struct Client {
 }
 
 impl Retries {
+    /// Returns the estimated memory, for clients that have few publishes open.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        const CLIENT_BYTES: u64 = 400;
+        self.clients.len() as u64 * CLIENT_BYTES
+    }
+
     /// The message that was stored under a key.
     pub(crate) fn get(&self, key: &RetryKey, now: Millis) -> Option<(MessageId, Option<Seq>)> {
         let client = self

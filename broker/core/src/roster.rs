@@ -83,6 +83,10 @@ pub(crate) struct Rosters {
 }
 
 impl Rosters {
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.rows.memory_bytes()
+    }
+
     pub(crate) fn row(&self, slot: Slot) -> Option<&[u8]> {
         self.rows.get(slot.key())
     }

@@ -332,6 +332,10 @@ impl Ties {
         self.rows.is_empty()
     }
 
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.rows.memory_bytes()
+    }
+
     /// The tie of a message.
     #[must_use]
     pub fn get(&self, place: DelayedKey) -> Option<Tie> {

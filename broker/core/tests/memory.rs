@@ -1,5 +1,5 @@
-//! What a unique key and an open set of parts take in memory. Each allocation counts with 16 bytes
-//! for the allocator.
+//! How much memory keys, open sets of parts and whole queues take. Each allocation counts with 16
+//! bytes for the allocator.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -135,4 +135,38 @@ fn an_idempotency_key_takes_at_most_60_bytes_and_none_once_it_has_expired() {
     while state.evict_keys(1 + QueueOptions::default().dedup_window_ms) {}
     drop(state.take_changes());
     assert!(HELD.get().wrapping_sub(before) / COUNT <= 2, "only the messages are left");
+}
+
+#[test]
+fn the_estimate_of_a_queue_is_near_its_allocations_and_falls_with_a_purge() {
+    fn with(properties: Properties) -> Item {
+        Item { properties, ..plain() }
+    }
+    fn delayed(number: u64) -> Item {
+        Item { due: 3_600_000 + number * 7_919 % 100_000, ..plain() }
+    }
+    let kinds: [fn(u64) -> Item; 5] = [
+        |number| with(Properties { key: number + 1, expires_at: 9, ..Properties::PLAIN }),
+        |number| with(Properties { lane: number + 1, ..Properties::PLAIN }),
+        delayed,
+        |number| Item { delay_key: Some(format!("{number:0100}").into()), ..delayed(number) },
+        |number| Item { dedup: Some(ItemKey::Own(Box::new((number.to_string(), ID)))), ..plain() },
+    ];
+
+    for (kind, item) in kinds.into_iter().enumerate() {
+        let mut state = with_queue();
+        state.apply(Entry { now: 1, body: Body::RowsPacked });
+        let before = HELD.get();
+        (0..COUNT).for_each(|number| publish(&mut state, item(number)));
+        drop(state.take_changes());
+
+        let held = HELD.get().wrapping_sub(before);
+        let estimate = state.queue(QUEUE).unwrap().memory_bytes();
+        assert!((held * 2 / 3..held * 3 / 2).contains(&estimate), "{kind}: {estimate} for {held}");
+
+        if kind < 2 {
+            state.apply(Entry { now: 1, body: Body::Floor { queue: QUEUE, to: COUNT } });
+            assert_eq!(state.queue(QUEUE).unwrap().memory_bytes(), 0, "{kind}");
+        }
+    }
 }

@@ -22,6 +22,7 @@ export const size = (text) => parsed(text, SIZES, "64KiB, 1MiB, 10GiB, plain byt
 export function number(text) {
   const written = text.trim().replaceAll(",", "");
   if (written === "none") return 0;
+  if (written === "auto") return written;
   if (!/^\d+$/.test(written)) throw new Error(`${JSON.stringify(text)} is not a number`);
   return Number(written);
 }

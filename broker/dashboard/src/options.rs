@@ -161,7 +161,7 @@ pub(super) fn views(options: &wire::QueueOptions) -> Vec<OptionView> {
             | ValueKind::FieldPath
             | ValueKind::QueueName
             | ValueKind::Rate => "text",
-            ValueKind::Count | ValueKind::CountOrNone => "number",
+            ValueKind::Count | ValueKind::CountOrNone | ValueKind::CountOrAuto => "number",
             ValueKind::Duration
             | ValueKind::DurationAboveZero
             | ValueKind::DurationOrNone

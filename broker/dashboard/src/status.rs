@@ -138,6 +138,10 @@ fn machine(status: &wire::StatusResponse) -> Vec<Dated> {
     let facts = [
         (status.disk_free_bytes > 0)
             .then(|| words(format!("The disk has {} free.", bytes(status.disk_free_bytes)))),
+        (status.memory_limit_bytes > 0).then(|| {
+            let [used, limit] = [status.memory_used_bytes, status.memory_limit_bytes].map(bytes);
+            words(format!("The broker uses {used} of its {limit} of memory."))
+        }),
         (!status.cluster.is_empty()).then(|| words(format!("Cluster: {}.", status.cluster))),
         status.certificate_until_ms.map(|ms| dated("The certificate is valid until ", ms)),
         status.last_backup_ms.map(|ms| dated("The last backup was at ", ms)),

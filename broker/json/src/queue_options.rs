@@ -6,7 +6,9 @@ use std::sync::LazyLock;
 
 use qwerq_broker::queue_options::options_on_wire;
 use qwerq_core::options::SchemaMode;
-use qwerq_proto::queue_option::{Field, QUEUE_OPTIONS, QueueOption, Value, given};
+use qwerq_proto::queue_option::{
+    AUTO_COUNT, Field, QUEUE_OPTIONS, QueueOption, Value, ValueKind, given,
+};
 use qwerq_proto::wire;
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -80,10 +82,22 @@ impl<'de> Visitor<'de> for Object {
             match option.field {
                 Field::Text(field) => *field(&mut options) = fields.next_value()?,
                 Field::U32(field) => *field(&mut options) = fields.next_value()?,
+                Field::U64(field) if option.kind == ValueKind::CountOrAuto => {
+                    *field(&mut options) = count_or_auto(fields.next_value()?)?;
+                }
                 Field::U64(field) => *field(&mut options) = fields.next_value()?,
             }
         }
         Ok(QueueOptions(options))
+    }
+}
+
+/// Reads a count, or the string `auto`.
+fn count_or_auto<E: Error>(value: serde_json::Value) -> Result<Option<u64>, E> {
+    if value == "auto" {
+        Ok(Some(AUTO_COUNT))
+    } else {
+        Option::deserialize(value).map_err(E::custom)
     }
 }
 

@@ -26,6 +26,8 @@ pub struct Status {
     pub at: String,
     /// Free space on the disk of the data directory.
     pub disk_free_bytes: u64,
+    /// The broker's memory. None if the broker does not report it.
+    pub memory: Option<Memory>,
     /// The cluster in a few words. None if the broker runs alone.
     pub cluster: Option<String>,
     /// When the broker's certificate expires.
@@ -42,8 +44,35 @@ pub struct Status {
     pub oldest_release: Option<String>,
 }
 
+/// The broker's memory use, compared with its limit.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Memory {
+    /// Anonymous memory, without the file cache.
+    pub used_bytes: u64,
+    /// None if the broker has no memory limit.
+    pub limit_bytes: Option<u64>,
+    /// Up to three queues that hold the most memory, largest first.
+    pub queues: Vec<QueueMemory>,
+}
+
+/// The memory that one queue holds.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct QueueMemory {
+    /// The name of the queue.
+    pub queue: String,
+    /// An estimate of its memory.
+    pub bytes: u64,
+}
+
 impl From<wire::StatusResponse> for Status {
     fn from(status: wire::StatusResponse) -> Status {
+        let queue_memory = |wire::QueueMemory { queue, bytes }| QueueMemory { queue, bytes };
+        let memory = (status.memory_used_bytes > 0).then(|| Memory {
+            used_bytes: status.memory_used_bytes,
+            limit_bytes: Some(status.memory_limit_bytes).filter(|limit| *limit > 0),
+            queues: status.memory_queues.into_iter().map(queue_memory).collect(),
+        });
+
         let trouble = |trouble: wire::Trouble| Trouble {
             text: troubles::sentence(&trouble),
             kind: trouble.kind,
@@ -62,6 +91,7 @@ impl From<wire::StatusResponse> for Status {
             troubled_queues: status.troubled_queues,
             at: format_ms(status.at_ms),
             disk_free_bytes: status.disk_free_bytes,
+            memory,
             cluster: non_empty(status.cluster),
             certificate_until: status.certificate_until_ms.map(format_ms),
             last_backup: status.last_backup_ms.map(format_ms),

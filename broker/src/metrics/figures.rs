@@ -1,11 +1,15 @@
 //! Point-in-time statistics of the broker. Each request reads them from the shard, so that they
 //! cannot drift.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use qwerq_core::GroupId;
 use qwerq_core::controls::Limits;
 use qwerq_core::dispatch::Symptom;
+
+/// The number of queues that [`Stats::largest_in_memory`] returns at most.
+const LARGEST_MAX: usize = 3;
 
 /// Which queues' groups the figures include. There can be many groups.
 #[derive(Debug, Clone, Copy, Default)]
@@ -26,6 +30,17 @@ impl GroupsOf {
             GroupsOf::AtMost(most) => queues <= most,
         }
     }
+}
+
+/// The memory of the process, compared with its limit.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct MemoryStats {
+    /// Anonymous memory, in bytes. 0 if the system does not report it.
+    pub used_bytes: u64,
+    /// The limit, in bytes.
+    pub limit_bytes: Option<u64>,
+    /// Whether a publish was recently refused for lack of memory, and memory is still short.
+    pub is_refusing: bool,
 }
 
 /// What a shard holds.
@@ -67,6 +82,8 @@ pub struct Stats {
     pub has_delayed_without_room: bool,
     /// There is less than twice the room at which publishes are refused.
     pub storage_nearly_full: bool,
+    /// The memory of the process.
+    pub memory: MemoryStats,
     /// The shard's wall clock, in milliseconds since 1970.
     pub at_ms: u64,
     /// How many queues the shard has, also those that are not in this part.
@@ -86,6 +103,14 @@ impl Stats {
         self.groups += more.groups;
         self.lag += more.lag;
         self.is_partial = more.is_partial;
+    }
+
+    /// Returns the few queues that hold the most memory, largest first.
+    pub(crate) fn largest_in_memory(&self) -> Vec<&QueueStats> {
+        let mut queues: Vec<_> = self.queues.iter().filter(|it| it.memory_bytes > 0).collect();
+        queues.sort_by_key(|queue| Reverse(queue.memory_bytes));
+        queues.truncate(LARGEST_MAX);
+        queues
     }
 
     /// Leaves out the queues that the caller may not see, also from the sums.
@@ -118,6 +143,8 @@ pub struct QueueStats {
     pub depth: u64,
     /// Payloads and headers of those, in bytes.
     pub bytes: u64,
+    /// An estimate of the memory that the queue holds, in bytes.
+    pub memory_bytes: u64,
     /// What waits for a group: of a queue its depth, of a stream what the group that is furthest
     /// behind has not settled.
     pub backlog: u64,

@@ -21,13 +21,14 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use qwerq_proto::{ErrorCode, wire};
 
 use crate::disk_health::DiskHealth;
+use crate::headroom::Headroom;
 use crate::system::past;
 
 pub use call_outcome::CallOutcome;
 pub use denied::{Denials, Denied, is_denial};
 pub use error_counts::DELETED_QUEUES;
 use error_counts::{ErrorCounts, Violations};
-pub use figures::{Activity, GroupFigures, GroupsOf, Occurrences, QueueStats, Stats};
+pub use figures::{Activity, GroupFigures, GroupsOf, MemoryStats, Occurrences, QueueStats, Stats};
 pub use instrument::{Counter, Gauge, Histogram, Tally};
 use refusals::Refusals;
 pub use refusals::{Outcome, Refusal, Sender, Sent, readable_payload, text_of_payload};
@@ -133,6 +134,8 @@ pub struct Metrics {
     pub journal_slow_commits: Arc<Counter>,
     /// The health of the data directory's disk.
     pub(crate) disk: Arc<DiskHealth>,
+    /// The memory that is left below the limit.
+    pub(crate) headroom: Arc<Headroom>,
     /// Microseconds that each checkpoint took.
     pub checkpoint_us: Histogram,
     /// Lines of the log that could not be written. The log's writer counts them.
@@ -199,6 +202,7 @@ impl Default for Metrics {
             journal_sync_us: Histogram::new(SYNC_US),
             journal_slow_commits: Arc::default(),
             disk: Arc::default(),
+            headroom: Arc::default(),
             checkpoint_us: Histogram::new(CHECKPOINT_US),
             log_lines_dropped: Arc::default(),
             started: Instant::now(),

@@ -112,7 +112,8 @@ impl Shared {
         cluster: Option<Cluster>,
         shard: Sender<Command>,
     ) -> Shared {
-        let budget = Arc::new(Budget::new(config.memory_budget));
+        let budget =
+            Arc::new(Budget::new(config.memory_budget).within(Arc::clone(&metrics.headroom)));
         let to_shard = shard.clone();
         metrics
             .denials

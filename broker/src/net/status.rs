@@ -261,8 +261,15 @@ impl Shared {
             data_format: stats.data_format.into(),
             oldest_release: qwerq_core::Format(stats.data_format).oldest_release().to_owned(),
             last_backup_ms: Some(stats.last_backup_ms).filter(|at| *at > 0),
+            memory_limit_bytes: stats.memory.limit_bytes.unwrap_or(0),
+            memory_used_bytes: stats.memory.used_bytes,
+            memory_queues: stats.largest_in_memory().into_iter().map(queue_memory).collect(),
         })
     }
+}
+
+fn queue_memory(queue: &QueueStats) -> wire::QueueMemory {
+    wire::QueueMemory { queue: queue.name.to_string(), bytes: queue.memory_bytes }
 }
 
 fn draining() -> wire::Error {

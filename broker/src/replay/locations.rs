@@ -15,9 +15,21 @@ pub(crate) struct Locations {
     fresh: FxHashMap<(QueueId, Space), Positions>,
     /// Messages of the generation that a checkpoint is writing.
     frozen: FxHashMap<(QueueId, Space), Positions>,
+    added: Added,
+}
+
+/// The messages that were added to the running generation, including those that are gone again.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Added {
+    pub(crate) messages: u64,
+    pub(crate) payload_bytes: u64,
 }
 
 impl Locations {
+    pub(crate) fn added(&self) -> Added {
+        self.added
+    }
+
     pub(crate) fn get(&self, at: (QueueId, Space), number: u64) -> Option<Location> {
         let find = |generation: &FxHashMap<(QueueId, Space), Positions>| {
             generation.get(&at).and_then(|positions| positions.get(number))
@@ -55,7 +67,10 @@ impl Locations {
             first,
             "sequences are given without gaps"
         );
-        positions.locations.extend(locations);
+        positions.locations.extend(locations.inspect(|location| {
+            self.added.messages += 1;
+            self.added.payload_bytes += u64::from(location.len);
+        }));
     }
 
     /// Forgets messages; those in the store leave with the next checkpoint.
@@ -89,6 +104,7 @@ impl Locations {
         debug_assert!(self.frozen.is_empty(), "one checkpoint at a time");
         self.fresh.retain(|_, positions| !positions.locations.is_empty());
         self.frozen = std::mem::take(&mut self.fresh);
+        self.added = Added::default();
         // Shrinking thousands of small buffers would stall the shard and free little.
         self.frozen.values_mut().for_each(|positions| positions.locations.shrink_to(64));
         let run = |((queue, space), positions): (&(QueueId, Space), &Positions)| MessageRange {

@@ -9,9 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
+use qwerq_proto::wire;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::sleep;
 
+use crate::headroom::Headroom;
 use crate::limits::AT_SHARD_BYTES;
 
 /// How often `until_not_full` polls.
@@ -27,6 +29,7 @@ pub struct Budget {
     pub(crate) at_shard: Arc<Pool>,
     /// Answers and deliveries that were not read yet.
     pub(crate) answers: Arc<Pool>,
+    headroom: Arc<Headroom>,
 }
 
 impl Budget {
@@ -39,7 +42,22 @@ impl Budget {
             requests: pool(bytes / 2),
             at_shard: pool(AT_SHARD_BYTES),
             answers: pool(bytes / 4),
+            headroom: Arc::default(),
         }
+    }
+
+    /// Makes the budget respect the memory limit of the process.
+    pub(crate) fn within(self, headroom: Arc<Headroom>) -> Budget {
+        Budget { headroom, ..self }
+    }
+
+    /// Checks that the memory limit leaves `bytes` for one request. The pools cannot ensure that,
+    /// because a request that is larger than its pool gets all of it.
+    ///
+    /// # Errors
+    /// `storage-full`, if the broker is too close to its limit.
+    pub fn check_headroom(&self, bytes: u64) -> Result<(), wire::Error> {
+        self.headroom.check(bytes)
     }
 
     /// Takes memory for a request. It waits in line until there is enough.

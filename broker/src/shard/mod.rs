@@ -29,6 +29,7 @@ mod inspect;
 mod jobs;
 mod leader;
 mod lookup;
+mod memory;
 mod monitoring;
 mod operations;
 mod publish;
@@ -65,6 +66,7 @@ use context::RequestContext;
 use history::Recorder;
 use jobs::pages;
 use leader::Leader;
+use memory::Memory;
 use monitoring::activity::Activities;
 use monitoring::latencies::Latencies;
 use monitoring::traces::Traces;
@@ -118,6 +120,7 @@ pub struct Shard {
     checkpoints: Checkpoints,
     syncs: Syncs,
     space: FreeSpace,
+    memory: Memory,
     sessions: Sessions,
     scratch: Vec<u8>,
     latencies: Latencies,

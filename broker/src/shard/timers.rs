@@ -156,7 +156,7 @@ const TIMERS: &[Timer] = &[
                 .more_due
                 .then_some(Due::Now)
                 .or_else(|| shard.state.next_due().map(Due::At));
-            due.filter(|_| !shard.leader.pipeline.moves_due() && shard.has_room_for(Write::Move))
+            due.filter(|_| shard.may_move_due() && shard.has_room_for(Write::Move))
         },
         action: Action::Batch(Shard::fall_due),
     },
@@ -188,6 +188,11 @@ const TIMERS: &[Timer] = &[
     Timer {
         due: |shard| shard.syncs.until_due(shard.parts.config.durability).map(Due::In),
         action: Action::End(Shard::sync_if_due),
+    },
+    // The memory is to be measured. It runs before the next timer, which depends on the result.
+    Timer {
+        due: |shard| shard.memory.until_due().map(Due::In),
+        action: Action::End(|shard| Ok(shard.measure_memory_if_due())),
     },
     // A checkpoint is to begin.
     Timer {

@@ -19,6 +19,7 @@ macro_rules! view {
             sessions: &$shard.sessions,
             activities: &$shard.activities,
             dispatch: &$shard.leader.dispatch,
+            unique_keys: &$shard.leader.unique.keys,
             agenda: &$shard.leader.agenda,
             stuck_sets: &$shard.leader.stuck_sets,
             filters: &$shard.leader.filters,

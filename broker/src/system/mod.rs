@@ -6,6 +6,7 @@
 mod file_cache;
 mod file_limit;
 mod holes;
+pub mod memory;
 mod notsent_lowat;
 pub(crate) mod past;
 mod remote;

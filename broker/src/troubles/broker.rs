@@ -4,6 +4,7 @@
 use qwerq_core::dispatch::GRACE_MS;
 use qwerq_proto::wire;
 
+use super::memory::of_memory;
 use super::{Report, remedy};
 use crate::cluster::{ClusterStatus, Member, Role};
 use crate::metrics::{Metrics, Stats};
@@ -23,6 +24,7 @@ pub(crate) fn of_broker(
 ) -> Vec<wire::Trouble> {
     let mut troubles = cluster.map(|cluster| of_cluster(cluster, stats.at_ms)).unwrap_or_default();
     troubles.extend(of_disk(stats));
+    troubles.extend(of_memory(stats));
     troubles.extend(of_evicted_records(stats));
     for (at, peers) in ["clients", "nodes"].into_iter().enumerate() {
         let valid = (

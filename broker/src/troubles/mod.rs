@@ -9,6 +9,7 @@ mod alert;
 mod broker;
 mod check;
 mod disk_health;
+mod memory;
 mod publishers;
 pub(crate) mod remedy;
 mod report;

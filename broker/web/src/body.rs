@@ -16,7 +16,7 @@ pub const BYTES_MAX: usize = MAX_FRAME_BYTES as usize;
 ///
 /// # Errors
 /// `unsupported` for a compressed body, `frame-too-large`, `invalid-argument` for one that is cut
-/// off, and those of `entries_memory`.
+/// off, `storage-full` for a large one near the memory limit, and those of `entries_memory`.
 pub async fn read(
     mut request: Request,
     entries_memory: fn(&[u8]) -> Result<u64, wire::Error>,
@@ -36,7 +36,7 @@ pub async fn read(
     let body = Bytes::from_request(request, &()).await.map_err(unread)?;
     let entries_memory = entries_memory(&body)?;
     if let Some(peer) = &peer {
-        peer.body_read(body.len(), entries_memory).await;
+        peer.body_read(body.len(), entries_memory).await?;
     }
     Ok(body)
 }

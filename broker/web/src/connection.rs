@@ -19,6 +19,7 @@ use hyper::body::{Body as _, Frame, SizeHint};
 use qwerq_broker::front_end::{
     ALLOWANCE_BYTES, Budget, MemoryPermit, PROGRESS_BYTES, STALL_TIMEOUT,
 };
+use qwerq_proto::wire;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -118,14 +119,21 @@ impl Connection {
     }
 
     /// Shrinks the reservation to the real length of the body, and adds the memory that its entries
-    /// take when it is parsed.
-    pub(crate) async fn body_read(&self, body_bytes: u64, entries_memory: u64) {
+    /// take when it is parsed. It fails if the memory limit leaves too little for that.
+    pub(crate) async fn body_read(
+        &self,
+        body_bytes: u64,
+        entries_memory: u64,
+    ) -> Result<(), wire::Error> {
         self.shrink_to(body_bytes.saturating_mul(MEMORY_PER_BYTE));
+        self.budget.check_headroom(body_bytes + entries_memory)?;
+
         let room = self.lock().request.take_if(|_| entries_memory > ALLOWANCE_BYTES);
         if let Some(mut room) = room {
             room.take_more(entries_memory).await;
             self.lock().request = Some(room);
         }
+        Ok(())
     }
 
     /// Shrinks the reservation to the body alone, while the request waits for another client.

@@ -94,9 +94,13 @@ impl Peer {
     }
 
     /// Gives back the memory that the body did not need, after it has arrived, and takes that of
-    /// its entries.
-    pub(crate) async fn body_read(&self, body_bytes: usize, entries_memory: u64) {
-        self.state.body_read(body_bytes as u64, entries_memory).await;
+    /// its entries. It fails if the memory limit leaves too little to parse the body.
+    pub(crate) async fn body_read(
+        &self,
+        body_bytes: usize,
+        entries_memory: u64,
+    ) -> Result<(), wire::Error> {
+        self.state.body_read(body_bytes as u64, entries_memory).await
     }
 
     /// Gives back the memory that the request does not need while it waits for another client.

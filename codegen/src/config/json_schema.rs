@@ -160,6 +160,7 @@ fn values(option: &QueueOption) -> Value {
         }
         ValueKind::Count => number_or(1, "[0-9]+"),
         ValueKind::CountOrNone => number_or(1, "none|[0-9]+"),
+        ValueKind::CountOrAuto => number_or(1, "auto|[0-9]+"),
         ValueKind::Duration => duration(DURATION),
         ValueKind::DurationAboveZero => text("[0-9]+(ms|s|m|h|d)"),
         ValueKind::DurationOrNone => duration(&format!("none|{DURATION}")),

@@ -97,7 +97,7 @@ const (
 	ErrNoResponders Code = 2004
 	// ErrResponderLost: The responder disconnected before it replied.
 	ErrResponderLost Code = 2005
-	// ErrStorageFull: The disk, or the space for the store, is almost full.
+	// ErrStorageFull: The disk, the space for the store, or the broker's memory is almost full.
 	ErrStorageFull Code = 2006
 	// ErrDraining: The broker is shutting down.
 	ErrDraining Code = 2007

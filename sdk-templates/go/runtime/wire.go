@@ -996,17 +996,25 @@ type wireStatus struct {
 }
 
 type wireStatusResponse struct {
-	Troubles           []*wireTrouble `wire:"1,troubles"`
-	Total              uint64         `wire:"2,total"`
-	Queues             uint64         `wire:"3,queues"`
-	TroubledQueues     uint64         `wire:"4,troubled_queues"`
-	AtMS               uint64         `wire:"5,at_ms"`
-	DiskFreeBytes      uint64         `wire:"6,disk_free_bytes"`
-	Cluster            string         `wire:"7,cluster"`
-	CertificateUntilMS *uint64        `wire:"8,certificate_until_ms"`
-	LastBackupMS       *uint64        `wire:"9,last_backup_ms"`
-	DataFormat         uint32         `wire:"10,data_format"`
-	OldestRelease      string         `wire:"11,oldest_release"`
+	Troubles           []*wireTrouble     `wire:"1,troubles"`
+	Total              uint64             `wire:"2,total"`
+	Queues             uint64             `wire:"3,queues"`
+	TroubledQueues     uint64             `wire:"4,troubled_queues"`
+	AtMS               uint64             `wire:"5,at_ms"`
+	DiskFreeBytes      uint64             `wire:"6,disk_free_bytes"`
+	Cluster            string             `wire:"7,cluster"`
+	CertificateUntilMS *uint64            `wire:"8,certificate_until_ms"`
+	LastBackupMS       *uint64            `wire:"9,last_backup_ms"`
+	DataFormat         uint32             `wire:"10,data_format"`
+	OldestRelease      string             `wire:"11,oldest_release"`
+	MemoryLimitBytes   uint64             `wire:"12,memory_limit_bytes"`
+	MemoryUsedBytes    uint64             `wire:"13,memory_used_bytes"`
+	MemoryQueues       []*wireQueueMemory `wire:"14,memory_queues"`
+}
+
+type wireQueueMemory struct {
+	Queue string `wire:"1,queue"`
+	Bytes uint64 `wire:"2,bytes"`
 }
 
 type wireTrouble struct {

@@ -15,6 +15,7 @@ use clap::Args;
 use indicatif::ProgressBar;
 use qwerq::{Error, ErrorCode, Message, Published, Publisher};
 use qwerq_proto::name;
+use qwerq_proto::queue_option::AUTO_COUNT;
 use serde::Serialize;
 
 use super::dump_file::{Dumped, Read, Reader};
@@ -32,9 +33,6 @@ const BATCH_MESSAGES: usize = 1_000;
 
 /// Bytes of their lines at most, unless it is one message.
 const BATCH_BYTES: usize = 2 << 20;
-
-/// The idempotency keys that a queue remembers by default.
-const DEDUP_MAX_KEYS: u64 = 1_000_000;
 
 /// The names of left-out headers that the warning shows at most.
 const HEADER_NAMES_MAX: usize = 16;
@@ -88,8 +86,7 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
         |error| error.code() != Some(ErrorCode::QueueNotFound),
         |info| info.delayed > 0,
     );
-    let keys_max =
-        info.ok().and_then(|info| info.options?.dedup_max_keys).unwrap_or(DEDUP_MAX_KEYS);
+    let keys_max = info.ok().and_then(|info| info.options?.dedup_max_keys).unwrap_or(AUTO_COUNT);
     let mut load = Load {
         publisher: client.publisher(queue),
         batch: Vec::new(),

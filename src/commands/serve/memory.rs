@@ -1,5 +1,5 @@
-//! Determines the memory limit of this process (cgroup v1 or v2, or else physical memory), and
-//! helps the process stay within it.
+//! Determines the memory that this process may use, from `--memory-limit`, its control groups
+//! (v1 or v2) and the physical memory, and derives the defaults that depend on it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,46 +9,64 @@ use qwerq_broker::BUDGET_BYTES;
 /// Where control groups are mounted.
 const GROUPS: &str = "/sys/fs/cgroup";
 
-/// Returns the default memory budget for requests and responses: an eighth of available memory,
-/// within bounds.
-pub(super) fn budget() -> u64 {
-    available().map_or(*BUDGET_BYTES.start(), |bytes| {
-        (bytes / 8).clamp(*BUDGET_BYTES.start(), *BUDGET_BYTES.end())
-    })
+/// The value of `--memory-limit`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LimitSetting {
+    /// The container's limit, if it has one.
+    Auto,
+    /// No limit, even in a container.
+    None,
+    /// This many bytes.
+    Bytes(u64),
 }
 
-/// Returns the memory for idempotency keys: a quarter of available memory, or 256 MiB if that is
-/// unknown.
-pub(super) fn for_keys() -> u64 {
-    available().map_or(256 << 20, |bytes| bytes / 4)
+/// The memory that the broker may use.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Memory {
+    /// The limit that the broker enforces.
+    pub(super) limit: Option<u64>,
+    /// The lowest of that limit, the container's limit and the physical memory.
+    available: Option<u64>,
 }
 
-fn available() -> Option<u64> {
-    let limit = limit_of_groups(
-        &fs::read_to_string("/proc/self/cgroup").unwrap_or_default(),
-        Path::new(GROUPS),
-    );
-    limit.into_iter().chain(memory_of_machine()).min()
-}
+impl Memory {
+    pub(super) fn of_process(setting: LimitSetting) -> Memory {
+        let membership = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+        Memory::new(setting, limit_of_groups(&membership, Path::new(GROUPS)), memory_of_machine())
+    }
 
-/// Has the allocator give large buffers back to the system as soon as they are free. It would keep
-/// them for the next ones by default, and more of them with each thread.
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-#[expect(unsafe_code, reason = "the call has no preconditions and takes the allocator's own locks")]
-pub(super) fn keep_no_large_buffers() {
-    // Batches are smaller: their buffers are wanted again at once.
-    const LARGE_BYTES: libc::c_int = 12 << 20;
-    const KEPT_BYTES: libc::c_int = 8 << 20;
-    // SAFETY: it takes no pointers; it sets numbers that the allocator reads.
-    unsafe {
-        libc::mallopt(libc::M_MMAP_THRESHOLD, LARGE_BYTES);
-        libc::mallopt(libc::M_TRIM_THRESHOLD, KEPT_BYTES);
+    fn new(setting: LimitSetting, container: Option<u64>, machine: Option<u64>) -> Memory {
+        // Version 1 of control groups reports a huge number if there is no limit.
+        let container = container.filter(|limit| machine.is_none_or(|machine| *limit <= machine));
+        let limit = match setting {
+            LimitSetting::Auto => container,
+            LimitSetting::None => None,
+            LimitSetting::Bytes(bytes) => Some(bytes),
+        };
+        if limit.zip(container).is_some_and(|(limit, container)| limit > container) {
+            tracing::warn!(
+                container_bytes = container,
+                "--memory-limit is above the container's limit, so the broker may be killed"
+            );
+        }
+        Memory { limit, available: [limit, container, machine].into_iter().flatten().min() }
+    }
+
+    /// Returns the default budget for requests and responses: an eighth of the available memory,
+    /// within bounds.
+    pub(super) fn budget(self) -> u64 {
+        (self.available.unwrap_or(0) / 8).clamp(*BUDGET_BYTES.start(), *BUDGET_BYTES.end())
+    }
+
+    /// Returns the memory up to which queues may exceed a million idempotency keys. Keys need no
+    /// budget of their own if the whole process has a limit.
+    pub(super) fn for_keys(self) -> u64 {
+        match self.limit {
+            Some(_) => u64::MAX,
+            None => self.available.unwrap_or(1 << 30) / 16 * 3,
+        }
     }
 }
-
-/// Other allocators do it by themselves.
-#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-pub(super) fn keep_no_large_buffers() {}
 
 /// The lowest limit of the control groups that a process is in; `membership` is its
 /// `/proc/PID/cgroup`.
@@ -91,6 +109,21 @@ fn memory_of_machine() -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_limit_defaults_to_that_of_the_container() {
+        const GIB: u64 = 1 << 30;
+        for (setting, container, limit) in [
+            (LimitSetting::Auto, Some(GIB), Some(GIB)),
+            (LimitSetting::Auto, None, None),
+            (LimitSetting::Auto, Some(9_223_372_036_854_771_712), None),
+            (LimitSetting::None, Some(GIB), None),
+            (LimitSetting::Bytes(GIB / 2), Some(GIB), Some(GIB / 2)),
+        ] {
+            let memory = Memory::new(setting, container, Some(16 * GIB));
+            assert_eq!(memory.limit, limit, "{setting:?} in {container:?}");
+        }
+    }
 
     #[test]
     fn the_lowest_limit_counts_whichever_version_has_it() {

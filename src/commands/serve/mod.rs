@@ -22,6 +22,7 @@ use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
 use qwerq_broker::config::Commits;
 use qwerq_broker::front_end::FrontEnd;
+use qwerq_broker::memory::{Retention, set_retention, trim};
 use qwerq_broker::{ClusterConfig, Config, Durability, ServeOptions, Setup, TlsConfig};
 use qwerq_core::QueueOptions;
 use qwerq_core::options::SchemaMode;
@@ -33,6 +34,7 @@ use crate::failure::Failure;
 use crate::input::interruption::Interruption;
 use crate::input::setting::Setting;
 use crate::output::{self, log::Log};
+use memory::Memory;
 use proto_compiler::ProtoCompiler;
 use qwerq_cli_support::server::{Server, UNOPTIMISED_WARNING, chain, ready_line};
 use settings::{BROKER_SETTINGS, DurabilityMode, Settings, queue_default_settings};
@@ -116,7 +118,7 @@ pub(crate) fn run(args: ServeArgs) -> Result<(), Failure> {
 }
 
 fn start(settings: Settings, log: &Log) -> Result<(), Failure> {
-    memory::keep_no_large_buffers();
+    set_retention(Retention::Batches);
     qwerq_broker::raise_file_limit();
     let file = settings.apply.as_deref().map(StartFile::read).transpose()?;
     let node_name = settings.cluster_node_id.as_ref().and_then(|id| id.name()).map(str::to_owned);
@@ -186,21 +188,9 @@ fn announce(addresses: qwerq_broker::Addresses) {
     // A node of a cluster reports readiness before there is a leader. Otherwise nodes that are
     // started one after the other would wait for ever.
     systemd::notify("READY=1");
-    give_back_memory();
+    // Some memory was needed only at startup, such as the description of the REST routes.
+    trim();
 }
-
-/// Returns memory to the system that was needed only at startup, such as the description of the
-/// REST routes; the allocator would keep it.
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-#[expect(unsafe_code, reason = "the call has no preconditions and takes the allocator's own locks")]
-fn give_back_memory() {
-    // SAFETY: it takes no pointers; it gives back pages that hold no allocation.
-    unsafe { libc::malloc_trim(0) };
-}
-
-/// Other allocators do it by themselves.
-#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-fn give_back_memory() {}
 
 /// The broker for commands that run one in their own process.
 pub(super) const SERVER: Server = Server { config: config_of, front_ends };
@@ -229,6 +219,7 @@ fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Confi
         ))
         .next_step(format!("set it for each queue: `qwer-q queue update QUEUE {flag} FIELD`")));
     }
+    let memory = Memory::of_process(settings.memory_limit);
     Ok(Config {
         bind: settings.bind,
         port: settings.port,
@@ -256,8 +247,9 @@ fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Confi
         allowed_origins: settings.allowed_origins,
         metrics_per_queue: settings.metrics_per_queue,
         http_connections: settings.http_connections,
-        memory_budget: settings.memory_budget.unwrap_or_else(memory::budget),
-        key_memory: memory::for_keys(),
+        memory_budget: settings.memory_budget.unwrap_or_else(|| memory.budget()),
+        memory_limit: memory.limit,
+        key_memory: memory.for_keys(),
         log_lines_dropped,
         otlp_endpoint: settings.otlp_endpoint,
         queue_defaults: defaults.map_err(|error| Failure::usage(error.message))?,

@@ -16,6 +16,7 @@ use qwerq_proto::wire::QueueOptions;
 use qwerq_proto::{duration, size};
 
 use super::admin_token;
+use super::memory::LimitSetting;
 use crate::broker::address::without_secret;
 use crate::input::queue_option;
 use crate::input::setting::{Setting, one_of};
@@ -89,6 +90,8 @@ pub(crate) struct Settings {
     /// Memory for in-progress requests and responses, in bytes; `None` derives it from available
     /// memory.
     pub(crate) memory_budget: Option<u64>,
+    /// The limit for the memory of the whole process.
+    pub(crate) memory_limit: LimitSetting,
     /// How long clients must have been tracked before compatibility checks rely on that data.
     pub(crate) clients_known_after: Duration,
     /// The OTLP collector; `None` disables tracing.
@@ -137,6 +140,7 @@ impl Default for Settings {
             metrics_per_queue: None,
             http_connections: 4_096,
             memory_budget: None,
+            memory_limit: LimitSetting::Auto,
             clients_known_after: Duration::from_secs(30 * 24 * 60 * 60),
             otlp_endpoint: None,
             cluster_node_id: None,
@@ -383,6 +387,16 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         set: |s, text| store(&mut s.http_connections, connections(text)),
     },
     BrokerSetting {
+        flag: "memory-limit",
+        short: None,
+        placeholder: "auto|none|SIZE",
+        default: "auto",
+        doc: "Memory that the broker may use, such as 512MiB, not counting the file cache. From 85% \
+            of it on, publishes that need more memory are refused. auto: the container's limit, if \
+            there is one.",
+        set: |s, text| store(&mut s.memory_limit, memory_limit(text)),
+    },
+    BrokerSetting {
         flag: "memory-budget",
         short: None,
         placeholder: "auto|SIZE",
@@ -572,6 +586,20 @@ fn connections(text: &str) -> Result<usize, String> {
         .ok()
         .filter(|number| *number > 0)
         .ok_or_else(|| format!("'{text}' is not a number of connections; the minimum is 1"))
+}
+
+fn memory_limit(text: &str) -> Result<LimitSetting, String> {
+    let least = qwerq_broker::MEMORY_LIMIT_MIN;
+    match text {
+        "auto" => Ok(LimitSetting::Auto),
+        "none" => Ok(LimitSetting::None),
+        _ => match size::parse(text)? {
+            bytes if bytes >= least => Ok(LimitSetting::Bytes(bytes)),
+            _ => {
+                Err(format!("'{text}' is too small; use at least {}, or none", size::format(least)))
+            }
+        },
+    }
 }
 
 fn memory_budget(text: &str) -> Result<Option<u64>, String> {

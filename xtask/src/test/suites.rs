@@ -79,6 +79,7 @@ const SLOW: &[(Slow, &[&str])] = &[
             "cluster::soak::",
             "delivery::calls::ten_thousand_calls",
             "delivery::crowds::",
+            "delivery::memory_limit::load::",
             "durability::any_damage::",
             "gen::dev::a_save_reaches_",
             "http::bounds::no_field_of_8_mb",

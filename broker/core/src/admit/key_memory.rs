@@ -7,8 +7,8 @@ use crate::queue::Queue;
 use crate::rejection::Rejection;
 use crate::state::State;
 
-/// How much of the broker's memory for idempotency keys is left. It applies only to queues with the
-/// default `dedup_max_keys`.
+/// Whether queues with `dedup_max_keys = "auto"` may exceed a million idempotency keys. The keys of
+/// other queues never keep a queue below that number.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum KeyMemory {
     /// The default is a fixed limit, because an older release may have to hold the same keys.
@@ -16,10 +16,8 @@ pub enum KeyMemory {
     Unmanaged,
     /// Queues may exceed the default.
     Ample,
-    /// The last quarter is reserved for queues below the default.
+    /// All keys together have used up their budget, so queues may not exceed the default.
     Low,
-    /// New keys are refused.
-    Full,
 }
 
 impl State {
@@ -28,8 +26,7 @@ impl State {
     pub fn key_memory(&self, budget: u64) -> KeyMemory {
         match self.key_bytes() {
             _ if !self.packs_rows() => KeyMemory::Unmanaged,
-            used if used >= budget => KeyMemory::Full,
-            used if used >= budget / 4 * 3 => KeyMemory::Low,
+            used if used >= budget => KeyMemory::Low,
             _ => KeyMemory::Ample,
         }
     }
@@ -47,7 +44,7 @@ impl Queue {
             KeyMemory::Ample => Ok(()),
             KeyMemory::Unmanaged | KeyMemory::Low if !is_full() => Ok(()),
             KeyMemory::Unmanaged => Err(Rejection::DedupFull { queue: self.name.to_string(), max }),
-            KeyMemory::Low | KeyMemory::Full => Err(Rejection::KeyMemoryFull {
+            KeyMemory::Low => Err(Rejection::KeyMemoryFull {
                 queue: self.name.to_string(),
                 keys: self.dedup.usage().keys,
             }),

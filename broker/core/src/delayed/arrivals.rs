@@ -1,6 +1,7 @@
 //! Indexes delayed messages by number, that is in order of arrival, with up to 4 bytes for each.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use super::DelayedKey;
 use crate::column::Column;
@@ -70,6 +71,11 @@ impl Arrivals {
         let at = block.indexed.rank(slot);
         let [high, low] = block.dues.each_ref().map(|column| u64::from(column.get(at)));
         Some(DelayedKey { due: high << 32 | low, number })
+    }
+
+    /// Returns the numbers of all messages, as ascending ranges.
+    pub(super) fn numbers(&self) -> impl Iterator<Item = Range<u64>> {
+        self.blocks.iter().flat_map(|(number, block)| block.live.seqs(*number))
     }
 
     /// Returns the slots of a block that have a message.

@@ -21,7 +21,13 @@ use crate::properties::{Priority, Properties};
 
 use arrivals::Arrivals;
 use packed::Packed;
-use rows::Unsaved;
+use rows::{Loading, Unsaved};
+
+/// The memory that the index of delay keys takes for a key, besides its text.
+const DELAY_KEY_BYTES: u64 = 72;
+
+/// The memory that the index by arrival takes for a message, on average.
+const ARRIVAL_BYTES: u64 = 2;
 
 /// The sort key of a delayed message: its due time, then the order of acceptance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -118,10 +124,16 @@ pub struct Delayed {
     /// The last message that got each delay key, while it is here. It holds the key only until it
     /// is due.
     delay_keys: BTreeMap<Box<str>, DelayedKey>,
+    /// The memory of `delay_keys`.
+    delay_key_bytes: u64,
+    /// Used only while packed rows are loaded.
+    loading: Option<Box<Loading>>,
     /// Where a message is packed.
     scratch: Vec<u8>,
     count: u64,
     bytes: u64,
+    /// The size of the largest message since there last was none.
+    largest: u32,
 }
 
 impl Delayed {
@@ -135,6 +147,20 @@ impl Delayed {
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.messages.memory_bytes() + self.delay_key_bytes + self.count * ARRIVAL_BYTES
+    }
+
+    /// Returns an upper bound for the size of a message.
+    pub(crate) fn largest(&self) -> u64 {
+        self.bytes.min(self.largest.into())
+    }
+
+    /// Returns the numbers of all messages, as ascending ranges.
+    pub(crate) fn numbers(&self) -> impl Iterator<Item = Range<u64>> {
+        self.arrivals.numbers()
     }
 
     /// The next one to fall due.
@@ -218,6 +244,7 @@ impl Delayed {
 
     /// Adds a message while loading, in any order. [`Delayed::loaded`] must follow.
     pub(crate) fn insert(&mut self, key: DelayedKey, message: DelayedMessage, delay_key: &str) {
+        self.largest = if self.count == 0 { message.size } else { self.largest.max(message.size) };
         self.bytes += u64::from(message.size);
         self.count += 1;
         self.scratch.clear();
@@ -225,7 +252,10 @@ impl Delayed {
         self.messages.insert(key, &self.scratch);
         // Older messages with the same delay key are due already, and may load in any order.
         if !delay_key.is_empty() {
-            let holder = self.delay_keys.entry(delay_key.into()).or_insert(key);
+            let holder = self.delay_keys.entry(delay_key.into()).or_insert_with(|| {
+                self.delay_key_bytes += DELAY_KEY_BYTES + delay_key.len() as u64;
+                key
+            });
             if holder.number < key.number {
                 *holder = key;
             }
@@ -262,6 +292,7 @@ impl Delayed {
             let (message, delay_key) = DelayedMessage::unpack(bytes);
             if !delay_key.is_empty() && self.delay_keys.get(delay_key) == Some(&key) {
                 self.delay_keys.remove(delay_key);
+                self.delay_key_bytes -= DELAY_KEY_BYTES + delay_key.len() as u64;
             }
             message
         })?;

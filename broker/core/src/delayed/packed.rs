@@ -9,9 +9,11 @@ use std::ops::Range;
 use super::DelayedKey;
 use crate::codec::{Decoder, put_bytes, put_varint};
 
-/// A longer block is split. A search reads half a block, and each block costs about 140 bytes
-/// besides its records.
+/// A longer block is split. A search reads half a block.
 const BLOCK_BYTES: usize = 512;
+
+/// The memory that a block takes besides its records.
+const BLOCK_OVERHEAD_BYTES: usize = 140;
 
 /// The map.
 #[derive(Debug, Clone, Default)]
@@ -19,6 +21,8 @@ pub(crate) struct Packed {
     /// No block is empty. Each one's key is at most its first record's, and above all keys of the
     /// block before it.
     blocks: BTreeMap<DelayedKey, Block>,
+    /// The length of all blocks.
+    bytes: usize,
 }
 
 #[derive(Debug, Clone)]
@@ -48,6 +52,10 @@ impl Packed {
         self.blocks.is_empty()
     }
 
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        (self.bytes + self.blocks.len() * BLOCK_OVERHEAD_BYTES) as u64
+    }
+
     pub(crate) fn first(&self) -> Option<DelayedKey> {
         Some(self.blocks.first_key_value()?.1.records().next()?.key)
     }
@@ -67,10 +75,13 @@ impl Packed {
             .range_mut(..=key)
             .next_back()
             .expect("the first block begins at the key or before it");
+        self.bytes -= block.bytes.len();
         block.insert(key, value);
-        if block.bytes.len() > BLOCK_BYTES
-            && let Some(half) = block.split()
-        {
+        let half = if block.bytes.len() > BLOCK_BYTES { block.split() } else { None };
+        self.bytes += block.bytes.len();
+
+        if let Some(half) = half {
+            self.bytes += half.bytes.len();
             self.blocks.insert(half.base, half);
         }
     }
@@ -84,6 +95,7 @@ impl Packed {
         let (&start, block) = self.blocks.range_mut(..=key).next_back()?;
         let Record { value, place, .. } = block.find(key)?;
         let removed = read(value);
+        self.bytes -= place.len();
         block.bytes.drain(place);
         if block.bytes.is_empty() {
             self.blocks.remove(&start);
@@ -102,7 +114,7 @@ impl Packed {
             .map(|(start, _)| *start)
             .collect();
         for start in inside {
-            self.blocks.remove(&start);
+            self.bytes -= self.blocks.remove(&start).map_or(0, |block| block.bytes.len());
         }
         let rest: Vec<_> =
             self.since(first).map(|(key, _)| key).take_while(|key| *key <= last).collect();

@@ -44,6 +44,42 @@ impl Unsaved {
     }
 }
 
+/// Indexes messages by number while their packed rows are loaded.
+///
+/// The rows arrive block by block, so it sorts one block at a time. Sorting all messages at the end
+/// would nearly double the memory that a restart needs.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Loading {
+    arrivals: Arrivals,
+    /// The number of messages in `arrivals`.
+    indexed: u64,
+    /// The number after the highest one in `arrivals`.
+    next: u64,
+    /// The messages of the current block.
+    keys: Vec<DelayedKey>,
+}
+
+impl Loading {
+    fn add(&mut self, key: DelayedKey) {
+        if self.keys.first().is_some_and(|first| first.number / CHUNK != key.number / CHUNK) {
+            self.index_block();
+        }
+        self.keys.push(key);
+    }
+
+    /// Indexes the current block, except for messages that are repeated or out of order.
+    fn index_block(&mut self) {
+        self.keys.sort_unstable_by_key(|key| key.number);
+        for key in self.keys.drain(..) {
+            if key.number >= self.next {
+                self.arrivals.push(key);
+                self.indexed += 1;
+                self.next = key.number.saturating_add(1);
+            }
+        }
+    }
+}
+
 impl Delayed {
     /// Whether the store has packed rows that the next checkpoint only needs to amend.
     pub(crate) fn has_packed_rows(&self) -> bool {
@@ -85,11 +121,26 @@ impl Delayed {
         from: &mut Decoder<'_>,
     ) -> Result<(), DecodeError> {
         self.unsaved.get_or_insert_default();
-        read_segment(segment, from, |key, message| self.decode(key, &mut Decoder::new(message)))
+        read_segment(segment, from, |key, message| {
+            self.decode(key, &mut Decoder::new(message))?;
+            self.loading.get_or_insert_default().add(key);
+            Ok(())
+        })
     }
 
     /// Finishes loading by indexing the messages by number.
     pub(crate) fn loaded(&mut self) {
+        let mut loading = self.loading.take().map(|loading| *loading).unwrap_or_default();
+        loading.index_block();
+        if loading.indexed == self.count {
+            self.arrivals = loading.arrivals;
+        } else {
+            self.index_all();
+        }
+    }
+
+    /// Indexes messages that were loaded in any order, as from single rows or after a repair.
+    fn index_all(&mut self) {
         let mut keys = Vec::with_capacity(usize::try_from(self.count).unwrap_or(0));
         keys.extend(self.messages.since(DelayedKey::FIRST).map(|(key, _)| key));
         keys.sort_unstable_by_key(|key| key.number);

@@ -14,6 +14,7 @@ mod expiry;
 mod group_dispatch;
 mod inspect;
 mod lease;
+mod memory;
 mod record_retention;
 mod retention;
 mod select;

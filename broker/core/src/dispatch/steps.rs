@@ -33,6 +33,8 @@ const CATCH_UP_MAX: u64 = 16;
 pub(crate) struct StepScheduler {
     number: u64,
     looks: u64,
+    /// See [`Dispatch::set_lookahead`].
+    pub(crate) lookahead: Option<u64>,
     interrupted: BTreeSet<GroupKey>,
     /// Groups in which settled messages still hold keys. Each tick releases some, also in a group
     /// without consumers.
@@ -52,6 +54,7 @@ impl Default for StepScheduler {
         StepScheduler {
             number: 1,
             looks: LOOKS_PER_STEP,
+            lookahead: None,
             interrupted: BTreeSet::new(),
             releasing: BTreeSet::new(),
             retired: Vec::new(),
@@ -96,7 +99,12 @@ impl StepScheduler {
             let sorting = (self.resumed.max(self.interrupted.len() + 1) as u64).min(SHARES_MAX);
             let arrived = live.step.interrupted_at.map_or(0, |end| context.queue.next_seq() - end);
             let looks = self.looks.div_ceil(sorting) + arrived.min(CATCH_UP_MAX * self.looks);
-            live.step = StepBudget { number: self.number, looks, interrupted_at: None };
+            live.step = StepBudget {
+                number: self.number,
+                looks,
+                lookahead: self.lookahead,
+                interrupted_at: None,
+            };
         }
         live.sort(context).inspect_err(|Interrupted| self.interrupt(key, live, context))?;
         Ok(true)
@@ -129,6 +137,11 @@ impl StepScheduler {
     ) {
         live.step.interrupted_at.get_or_insert(context.queue.next_seq());
         self.interrupted.insert(key);
+    }
+
+    /// Lets these groups continue in the next step.
+    pub(crate) fn resume(&mut self, groups: impl Iterator<Item = GroupKey>) {
+        self.interrupted.extend(groups);
     }
 
     /// Wakes a group at `at`, or earlier.

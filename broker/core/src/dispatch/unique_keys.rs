@@ -60,6 +60,13 @@ impl UniqueKeys {
         keys.messages.insert(key, (id, seq));
     }
 
+    /// Returns the estimated memory of a queue's keys, in bytes.
+    #[must_use]
+    pub fn memory_bytes(&self, queue: QueueId) -> u64 {
+        const KEY_BYTES: u64 = 64;
+        self.queues.get(&queue).map_or(0, |keys| keys.messages.len() as u64 * KEY_BYTES)
+    }
+
     /// The last message with a key, which may be begun or gone.
     #[must_use]
     pub fn last(&self, queue: QueueId, key: UniqueKey) -> Option<(MessageId, Seq)> {

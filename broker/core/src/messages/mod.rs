@@ -28,6 +28,10 @@ pub struct Messages {
     bytes: u64,
     /// No message from here on has a lane or a priority.
     plain_from: Seq,
+    /// The memory of the full chunks.
+    memory_bytes: usize,
+    /// The size of the largest message since the queue was last empty.
+    largest: u32,
 }
 
 /// The metadata of one message.
@@ -65,6 +69,16 @@ impl Messages {
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// Returns the memory of the index, except for the newest chunk while that fills.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.memory_bytes as u64
+    }
+
+    /// Returns an upper bound for the size of a stored message.
+    pub(crate) fn largest(&self) -> u64 {
+        self.bytes.min(self.largest.into())
     }
 
     /// No stored message from here on has a lane or a priority. Those before it may have gone, so
@@ -250,10 +264,14 @@ impl Messages {
         }
         let chunk = self.chunks.back_mut().expect("just pushed");
         chunk.push(at, facts);
-        chunk.thin_if_sparse();
+        if chunk.is_full() {
+            chunk.thin_if_sparse();
+            chunk.recount(&mut self.memory_bytes);
+        }
         if facts.properties.has_lane_or_priority() {
             self.plain_from = seq + 1;
         }
+        self.largest = if self.count == 0 { facts.size } else { self.largest.max(facts.size) };
         self.count += 1;
         self.bytes += u64::from(facts.size);
     }
@@ -267,10 +285,11 @@ impl Messages {
         self.bytes -= u64::from(size);
         self.count -= 1;
         if chunk.live == 0 && chunk.is_full() {
+            self.memory_bytes -= chunk.counted_bytes;
             self.chunks.remove(index);
-        } else if index > 0 {
+        } else if index > 0 && chunk.thin_if_sparse() {
             // Messages mostly leave in order, so the first chunk is soon gone as a whole.
-            chunk.thin_if_sparse();
+            chunk.recount(&mut self.memory_bytes);
         }
         true
     }
@@ -288,6 +307,7 @@ impl Messages {
             }
             let chunk = self.chunks.pop_front().expect("just looked at");
             self.bytes -= bytes_of(&chunk);
+            self.memory_bytes -= chunk.counted_bytes;
             self.count -= chunk.live as u64;
             chunk.ranges().for_each(&mut gone);
         }
@@ -333,11 +353,17 @@ impl Messages {
     ) -> Result<(), DecodeError> {
         let mut chunk = Chunk::decode(number, from)?;
         self.count += chunk.live as u64;
-        self.bytes += bytes_of(&chunk);
+        for size in chunk.stored().map(|at| chunk.size(at)) {
+            self.bytes += u64::from(size);
+            self.largest = self.largest.max(size);
+        }
         if let Some(last) = chunk.last_with_lane_or_priority() {
             self.plain_from = number * CHUNK + last as u64 + 1;
         }
-        chunk.thin_if_sparse();
+        if chunk.is_full() {
+            chunk.thin_if_sparse();
+            chunk.recount(&mut self.memory_bytes);
+        }
         self.chunks.push_back(chunk);
         Ok(())
     }

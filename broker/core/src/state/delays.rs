@@ -34,11 +34,9 @@ impl State {
         let (Some(first), count) = (queue.delayed.first(), queue.delayed.count()) else { return 0 };
         self.dirty.delayed_queues.insert(id);
         self.dirty.delayed_through.insert(id, DelayedKey { due: Millis::MAX, number: u64::MAX });
-        let mut numbers: Vec<_> = queue.delayed.iter().map(|(key, _)| key.number).collect();
-        numbers.sort_unstable();
         let removed = self.dirty.removed.entry((id, Space::Delayed)).or_default();
-        for range in numbers.chunk_by(|number, next| number + 1 == *next) {
-            removed.insert(range[0]..range[0] + range.len() as u64);
+        for range in queue.delayed.numbers() {
+            removed.insert(range);
         }
         // Their memory is freed like that of a deleted queue.
         let mut gone = Queue::new(id, queue.name.clone(), QueueOptions::default(), 0);

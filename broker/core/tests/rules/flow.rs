@@ -9,6 +9,7 @@
 //! | `adaptive` | the newest consumer's prefetch is adaptive |
 //! | `roomy 1` | the consumer of connection 1 may hold 100 messages |
 //! | `disk a b`, `disk` | the payloads of a and b are not ready; all are |
+//! | `lookahead 2`, `lookahead none` | memory is short, so a group tracks two messages at most; it is free again |
 //! | `steps 2` | a step looks at two messages |
 //! | `blocked`, `mark` | shows the number of blocked keys; shows `mark` |
 //!
@@ -352,5 +353,26 @@ pub(crate) fn check_with(options: QueueOptions, steps: &str, seen: &str) {
         scenario.seen().join("; ").replace("deliver ", "").replace(" #1", ""),
         seen,
         "after: {steps}"
+    );
+}
+
+#[test]
+fn a_group_at_its_lookahead_continues_as_messages_are_settled() {
+    check("lookahead 2; publish a b c d^9; lease 30s; mark; ack a; ack b", "a; b; mark; c; d");
+    check("lookahead 2; publish a/k b/k c; lease 30s; mark; ack a", "a; mark; b; c");
+    check("lookahead 1; publish a b; lease 30s; nack a 5s; mark; +5s; ack a", "a; mark; a #2; b");
+}
+
+#[test]
+fn a_group_at_its_lookahead_continues_when_memory_is_free_again() {
+    check("lookahead 1; publish a:A b:B; lease 30s; mark; lookahead none", "a; mark; b");
+}
+
+#[test]
+fn a_message_keeps_its_lane_when_expired_ones_make_room_in_the_lookahead() {
+    check(
+        "lookahead 2; stop A; stop B; publish a:A~5s b:A~5s c:B d:C; lease 30s; +5s; mark; \
+         resume A; +1s",
+        "mark; d",
     );
 }

@@ -234,23 +234,21 @@ fn a_checkpoint_appends_a_few_rows_and_expiry_deletes_all_of_them() {
 }
 
 #[test]
-fn memory_limits_only_the_queues_with_the_default_dedup_max_keys() {
+fn the_key_budget_refuses_no_queue_below_its_dedup_max_keys() {
     let mut world = World::new();
     (0..100).for_each(|key| world.publish(key, None));
     assert_eq!(world.state.key_memory(1), KeyMemory::Unmanaged);
     world.apply(Body::RowsPacked);
     let used = world.state.key_bytes();
-    let levels = [2 * used, used + 1, used].map(|budget| world.state.key_memory(budget));
-    assert_eq!(levels, [KeyMemory::Ample, KeyMemory::Low, KeyMemory::Full]);
+    let levels = [used + 1, used].map(|budget| world.state.key_memory(budget));
+    assert_eq!(levels, [KeyMemory::Ample, KeyMemory::Low]);
 
-    let refusal = Rejection::KeyMemoryFull { queue: "payments".to_owned(), keys: 100 };
-    assert_eq!(world.admit("new", KeyMemory::Full), Err(refusal));
     assert_eq!(world.admit("new", KeyMemory::Low), Ok(Admission::New));
-    assert_eq!(world.admit("7", KeyMemory::Full), Ok(world.expected("7")));
+    assert_eq!(world.admit("7", KeyMemory::Low), Ok(world.expected("7")));
 
     let options = QueueOptions { dedup_max_keys: 101, ..QueueOptions::default() };
     world.apply(Body::QueueUpdated { queue: QUEUE, options });
-    assert_eq!(world.admit("new", KeyMemory::Full), Ok(Admission::New));
+    assert_eq!(world.admit("new", KeyMemory::Low), Ok(Admission::New));
     world.publish(100, None);
     assert!(matches!(world.admit("new", KeyMemory::Ample), Err(Rejection::DedupFull { .. })));
 

@@ -42,6 +42,7 @@ pub(crate) fn render(metrics: &Metrics, stats: &Stats, per_queue: Option<bool>) 
     tls(&mut page, metrics);
     latencies(&mut page, metrics);
     storage(&mut page, stats);
+    memory(&mut page, stats);
     process(&mut page, metrics);
     page.text
 }
@@ -424,6 +425,9 @@ fn queues(page: &mut Page, stats: &Stats, is_labelled: bool) {
     };
     family("qwerq_queue_depth", "Messages not settled by all groups.", |queue| queue.depth);
     family("qwerq_queue_bytes", "Bytes of those messages.", |queue| queue.bytes);
+    family("qwerq_queue_memory_bytes", "Estimated memory that a queue holds.", |queue| {
+        queue.memory_bytes
+    });
     family("qwerq_queue_ready", "Messages that could be delivered now.", |queue| queue.ready);
     family("qwerq_queue_delayed", "Messages that are not due yet.", |queue| queue.delayed);
     family("qwerq_queue_backing_off", "Messages that wait for their next attempt.", |queue| {
@@ -544,6 +548,19 @@ fn groups(page: &mut Page, stats: &Stats, is_labelled: bool) {
             group.settlements,
         );
     }
+}
+
+fn memory(page: &mut Page, stats: &Stats) {
+    page.gauge(
+        "qwerq_memory_used_bytes",
+        "Anonymous memory of the process, which counts against the limit.",
+        stats.memory.used_bytes,
+    );
+    page.gauge(
+        "qwerq_memory_limit_bytes",
+        "The memory limit; 0 if there is none.",
+        stats.memory.limit_bytes.unwrap_or(0),
+    );
 }
 
 fn storage(page: &mut Page, stats: &Stats) {

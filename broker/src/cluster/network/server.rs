@@ -41,6 +41,9 @@ use crate::limits::{NODE_FRAME_BYTES_MAX, SEGMENT_BYTES, SNAPSHOT_CHUNK_TIMEOUT}
 use crate::quantity;
 use crate::store::{Applied, Shortage, StoreError, Write};
 
+/// Entries that wait for the shard may take this fraction of the memory that is left.
+const UNAPPLIED_DIVISOR: u64 = 8;
+
 pub(crate) struct Server<F: Files> {
     pub(crate) identity: Arc<Identity>,
     pub(crate) raft: openraft::Raft<Raft>,
@@ -213,6 +216,11 @@ impl<F: Files> Server<F> {
                     && !self.reserve.has_room_to_follow(bytes)
                 {
                     return Err(io::Error::other(self.lacks(SEGMENT_BYTES.into())));
+                }
+                if has_entries {
+                    // A node that catches up must not receive faster than its memory allows.
+                    let headroom = self.identity.metrics.headroom.get();
+                    self.queue.until_below(headroom / UNAPPLIED_DIVISOR).await;
                 }
                 let disk = rpc::is_heartbeat(&request).then(|| self.identity.metrics.disk.report());
                 let is_older = hello.format < Format::V0_1_2.0;

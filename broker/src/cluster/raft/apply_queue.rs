@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tokio::sync::Notify;
@@ -89,6 +89,19 @@ impl ApplyQueue {
         inner.bytes += items.iter().map(Committed::bytes).sum::<usize>();
         inner.items.extend(items);
         self.tell(inner);
+    }
+
+    /// Waits, for a second at most, until the items take no more than `bytes`.
+    pub(crate) async fn until_below(&self, bytes: u64) {
+        const POLL_INTERVAL: Duration = Duration::from_millis(5);
+        const POLLS_MAX: usize = 200;
+
+        for _ in 0..POLLS_MAX {
+            if self.lock().bytes as u64 <= bytes {
+                return;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Wakes the shard, because the leader may have changed.

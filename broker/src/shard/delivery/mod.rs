@@ -111,7 +111,8 @@ impl Shard {
         }
         let subscribed = std::mem::take(&mut self.leader.frames.subscribed);
         let (mut delivered, mut delivered_bytes, mut scattered) = (0, 0, Vec::new());
-        while delivered < DELIVERIES_PER_TURN && delivered_bytes < BYTES_PER_TURN {
+        let bytes_max = if self.memory.holds_deliveries() { 0 } else { BYTES_PER_TURN };
+        while delivered < DELIVERIES_PER_TURN && delivered_bytes < bytes_max {
             let is_ready =
                 &mut |queue, seq| subscribed.contains(&queue) || self.payloads.is_ready(queue, seq);
             let Some(delivery) = self.leader.dispatch.next_delivery(&self.state, now, is_ready)
@@ -141,7 +142,7 @@ impl Shard {
         }
         self.answer_fetches(now)?;
         let (mut read, mut read_bytes) = (0, 0);
-        while read < READINGS_PER_TURN && read_bytes < BYTES_PER_TURN && !self.tails_have_enough() {
+        while read < READINGS_PER_TURN && read_bytes < bytes_max && !self.tails_have_enough() {
             let is_ready =
                 &mut |queue, seq| subscribed.contains(&queue) || self.payloads.is_ready(queue, seq);
             let Some(reading) = self.leader.dispatch.next_reading(&self.state, is_ready) else {

@@ -22,6 +22,7 @@ pub(super) mod records;
 pub(super) mod schedules;
 pub(super) mod stats;
 
+use qwerq_core::dispatch::UniqueKeys;
 use qwerq_core::schedule::Agenda;
 use qwerq_core::{Dispatch, IdCache, QueueId, Space, State, StuckSets};
 use qwerq_proto::wire;
@@ -50,6 +51,7 @@ pub(super) struct View<'a> {
     pub(super) sessions: &'a Sessions,
     pub(super) activities: &'a Activities,
     pub(super) dispatch: &'a Dispatch,
+    pub(super) unique_keys: &'a UniqueKeys,
     pub(super) agenda: &'a Agenda,
     pub(super) stuck_sets: &'a StuckSets,
     pub(super) filters: &'a Filters,

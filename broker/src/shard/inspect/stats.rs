@@ -46,6 +46,7 @@ impl View<'_> {
             is_job: service.is_some_and(|service| router::is_valid(&queue.name, service)),
             depth: queue.stored_messages(),
             bytes: queue.stored_bytes(),
+            memory_bytes: self.memory_of(queue),
             record_bytes: self.state.records(queue).map_or(0, Queue::stored_bytes),
             delayed: queue.delayed().count(),
             over_limit: queue.is_dlq() && queue.is_over_limits(),

@@ -25,6 +25,7 @@ impl Shard {
             dead_letters_without_room: self.dead_letters_without_room(),
             has_delayed_without_room: self.has_delayed_without_room(),
             storage_nearly_full: self.space.room.is_nearly_low(),
+            memory: self.memory.stats(),
             data_format: self.data_format().0,
             at_ms: self.clock.wall(),
             all_queues: count,

@@ -12,9 +12,15 @@ use crate::shard::{Fault, Shard};
 use crate::store::Write;
 
 impl Shard {
+    /// Whether due messages may move now. They wait for the commit of the previous ones, and for a
+    /// checkpoint that must free memory first.
+    pub(in crate::shard) fn may_move_due(&self) -> bool {
+        !self.leader.pipeline.moves_due() && !self.awaits_checkpoint_for_memory()
+    }
+
     /// Moves what is due, up to the limits of a turn.
     pub(in crate::shard) fn fall_due(&mut self, now: Millis) -> Result<(), Fault> {
-        if self.leader.pipeline.moves_due() {
+        if !self.may_move_due() {
             return Ok(());
         }
         self.leader.more_due = false;

@@ -26,7 +26,7 @@ impl Shard {
     /// Tells admission how much memory is left for keys.
     pub(super) fn update_key_memory(&mut self) {
         let budget = self.parts.config.key_memory;
-        if matches!(self.state.key_memory(budget), KeyMemory::Low | KeyMemory::Full) {
+        if self.state.key_memory(budget) == KeyMemory::Low {
             // A refused publish writes no entry, so nothing else may evict the expired keys.
             self.state.evict_keys(self.clock.now());
         }
@@ -56,16 +56,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn expired_keys_of_an_idle_queue_free_memory_for_another_queue() {
+    async fn keys_of_one_queue_do_not_block_the_keys_of_another() {
         let data = tempfile::tempdir().expect("a folder");
         let mut stepped = Stepped::start(data.path());
         let config = Config { key_memory: 10, ..Config::clone(&stepped.shard.parts.config) };
         stepped.shard.parts.config = Arc::new(config);
         stepped.shard.state.uses(Format::V0_1_2);
 
-        assert_eq!(refusal(&mut stepped, "idle").await, None);
-        assert_eq!(refusal(&mut stepped, "busy").await.as_deref(), Some("dedup-full"));
+        assert_eq!(refusal(&mut stepped, "clicks").await, None);
+        assert_eq!(refusal(&mut stepped, "payments").await, None);
+        assert_eq!(stepped.shard.leader.pending.key_memory, KeyMemory::Low);
+
+        // Expired keys are freed although their queues are idle.
         stepped.shard.clock.skip(300_000);
-        assert_eq!(refusal(&mut stepped, "busy").await, None);
+        assert_eq!(refusal(&mut stepped, "orders").await, None);
+        assert_eq!(stepped.shard.leader.pending.key_memory, KeyMemory::Ample);
     }
 }

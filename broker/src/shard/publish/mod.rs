@@ -76,6 +76,7 @@ impl Shard {
             .for_each(|(_, error)| self.parts.metrics.checked(&command.publish.queue, error));
         let find_field = FindField::if_hashing(&self.parts, target);
         let bytes = batch_bytes(&command.publish.items);
+        self.reserve_memory(queue, &command, bytes)?;
         let mut is_long = !self.log.has_room(bytes);
         if is_long {
             self.commit()?;
@@ -113,6 +114,11 @@ impl Shard {
                 }) {
                     None => self.admit(context, &self.leader.pending, queue, item, now),
                     Some(error) if self.is_dead_letter(context, queue, item, &error) => {
+                        if let Err(refusal) = self.memory.check_new_message() {
+                            items.push(ItemReply::Refused(Box::new(refusal)));
+                            position += 1;
+                            continue;
+                        }
                         let id = self.message_id(queue, item, now);
                         self.leader.pending.messages += 1;
                         invalid.push((position, id, error.clone()));
@@ -285,6 +291,7 @@ impl Shard {
             return Ok(Some(queue.id));
         }
         if command.may_create {
+            self.memory.check_not_full()?;
             self.may_create(command.requester.into(), queue).map(|()| None)
         } else {
             Err(queue_not_found(queue))
@@ -380,9 +387,12 @@ impl Shard {
             self.formats(context).check_flow_control("a delay key")?;
         }
         let replaced = queue.holder_of(pending, now, &item.delay_key);
-        let plain = queue
-            .admit_in_place_of(pending, now, &message, replaced)
-            .map_err(|rejection| self.view().refused(queue, now, &rejection));
+        let plain = match queue.admit_in_place_of(pending, now, &message, replaced) {
+            Ok(Admission::New) if replaced.is_none() => {
+                self.memory.check_new_message().map(|()| Admission::New)
+            }
+            other => other.map_err(|rejection| self.view().refused(queue, now, &rejection)),
+        };
         if ties::are_used(item) {
             self.admit_tied(context, pending, queue, item, now, plain)
         } else {

@@ -214,8 +214,9 @@ impl Shard {
         Ok(())
     }
 
-    /// Refuses a run while a publish would be refused for the disk, or would wait for it.
+    /// Refuses a run while a publish would be refused for lack of space, or would wait for the disk.
     fn check_space(&self) -> Result<(), wire::Error> {
+        self.memory.check_not_full()?;
         self.check_disk_for_publish()?;
         match self.checkpoints.is_behind(true) {
             true => Err(ErrorCode::Overloaded

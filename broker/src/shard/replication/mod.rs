@@ -135,7 +135,9 @@ impl Shard {
     pub(super) fn follow(&mut self, may_wait: bool) -> Result<(), Fault> {
         // A leader takes committed entries without being woken. After a leadership the shard must
         // therefore ask whether it may rest.
-        let may_wait = may_wait && !self.has_entries_left() && self.link().may_leave();
+        let may_wait = may_wait
+            && !self.has_entries_left()
+            && (self.link().may_leave() || self.awaits_checkpoint_for_memory());
         if let Some(first) = self.receive(may_wait) {
             self.handle(first)?;
         }
@@ -145,10 +147,15 @@ impl Shard {
         }
         let mut taken = 0;
         while taken < AT_ONCE
+            && !self.awaits_checkpoint_for_memory()
             && let Some(entry) = self.link().take()
         {
             self.apply_foreign(&entry)?;
             taken += 1;
+            if self.has_filled_generation_memory() {
+                // End the turn, so that a checkpoint can begin.
+                taken = AT_ONCE;
+            }
         }
         self.interruption()?;
         self.note_format();

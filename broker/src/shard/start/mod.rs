@@ -17,6 +17,7 @@ use super::context::RequestContext;
 use super::fault::Fault;
 use super::history::Recorder;
 use super::leader::Leader;
+use super::memory::Memory;
 use super::monitoring::activity::Activities;
 use super::monitoring::latencies::Latencies;
 use super::monitoring::traces::Traces;
@@ -40,7 +41,7 @@ use crate::replay::locations::Locations;
 use crate::replay::{check_store_exists, load, replay};
 use crate::runtime;
 use crate::store::{self, Applied, Checkpointer, Store, StoreError, StoreOptions};
-use crate::system::remote_file_system;
+use crate::system::{memory, remote_file_system};
 use crate::token::Tokens;
 use crate::token_mark::TokenMark;
 use crate::traces::Tracer;
@@ -192,6 +193,8 @@ impl Shard {
         commands: Receiver<Command>,
         node: &Node,
     ) -> Result<Shard, StartError> {
+        // After a snapshot, the allocator must not keep the former state beside the new one.
+        memory::trim();
         // A snapshot may be about to replace the files.
         parts.metrics.disk.forget_files();
         let hard_state = match node.prepare()? {
@@ -283,6 +286,7 @@ impl Shard {
             history: Recorder::default(),
             traces: Traces::new(parts.tracer.clone()),
             space: FreeSpace::new(room, coming),
+            memory: Memory::new(parts.config.memory_limit),
             syncs: Syncs::new(),
             stopping: false,
             in_cluster: in_cluster.map(Box::new),

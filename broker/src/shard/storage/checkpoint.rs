@@ -1,6 +1,6 @@
 //! When checkpoints happen, and what waits for them. A generation is the part of the journal
 //! between two checkpoints. It ends at 64 MiB, later if it has few messages, earlier if it has many
-//! delayed ones, or after some seconds.
+//! delayed ones or if memory is short, or after some seconds.
 //!
 //! One checkpoint runs at a time. If the next generation fills before it ends, publishes wait, but
 //! acks do not. Connections that publish little are held much later than those that filled the
@@ -17,6 +17,7 @@ use crate::limits::{
     LITTLE_BYTES_MAX,
 };
 use crate::replay::checkpoint::checkpoint_of;
+use crate::replay::locations::Added;
 use crate::runtime;
 use crate::session::PublishPermit;
 use crate::shard::command::Command;
@@ -29,6 +30,9 @@ pub(in crate::shard) const GENERATION_AGE: Duration = Duration::from_secs(10);
 
 /// The part of a disk that a generation of few messages may take.
 const PART_OF_DISK: u64 = 32;
+
+/// The memory that locates a message in the journal, including the checkpoint's copy.
+const LOCATION_BYTES: u64 = 48;
 
 /// The number of queues whose rows one turn encodes for a checkpoint.
 const STAGED_PER_TURN: usize = 1_000;
@@ -43,6 +47,10 @@ pub(in crate::shard) struct Checkpoints {
     messages: u64,
     /// Rows of delayed messages that have changed in them.
     delayed: usize,
+    /// An estimate of the memory that their changes hold until they are in the store.
+    memory: u64,
+    /// The value of `memory` that fills the generation.
+    memory_max: u64,
     /// Journal bytes that few messages may fill.
     bytes_max: usize,
     /// Journal bytes that the running checkpoint covers.
@@ -75,6 +83,8 @@ impl Checkpoints {
             bytes,
             messages: 0,
             delayed: 0,
+            memory: 0,
+            memory_max: u64::MAX,
             bytes_max,
             writing: 0,
             since: now,
@@ -93,6 +103,11 @@ impl Checkpoints {
     #[cfg(test)]
     pub(in crate::shard) fn are_simulated(&self) -> bool {
         self.checkpointer.is_simulated()
+    }
+
+    /// Sets how much memory the changes of a generation may hold.
+    pub(in crate::shard) fn limit_memory(&mut self, bytes: u64) {
+        self.memory_max = bytes;
     }
 
     pub(in crate::shard) fn published(&mut self, messages: u64) {
@@ -145,6 +160,7 @@ impl Checkpoints {
             && self.bytes > 0
             && (self.bytes >= self.full_at()
                 || self.delayed >= GENERATION_DELAYED
+                || self.memory >= self.memory_max
                 || self.until_old().is_zero())
     }
 
@@ -152,8 +168,10 @@ impl Checkpoints {
     /// allows some more bytes.
     pub(in crate::shard) fn is_behind(&self, for_little: bool) -> bool {
         let has_many_rows = self.delayed >= GENERATION_DELAYED && !for_little;
+        let memory = if for_little { self.memory / 2 } else { self.memory };
         self.running
             && (has_many_rows
+                || memory >= self.memory_max
                 || self.bytes >= self.full_at() + if for_little { LITTLE_BYTES_MAX } else { 0 })
     }
 }
@@ -202,6 +220,25 @@ impl Shard {
             && self.sessions.get(publish.requester.session).is_some()
     }
 
+    /// Whether the changes since the last checkpoint hold as much memory as they may.
+    pub(in crate::shard) fn has_filled_generation_memory(&self) -> bool {
+        self.generation_memory() >= self.checkpoints.memory_max
+    }
+
+    /// Whether further changes should wait until the running checkpoint has freed memory. On a full
+    /// disk it may never end.
+    pub(in crate::shard) fn awaits_checkpoint_for_memory(&self) -> bool {
+        self.checkpoints.running && self.has_filled_generation_memory() && !self.space.is_low()
+    }
+
+    /// Estimates the memory of the changes since the last checkpoint. Payloads stay in the journal,
+    /// and the rest of an entry, such as a key, becomes a row in a buffer that grows by doubling.
+    fn generation_memory(&self) -> u64 {
+        let Added { messages, payload_bytes } = self.payloads.locations.added();
+        2 * (self.checkpoints.bytes as u64).saturating_sub(payload_bytes)
+            + messages * LOCATION_BYTES
+    }
+
     /// Preallocates the journal's next segment on another thread, unless there is a spare one.
     pub(in crate::shard) fn prepare_spare_segment(&mut self) -> Result<(), Fault> {
         if !self.space.is_low()
@@ -230,6 +267,7 @@ impl Shard {
 
     pub(in crate::shard) fn checkpoint_if_due(&mut self) -> Result<(), Fault> {
         self.checkpoints.delayed = self.state.unsaved_delayed();
+        self.checkpoints.memory = self.generation_memory();
         // A checkpoint must include all that is written. If batches are in flight, the next turn
         // waits for them.
         if self.checkpoints.is_due() && self.leader.pipeline.is_empty() {
@@ -300,6 +338,7 @@ impl Shard {
         self.checkpoints.writing = std::mem::take(&mut self.checkpoints.bytes);
         self.checkpoints.messages = 0;
         self.checkpoints.delayed = 0;
+        self.checkpoints.memory = 0;
         self.checkpoints.running = true;
         self.checkpoints.staging = None;
         self.checkpoints.is_wanted = false;

@@ -5,7 +5,9 @@
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use qwerq_proto::duration;
-use qwerq_proto::queue_option::{Field, QUEUE_OPTIONS, QueueOption, Value, ValueKind, given};
+use qwerq_proto::queue_option::{
+    AUTO_COUNT, Field, QUEUE_OPTIONS, QueueOption, Value, ValueKind, given,
+};
 use qwerq_proto::wire::QueueOptions;
 use qwerq_proto::{rate, size};
 
@@ -75,6 +77,10 @@ fn number(kind: ValueKind, text: &str) -> Result<u64, String> {
             duration::parse_ms(text)
         }
         ValueKind::Size => size::parse(text),
+        ValueKind::CountOrAuto if text == "auto" => Ok(AUTO_COUNT),
+        ValueKind::CountOrAuto => {
+            count(text).map_err(|why| format!("{why}; `auto` is allowed too"))
+        }
         _ => count(text),
     }
 }

@@ -142,7 +142,13 @@ impl GroupDispatch {
             }
         }
         // Nothing competes with the message at the cursor.
-        let found = self.next_plain(context)?.filter(|(seq, _)| is_ready(context.queue.id, *seq));
+        let found = self.next_plain(context)?;
+        if found.is_some_and(|(seq, _)| seq < context.queue.messages().plain_from()) {
+            // The lookahead had stopped the sorting, and spent messages have made room since.
+            return Err(Interrupted);
+        }
+
+        let found = found.filter(|(seq, _)| is_ready(context.queue.id, *seq));
         Ok(found.map(|(seq, facts)| {
             Picked::new(context, seq, facts, Slot::UNNAMED, Source::Cursor(facts.properties.key))
         }))

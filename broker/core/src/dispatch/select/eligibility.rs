@@ -117,7 +117,7 @@ impl GroupDispatch {
     }
 
     /// Moves the cursor of a sorted group to the next message that can go. It is of the unnamed
-    /// lane, and has the default priority.
+    /// lane, and has the default priority, unless the lookahead has stopped the sorting.
     #[inline]
     pub(crate) fn next_plain(
         &mut self,
@@ -142,7 +142,7 @@ impl GroupDispatch {
         loop {
             let seq = group.next_unsettled(self.cursor);
             self.cursor = seq;
-            if seq >= end {
+            if seq >= end || self.is_at_lookahead() {
                 return Ok(None);
             }
             if self.filter.as_ref().is_some_and(|filter| !filter.has_passed(seq)) {

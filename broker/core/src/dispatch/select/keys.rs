@@ -49,6 +49,11 @@ impl Keys {
         self.waiting
     }
 
+    /// Returns the number of keys that are held.
+    pub(crate) fn held(&self) -> usize {
+        self.locks.len()
+    }
+
     /// The message of a key that is in flight or next.
     #[inline]
     pub(crate) fn holder(&self, key: u64) -> Option<Seq> {

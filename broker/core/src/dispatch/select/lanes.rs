@@ -182,6 +182,11 @@ impl Lanes {
         if name == 0 { Some(Slot::UNNAMED) } else { self.slots.get(name).copied() }
     }
 
+    /// Returns the number of named lanes.
+    pub(crate) fn named(&self) -> usize {
+        self.slots.len()
+    }
+
     /// Messages in the lines of all lanes. Some may be settled.
     pub(crate) fn waiting(&self) -> usize {
         self.waiting

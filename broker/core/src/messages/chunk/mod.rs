@@ -52,6 +52,8 @@ pub(super) struct Chunk {
     /// The earliest and the latest of them; they stay when their messages go, so that they only
     /// ever span too much.
     pub(super) expiry_span: Option<(Millis, Millis)>,
+    /// The bytes that the queue's total includes for this chunk; see [`Chunk::recount`].
+    pub(super) counted_bytes: usize,
 }
 
 impl Chunk {
@@ -172,18 +174,28 @@ impl Chunk {
     }
 
     /// Drops the slots of messages that are gone, if these are most of them. So a message that
-    /// waits does not keep the memory of a whole chunk.
+    /// waits does not keep the memory of a whole chunk. Returns whether it dropped any.
     #[inline]
-    pub(super) fn thin_if_sparse(&mut self) {
+    pub(super) fn thin_if_sparse(&mut self) -> bool {
         // Late times are found from the chunk's end. A queue has few chunks with such times,
         // because each spans 49 days.
-        if self.live * SPARSE <= self.slots()
+        let is_sparse = self.live * SPARSE <= self.slots()
             && self.live > 0
             && self.is_full()
-            && self.late.is_empty()
-        {
+            && self.late.is_empty();
+        if is_sparse {
             self.thin();
         }
+        is_sparse
+    }
+
+    /// Updates this chunk's share of `total`, the memory of all full chunks of a queue.
+    #[cold]
+    pub(super) fn recount(&mut self, total: &mut usize) {
+        let columns = self.sizes.memory_bytes() + self.times.memory_bytes();
+        let bytes = size_of::<Chunk>() + columns + self.property_bytes() + 2 * self.positions.len();
+        *total = *total - self.counted_bytes + bytes;
+        self.counted_bytes = bytes;
     }
 
     fn thin(&mut self) {
@@ -304,7 +316,6 @@ impl Chunk {
     }
 
     /// Bytes that the columns of the properties have allocated.
-    #[cfg(test)]
     pub(super) fn property_bytes(&self) -> usize {
         8 * (self.keys.capacity()
             + self.lanes.capacity()

@@ -1,0 +1,63 @@
+//! Estimates and bounds the memory that delivery needs.
+//!
+//! A group *tracks* each message from when its cursor passes it until it is settled: in a lane,
+//! behind an ordering key, leased, or waiting for a retry. That takes far more memory than storing
+//! the message. While memory is short, the cursor of a group that tracks too many messages stops
+//! until some are settled, so priorities and lanes apply only among the oldest messages.
+
+use crate::dispatch::group_dispatch::GroupDispatch;
+use crate::dispatch::{Dispatch, GroupKey};
+use crate::queue::Queue;
+
+/// The memory of a named lane that has messages.
+const LANE_BYTES: u64 = 280;
+
+/// The memory of a message that waits in a lane or for its ordering key.
+const WAITING_BYTES: u64 = 16;
+
+/// The memory of an ordering key that a message holds.
+const KEY_BYTES: u64 = 88;
+
+/// The memory of a message that waits for its retry.
+const RETRY_BYTES: u64 = 128;
+
+impl GroupDispatch {
+    /// Whether the cursor must stop because the group tracks as many messages as memory allows.
+    #[inline]
+    pub(crate) fn is_at_lookahead(&self) -> bool {
+        self.step.lookahead.is_some_and(|lookahead| self.tracked() >= lookahead)
+    }
+
+    fn tracked(&self) -> u64 {
+        self.waiting() + (self.backing_off.len() + self.leased.len()) as u64
+    }
+
+    fn waiting(&self) -> u64 {
+        self.lanes.waiting() as u64 + self.keys.waiting()
+    }
+
+    /// Leases are left out, because they come and go while the backlog stays the same.
+    fn memory_bytes(&self) -> u64 {
+        self.lanes.named() as u64 * LANE_BYTES
+            + self.waiting() * WAITING_BYTES
+            + self.keys.held() as u64 * KEY_BYTES
+            + self.backing_off.len() as u64 * RETRY_BYTES
+    }
+}
+
+impl Dispatch {
+    /// Sets how many messages each group may track, from the next step on. `None` is no limit.
+    pub fn set_lookahead(&mut self, messages: Option<u64>) {
+        let before = std::mem::replace(&mut self.steps.lookahead, messages);
+        if before.is_some_and(|before| messages.is_none_or(|after| after > before)) {
+            self.steps.resume(self.listed.iter().copied());
+        }
+    }
+
+    /// Returns the estimated memory that the groups of a queue use for delivery, in bytes.
+    #[must_use]
+    pub fn memory_bytes(&self, queue: &Queue) -> u64 {
+        let keys = queue.groups().keys().map(|group| GroupKey { queue: queue.id, group: *group });
+        keys.filter_map(|key| self.groups.get(&key)).map(GroupDispatch::memory_bytes).sum()
+    }
+}

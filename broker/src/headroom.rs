@@ -1,0 +1,51 @@
+//! Shares the memory that is left below the limit, as the shard last measured it, with the tasks
+//! that read requests.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use qwerq_proto::{ErrorCode, wire};
+
+/// Requests that need no more than this are always read, so that acks and commands keep working.
+const UNCHECKED_BYTES: u64 = 2 << 20;
+
+/// The bytes that are left below the memory limit, for tasks that must check before they allocate.
+/// It is `u64::MAX` if there is no limit.
+#[derive(Debug)]
+pub(crate) struct Headroom(AtomicU64);
+
+impl Default for Headroom {
+    fn default() -> Headroom {
+        Headroom(AtomicU64::new(u64::MAX))
+    }
+}
+
+impl Headroom {
+    pub(crate) fn set(&self, bytes: u64) {
+        self.0.store(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Checks that the broker can afford to allocate `bytes` for one request.
+    ///
+    /// # Errors
+    /// `storage-full`, if that would take more than half of the headroom.
+    pub(crate) fn check(&self, bytes: u64) -> Result<(), wire::Error> {
+        if bytes <= UNCHECKED_BYTES || bytes <= self.get() / 2 {
+            return Ok(());
+        }
+        let text = "the broker is too close to its memory limit for a request of this size; try \
+            again later, or send fewer messages at once";
+        Err(memory_refusal(text))
+    }
+}
+
+/// Returns the error for a request that is refused for lack of memory.
+///
+/// Clients report `storage-full` as temporary. Unlike `overloaded`, they do not resend it on their
+/// own, which could reorder the messages of a publisher.
+pub(crate) fn memory_refusal(text: impl Into<String>) -> wire::Error {
+    ErrorCode::StorageFull.with(text).retry_after_ms(1_000)
+}

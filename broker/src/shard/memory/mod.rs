@@ -1,0 +1,224 @@
+//! Keeps the process within `--memory-limit`.
+//!
+//! The shard measures the anonymous memory of the whole process, and everything else follows from
+//! that one number: which publishes are refused (`admission.rs`), how early a checkpoint begins,
+//! and how far groups look ahead. `account.rs` has the rules, and
+//! docs/adr/broker/0087-memory-limit.md the reasons.
+
+mod account;
+mod admission;
+
+use std::time::{Duration, Instant};
+
+use qwerq_core::{Queue, QueueId};
+
+use super::Shard;
+use super::inspect::View;
+use crate::limits::MESSAGE_BYTES_MAX;
+use crate::metrics::MemoryStats;
+use crate::runtime;
+use crate::system::memory::{self, Retention};
+use account::{Account, Level};
+use admission::Refusal;
+
+/// How often a busy shard measures. A measurement takes a few microseconds.
+const BUSY_INTERVAL: Duration = Duration::from_millis(2);
+
+/// How often an idle shard measures.
+const IDLE_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long after a refusal `status` still reports it.
+const REFUSING_FOR: Duration = Duration::from_secs(60);
+
+/// The changes that wait for a checkpoint may take this fraction of the headroom. A checkpoint
+/// copies them twice while the next ones accumulate.
+const UNSAVED_DIVISOR: u64 = 8;
+
+/// They may always take this much, so that checkpoints do not follow every batch.
+const UNSAVED_BYTES_MIN: u64 = 1 << 20;
+
+/// Between two measurements, publishes may write this fraction of the ample memory to the journal.
+const CREDIT_DIVISOR: u64 = 8;
+
+/// The state of the memory limit.
+pub(super) struct Memory {
+    /// `None` if there is no limit.
+    account: Option<Account>,
+    /// The journal bytes that publishes may still write without a closer check.
+    credit: u64,
+    /// The journal bytes that were admitted since memory last forced a commit.
+    uncommitted: u64,
+    /// The error for the new messages of the current publish, if they are refused.
+    refusal: Option<Refusal>,
+    refused_at: Option<Instant>,
+    measured_at: Instant,
+    retention: Option<Retention>,
+    releases: Throttle,
+    survey: Survey,
+    surveys: Throttle,
+    /// Memory is full, and clients have not read what they were sent.
+    holds_deliveries: bool,
+}
+
+/// The result of a pass over all queues.
+#[derive(Default)]
+struct Survey {
+    /// The queue that holds the most memory, and how much.
+    largest_queue: Option<(QueueId, u64)>,
+    largest_message_bytes: u64,
+}
+
+impl Memory {
+    pub(super) fn new(limit: Option<u64>) -> Memory {
+        let is_measurable = || {
+            let is_measurable = memory::anonymous_bytes().is_some();
+            if !is_measurable {
+                tracing::warn!("--memory-limit has no effect without /proc/self/statm");
+            }
+            is_measurable
+        };
+        let account = limit.filter(|_| is_measurable()).map(Account::new);
+
+        Memory {
+            credit: if account.is_some() { 0 } else { u64::MAX },
+            account,
+            uncommitted: 0,
+            refusal: None,
+            refused_at: None,
+            measured_at: runtime::now(),
+            retention: None,
+            releases: Throttle::default(),
+            survey: Survey::default(),
+            holds_deliveries: false,
+            surveys: Throttle::default(),
+        }
+    }
+
+    /// Returns the time until an idle shard must measure again.
+    pub(super) fn until_due(&self) -> Option<Duration> {
+        self.account.as_ref()?;
+        let interval = if self.holds_deliveries { BUSY_INTERVAL } else { IDLE_INTERVAL };
+        Some(interval.saturating_sub(runtime::since(self.measured_at)))
+    }
+
+    /// Whether deliveries must wait until clients have read the previous ones.
+    pub(super) fn holds_deliveries(&self) -> bool {
+        self.holds_deliveries
+    }
+
+    pub(super) fn stats(&self) -> MemoryStats {
+        let is_recent = |at| runtime::since(at) < REFUSING_FOR;
+        let is_short = self.account.as_ref().is_some_and(|it| it.level() > Level::Ample);
+        MemoryStats {
+            used_bytes: memory::anonymous_bytes().unwrap_or(0),
+            limit_bytes: self.account.as_ref().map(Account::limit),
+            is_refusing: is_short && self.refused_at.is_some_and(is_recent),
+        }
+    }
+}
+
+impl Shard {
+    pub(super) fn measure_memory_if_due(&mut self) {
+        if self.memory.account.is_some() && runtime::since(self.memory.measured_at) >= BUSY_INTERVAL
+        {
+            self.measure_memory();
+        }
+    }
+
+    /// Measures the memory, and passes the result on to everything that adapts to it.
+    fn measure_memory(&mut self) {
+        let Some(account) = &self.memory.account else { return };
+        let tight_bytes = account.tight_bytes();
+        let reserve_max = account.reserve_for(MESSAGE_BYTES_MAX.into());
+
+        let mut used = memory::anonymous_bytes().unwrap_or(account.used());
+        if used + reserve_max >= tight_bytes {
+            self.survey_queues();
+        }
+        if used >= tight_bytes && self.release_memory() {
+            used = memory::anonymous_bytes().unwrap_or(used);
+        }
+
+        let Some(account) = &mut self.memory.account else { return };
+        account.set_used(used + account.reserve_for(self.memory.survey.largest_message_bytes));
+        let level = account.level();
+        let headroom = account.headroom();
+
+        self.parts.metrics.headroom.set(headroom);
+        self.checkpoints.limit_memory((headroom / UNSAVED_DIVISOR).max(UNSAVED_BYTES_MIN));
+        self.leader.dispatch.set_lookahead(account.lookahead());
+        self.memory.credit = tight_bytes.saturating_sub(account.used()) / CREDIT_DIVISOR;
+        self.memory.measured_at = runtime::now();
+
+        // All outboxes share one pool, so any of them knows whether it is full.
+        let outbox = || self.sessions.iter().next().map(|(_, session)| &session.outbox);
+        let holds = level == Level::Full && outbox().is_some_and(|outbox| outbox.is_memory_short());
+        // Deliveries that were held need another turn, even if no command arrives.
+        self.leader.frames.has_more |= self.memory.holds_deliveries && !holds;
+        self.memory.holds_deliveries = holds;
+
+        let retention = if level == Level::Ample { Retention::Batches } else { Retention::Minimal };
+        if self.memory.retention.replace(retention) != Some(retention) {
+            memory::set_retention(retention);
+        }
+    }
+
+    /// Frees memory that is no longer needed, so that it causes no refusal. Returns `false` if that
+    /// was done too recently.
+    fn release_memory(&mut self) -> bool {
+        let Some(began) = self.memory.releases.begin() else { return false };
+        if !self.follows() {
+            // A refused publish writes no entry, so nothing else may evict the expired keys.
+            self.state.evict_keys(self.clock.now());
+        }
+        memory::trim();
+        self.memory.releases.end(began);
+        true
+    }
+
+    fn survey_queues(&mut self) {
+        let Some(began) = self.memory.surveys.begin() else { return };
+        let view = self.view();
+        let sizes = self.state.queues().map(|queue| (queue.id, view.memory_of(queue)));
+        let messages = self.state.queues().map(Queue::largest_message_bytes);
+
+        self.memory.survey = Survey {
+            largest_queue: sizes.max_by_key(|(_, bytes)| *bytes),
+            largest_message_bytes: messages.max().unwrap_or(0),
+        };
+        self.memory.surveys.end(began);
+    }
+}
+
+impl View<'_> {
+    /// Returns the estimated memory of a queue and its records, in bytes.
+    pub(super) fn memory_of(&self, queue: &Queue) -> u64 {
+        queue.memory_bytes()
+            + self.state.records(queue).map_or(0, Queue::memory_bytes)
+            + self.dispatch.memory_bytes(queue)
+            + self.unique_keys.memory_bytes(queue.id)
+    }
+}
+
+/// Limits a task to a small share of the shard's time, however long it takes.
+#[derive(Default)]
+struct Throttle {
+    not_before: Option<Instant>,
+}
+
+impl Throttle {
+    const PAUSE_MIN: Duration = Duration::from_millis(20);
+
+    /// The pause after a run is this many times as long as the run.
+    const PAUSE_FACTOR: u32 = 20;
+
+    /// Returns the current time if the task may run now.
+    fn begin(&self) -> Option<Instant> {
+        Some(runtime::now()).filter(|now| self.not_before.is_none_or(|at| *now >= at))
+    }
+
+    fn end(&mut self, began: Instant) {
+        let pause = runtime::since(began) * Throttle::PAUSE_FACTOR;
+        self.not_before = Some(began + pause.max(Throttle::PAUSE_MIN));
+    }
+}

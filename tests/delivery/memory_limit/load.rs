@@ -1,0 +1,205 @@
+//! A seeded mix of the loads that take the most memory, through restarts and a full drain.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use qwerq_proto::{Opcode, wire};
+
+use super::{publish, refusal};
+use crate::support::broker::Broker;
+use crate::support::memory::anonymous_bytes;
+use crate::support::patience::until;
+use crate::support::raw::Raw;
+use crate::support::report::say;
+use crate::support::rng::Rng;
+
+/// Connections that stay open, and publish a little, while the loads run.
+const SMALL_CLIENTS: usize = 300;
+
+/// The shortest delay. Most delayed messages are still waiting at the restarts.
+const DELAY_MS: u64 = 30_000;
+
+/// A publisher stops after this many refusals.
+const REFUSALS_MAX: usize = 20;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    DelayKeys,
+    Delays,
+    Lanes,
+    OrderingKeys,
+    IdempotencyKeys,
+    UniqueKeys,
+    Large,
+}
+
+/// One queue with its publisher. The messages that it has stored are numbered from 0.
+struct Load {
+    kind: Kind,
+    queue: String,
+    rng: Rng,
+    batch: u64,
+    stored: u64,
+}
+
+impl Load {
+    fn new(kind: Kind, index: usize, seed: u64) -> Load {
+        let mut rng = Rng::new(seed);
+        let batch = rng.pick(if kind == Kind::Large { &[1, 2, 8] } else { &[200, 1_000, 4_000] });
+        Load { kind, queue: format!("{kind:?}-{index}"), rng, batch, stored: 0 }
+    }
+
+    fn item(&mut self, number: u64) -> wire::PublishItem {
+        let mut payload = number.to_le_bytes().to_vec();
+        let mut item = wire::PublishItem::default();
+        let delay_ms = Some(DELAY_MS + self.rng.next() % 10_000);
+        match self.kind {
+            Kind::DelayKeys => {
+                item.delay_ms = delay_ms;
+                item.delay_key = format!("customer/{number:0120}");
+            }
+            Kind::Delays => item.delay_ms = delay_ms,
+            Kind::Lanes => item.lane = format!("tenant-{number}"),
+            Kind::OrderingKeys => {
+                item.ordering_key = format!("account-{}", self.rng.below(200_000));
+                item.priority = Some(self.rng.pick(&[2, 4, 7]));
+            }
+            Kind::IdempotencyKeys => item.idempotency_key = format!("{number:064}"),
+            Kind::UniqueKeys => item.unique_key = format!("job-{number}"),
+            Kind::Large => payload.resize(500_000 + self.rng.below(500_000), 7),
+        }
+        wire::PublishItem { payload: payload.into(), ..item }
+    }
+
+    /// Publishes until the broker keeps refusing. Large messages take no memory once they are
+    /// stored, so they end at a count instead.
+    fn fill(&mut self, address: SocketAddr) {
+        let mut client = Raw::hello(address);
+        let end = if self.kind == Kind::Large { self.stored + 150 } else { u64::MAX };
+        let mut refusals = 0;
+        while refusals < REFUSALS_MAX && self.stored < end {
+            let items = (self.stored..self.stored + self.batch).map(|it| self.item(it)).collect();
+            let results = publish(&mut client, &self.queue, items);
+            let refused = results[0].error.as_ref().map(|error| error.name.as_str());
+            assert!(results.iter().all(|result| result.error.is_some() == refused.is_some()));
+
+            match refused {
+                None => self.stored += self.batch,
+                Some("storage-full") => refusals += 1,
+                Some(other) => panic!("{} is refused with {other}", self.queue),
+            }
+        }
+    }
+
+    /// Consumes until every stored message has arrived.
+    fn drain(&mut self, address: SocketAddr) {
+        let mut client = Raw::hello(address);
+        client.consume(&self.queue, "", 2_000);
+        let mut has_arrived = vec![false; usize::try_from(self.stored).expect("it fits")];
+        let mut missing = self.stored;
+
+        while missing > 0 {
+            let messages = client.expect::<wire::Deliver>(Opcode::Message).messages;
+            for message in &messages {
+                let number =
+                    usize::from_le_bytes(message.payload[..8].try_into().expect("8 bytes"));
+                missing -= u64::from(!std::mem::replace(&mut has_arrived[number], true));
+            }
+            let lease_ids = messages.into_iter().map(|message| message.lease_id).collect();
+            client.send(Opcode::Ack, None, &wire::Settle { lease_ids, ..wire::Settle::default() });
+        }
+    }
+}
+
+/// Runs `work` for all loads at once, while many small clients publish too.
+fn run_all(broker: &Broker, loads: &mut [Load], work: fn(&mut Load, SocketAddr)) {
+    let address = broker.address;
+    let mut clients: Vec<_> = (0..SMALL_CLIENTS).map(|_| Raw::hello(address)).collect();
+    thread::scope(|scope| {
+        let threads: Vec<_> =
+            loads.iter_mut().map(|load| scope.spawn(move || work(load, address))).collect();
+        while !threads.iter().all(|thread| thread.is_finished()) {
+            for client in &mut clients {
+                let error = refusal(client, "small", wire::PublishItem::default());
+                assert!(error.is_none_or(|error| error.name == "storage-full"));
+            }
+        }
+    });
+}
+
+/// Samples the memory of the process that `pid_file` names, also while it starts, for as long as
+/// the returned peak is kept.
+fn watch(pid_file: &Path) -> Arc<AtomicU64> {
+    let peak = Arc::new(AtomicU64::new(0));
+    let watched = Arc::downgrade(&peak);
+    let pid_file = pid_file.to_owned();
+    thread::spawn(move || {
+        while let Some(peak) = watched.upgrade() {
+            let pid = fs::read_to_string(&pid_file).ok().and_then(|pid| pid.trim().parse().ok());
+            peak.fetch_max(pid.and_then(anonymous_bytes).unwrap_or(0), Ordering::Relaxed);
+            thread::sleep(Duration::from_millis(2));
+        }
+    });
+    peak
+}
+
+fn stays_within(limit: u64, seed: u64) {
+    use Kind::{DelayKeys, Delays, IdempotencyKeys, Lanes, Large, OrderingKeys, UniqueKeys};
+
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let pid_file = directory.path().join("pid");
+    let peak = watch(&pid_file);
+    let check_peak = |phase: &str| {
+        let peak = peak.swap(0, Ordering::Relaxed);
+        say(&format!("{phase}: {} of {} MiB at most", peak >> 20, limit >> 20));
+        assert!(peak < limit, "seed {seed}: {peak} bytes {phase}");
+        peak
+    };
+    let script = format!(
+        "echo $$ > {} && exec \"$@\" --memory-limit {limit} --durability none --max-messages none \
+         --dedup-window 1h --visibility-timeout 10m",
+        pid_file.display()
+    );
+    let runner = ["sh", "-c", &script, "sh"].map(str::to_owned).to_vec();
+    let mut broker = Broker::start_by(runner, directory.path().join("data"));
+
+    let mut rng = Rng::new(seed);
+    let mut kinds = vec![DelayKeys, Delays, Lanes, OrderingKeys, IdempotencyKeys, UniqueKeys];
+    kinds.extend([rng.pick(&kinds), Large, Large, Large]);
+    let numbered = kinds.into_iter().enumerate();
+    let mut loads: Vec<_> = numbered.map(|(at, kind)| Load::new(kind, at, rng.next())).collect();
+
+    for _ in 0..2 {
+        run_all(&broker, &mut loads, Load::fill);
+        assert!(check_peak("while it fills") >= limit / 100 * 85, "it has refused too early");
+        broker.kill();
+        broker.restart();
+        check_peak("during a restart");
+    }
+
+    run_all(&broker, &mut loads, Load::drain);
+    check_peak("while it drains");
+
+    let mut client = Raw::hello(broker.address);
+    until("the broker accepts publishes again", || {
+        loads.iter_mut().all(|load| {
+            let item = load.item(load.stored);
+            refusal(&mut client, &load.queue, item).is_none()
+        })
+    });
+}
+
+#[test]
+fn a_mix_of_loads_stays_within_256_mib() {
+    stays_within(256 << 20, 1);
+}
+
+#[test]
+fn a_mix_of_loads_stays_within_512_mib() {
+    stays_within(512 << 20, 2);
+}
