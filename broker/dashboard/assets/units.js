@@ -1,22 +1,35 @@
 // Lengths of time and sizes as people write them, as the numbers that the API takes. `none` is 0.
 
-const DURATIONS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+// In nanoseconds. The syntax is that of `proto/src/duration.rs`.
+const DURATIONS = { ns: 1, us: 1e3, "\u00b5s": 1e3, "\u03bcs": 1e3, ms: 1e6, s: 1e9, m: 60e9, h: 3600e9, d: 86_400e9 };
+const DURATION_TERM = /(\d+(?:\.\d*)?|\.\d+)\s*(ns|[u\u00b5\u03bc]s|ms|s|m|h|d)/gy;
 const SIZES = { "": 1, B: 1, KiB: 1024, MiB: 1024 ** 2, GiB: 1024 ** 3, TiB: 1024 ** 4 };
 
-function parsed(text, units, example) {
-  const written = text.trim();
+/** Milliseconds, rounded up. */
+export function duration(text) {
+  const written = text.trim().replace(/^\+/, "");
   if (written === "none" || written === "0") return 0;
-  const [, number, unit] = /^(\d+)\s*([A-Za-z]*)$/.exec(written) ?? [];
-  const factor = units[unit];
-  if (number === undefined || factor === undefined) throw new Error(`${JSON.stringify(text)} is written as ${example}`);
-  return Number(number) * factor;
+
+  const terms = [...written.matchAll(DURATION_TERM)];
+  if (terms.length === 0 || terms.map(([term]) => term).join("") !== written) {
+    throw new Error(`${JSON.stringify(text)} is written as 500ms, 30s, 5m, 2h, 7d or none`);
+  }
+  const nanos = terms.reduce((sum, [, number, unit]) => sum + Math.round(Number(number) * DURATIONS[unit]), 0);
+  return Math.ceil(nanos / 1e6);
 }
 
-/** Milliseconds. */
-export const duration = (text) => parsed(text, DURATIONS, "500ms, 30s, 5m, 2h, 7d or none");
-
 /** Bytes. */
-export const size = (text) => parsed(text, SIZES, "64KiB, 1MiB, 10GiB, plain bytes or none");
+export function size(text) {
+  const written = text.trim();
+  if (written === "none") return 0;
+
+  const [, number, unit] = /^(\d+)\s*([A-Za-z]*)$/.exec(written) ?? [];
+  const factor = SIZES[unit];
+  if (number === undefined || factor === undefined) {
+    throw new Error(`${JSON.stringify(text)} is written as 64KiB, 1MiB, 10GiB, plain bytes or none`);
+  }
+  return Number(number) * factor;
+}
 
 /** A number of things. */
 export function number(text) {
@@ -45,6 +58,6 @@ export function json(text) {
 
 /** A rate such as `10/s`. The broker reads it, and says what is wrong with its numbers. */
 export function rate(text) {
-  if (!/^\d+\/\d*[a-z]+$/.test(text)) throw new Error(`${JSON.stringify(text)} is not a rate; write 10/s, 100/m or 500/h`);
+  if (!/^\d+\/[\d.a-z\u00b5\u03bc]*[a-z]$/.test(text)) throw new Error(`${JSON.stringify(text)} is not a rate; write 10/s, 100/m or 500/h`);
   return text;
 }

@@ -42,10 +42,6 @@ fn fact(name: &str, value: impl Into<String>) -> (String, String) {
     (name.to_owned(), value.into())
 }
 
-fn millis(duration: std::time::Duration) -> String {
-    duration::format_ms(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
-}
-
 fn durability(config: &Config) -> GroupView {
     let (word, text) = match config.durability {
         Durability::Fsync => (
@@ -59,7 +55,7 @@ fn durability(config: &Config) -> GroupView {
             format!(
                 "A publish is acknowledged when it is written, and synced every {}. A power loss \
                  may lose the messages since the last sync.",
-                millis(every)
+                duration::format(every)
             ),
         ),
         Durability::None => (
@@ -72,7 +68,7 @@ fn durability(config: &Config) -> GroupView {
     let wait = if config.batch_interval.is_zero() {
         "off".to_owned()
     } else {
-        millis(config.batch_interval)
+        duration::format(config.batch_interval)
     };
     let facts = vec![
         fact("durability", word),
@@ -109,7 +105,7 @@ fn limits(config: &Config) -> GroupView {
         fact("unanswered publishes of a connection", count(u64::from(PUBLISH_WINDOW_REQUESTS))),
         fact("their bytes", bytes(u64::from(PUBLISH_WINDOW_BYTES))),
         fact("largest frame", bytes(u64::from(qwerq_proto::MAX_FRAME_BYTES))),
-        fact("heartbeat", millis(HEARTBEAT)),
+        fact("heartbeat", duration::format(HEARTBEAT)),
         fact("http-connections", count(config.http_connections as u64)),
         fact("memory-limit", config.memory_limit.map_or_else(|| "none".to_owned(), bytes)),
         fact("memory-budget", bytes(config.memory_budget)),

@@ -130,7 +130,7 @@ pub struct BenchArgs {
     durability: String,
     /// Add this delay to each sync to simulate a slower disk; the broker then runs inside this
     /// process
-    #[arg(long, value_name = "DURATION", default_value = "0", hide_default_value = true, value_parser = duration::parse)]
+    #[arg(long, value_name = "DURATION", default_value = "0", hide_default_value = true, value_parser = duration::parse_exact)]
     #[arg(conflicts_with_all = ["broker", "compare"])]
     disk_delay: Duration,
     /// Directory for data directories, on the disk that you want to measure [default: the system's

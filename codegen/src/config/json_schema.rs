@@ -10,7 +10,8 @@ use serde_json::{Map, Value, json};
 
 use super::keys::{Section, Shape};
 
-const DURATION: &str = "(0|[0-9]+(ms|s|m|h|d))";
+/// One or more numbers with units, such as `1m30s`.
+const SPAN: &str = "\\+?(([0-9]+(\\.[0-9]*)?|\\.[0-9]+)(ns|us|\u{b5}s|\u{3bc}s|ms|s|m|h|d))+";
 
 /// The schema as text. It uses only keywords of draft 4, which editors of TOML read.
 #[must_use]
@@ -128,7 +129,7 @@ fn shape(shape: Shape) -> Value {
     match shape {
         Shape::Text => json!({ "type": "string" }),
         Shape::Word(words) => json!({ "enum": words }),
-        Shape::Duration => duration(DURATION),
+        Shape::Duration => duration(&format!("0|{SPAN}")),
         Shape::Boolean => json!({ "type": "boolean" }),
         Shape::Fingerprints => {
             let pattern = "^[0-9a-fA-F]{12,64}$";
@@ -161,13 +162,13 @@ fn values(option: &QueueOption) -> Value {
         ValueKind::Count => number_or(1, "[0-9]+"),
         ValueKind::CountOrNone => number_or(1, "none|[0-9]+"),
         ValueKind::CountOrAuto => number_or(1, "auto|[0-9]+"),
-        ValueKind::Duration => duration(DURATION),
-        ValueKind::DurationAboveZero => text("[0-9]+(ms|s|m|h|d)"),
-        ValueKind::DurationOrNone => duration(&format!("none|{DURATION}")),
-        ValueKind::Backoff => duration(&format!("none|{DURATION}(\\.\\.{DURATION})?")),
+        ValueKind::Duration => duration(&format!("0|{SPAN}")),
+        ValueKind::DurationAboveZero => text(SPAN),
+        ValueKind::DurationOrNone => duration(&format!("none|0|{SPAN}")),
+        ValueKind::Backoff => duration(&format!("none|(0|{SPAN})(\\.\\.(0|{SPAN}))?")),
         ValueKind::Size => number_or(0, "[0-9]+(KiB|MiB|GiB|TiB)?"),
         ValueKind::FieldPath => text("[A-Za-z0-9_]+(\\.[A-Za-z0-9_]+)*"),
         ValueKind::QueueName => text("[A-Za-z0-9][A-Za-z0-9._-]{0,250}"),
-        ValueKind::Rate => text("none|[0-9]+ */ *[0-9]*(ms|s|m|h|d)"),
+        ValueKind::Rate => text(&format!("none|[0-9]+ */ *(ms|s|m|h|d|{SPAN})")),
     }
 }

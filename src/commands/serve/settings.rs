@@ -263,7 +263,7 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         default: "0, off",
         doc: "Wait this long for more publishes before each commit. This raises throughput and \
             latency.",
-        set: |s, text| store(&mut s.batch_interval, duration::parse(text)),
+        set: |s, text| store(&mut s.batch_interval, duration::parse_exact(text)),
     },
     BrokerSetting {
         flag: "auth-token",

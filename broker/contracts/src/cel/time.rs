@@ -19,10 +19,12 @@ use crate::values::{
 /// Steps for finding a time zone by its name.
 const ZONE_STEPS: usize = 100;
 
-const UNITS: [(&str, i128); 7] = [
+const UNITS: [(&str, i128); 8] = [
     ("ns", 1),
     ("us", 1_000),
-    ("µs", 1_000),
+    // The micro sign and the Greek letter mu.
+    ("\u{b5}s", 1_000),
+    ("\u{3bc}s", 1_000),
     ("ms", 1_000_000),
     ("s", SECOND),
     ("m", 60 * SECOND),
