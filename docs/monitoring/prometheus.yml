@@ -6,7 +6,7 @@ rule_files:
   - /etc/prometheus/alerts.yml
 scrape_configs:
   - job_name: qwer-q
-    # A broker with a token wants it here too:
-    # authorization: { credentials_file: /run/secrets/qwerq }
+    authorization:
+      credentials_file: /etc/prometheus/qwerq-token
     static_configs:
       - targets: ["qwer-q:9877"]

@@ -26,6 +26,11 @@ fn text(file: &str) -> String {
 
 /// The project that the files make together; none, and said so, without Go.
 fn project(files: &[&str]) -> Option<Value> {
+    project_with(files, &[])
+}
+
+/// The same with these variables in the environment of Compose.
+fn project_with(files: &[&str], variables: &[(&str, &str)]) -> Option<Value> {
     if go::is_missing() {
         return None;
     }
@@ -35,7 +40,9 @@ fn project(files: &[&str]) -> Option<Value> {
         .args(["run", "."])
         .args(files)
         .current_dir(root().join("tests/docs/compose"))
-        .env_remove("QWERQ_AUTH_TOKEN");
+        .env_remove("QWERQ_AUTH_TOKEN")
+        .env_remove("PROMETHEUS_QWERQ_TOKEN")
+        .envs(variables.iter().copied());
     let read = command.output().expect("it is installed");
     assert!(read.status.success(), "{}", String::from_utf8_lossy(&read.stderr));
     Some(serde_json::from_slice(&read.stdout).expect("it prints JSON"))
@@ -79,7 +86,8 @@ fn the_broker_of_the_compose_file_is_the_one_of_the_image() {
     );
     // Pages run the image by the name that it is built under.
     let name = service["image"].as_str().expect("it has an image");
-    for page in ["docs/getting-started/quickstart.md", "docs/operations/operating.md"] {
+    for page in ["README.md", "docs/getting-started/quickstart.md", "docs/operations/operating.md"]
+    {
         let text = text(page);
         let run = text
             .lines()
@@ -124,6 +132,7 @@ fn the_nodes_of_the_cluster_find_each_other() {
                 exposed.contains(&port["target"].to_string()),
                 "the image does not listen on {port}"
             );
+            assert_eq!(port["host_ip"], "127.0.0.1");
             assert!(published.insert(port["published"].to_string()), "two nodes publish {port}");
         }
     }
@@ -190,6 +199,33 @@ fn other_services_reach_rest_by_the_service_s_name_and_wait_until_the_broker_is_
 fn a_token_is_handed_on_and_without_one_the_broker_is_open() {
     let Some(project) = project(&["compose.yaml"]) else { return };
     assert_eq!(project["services"]["qwer-q"]["environment"]["QWERQ_AUTH_TOKEN"], "");
+}
+
+#[test]
+fn every_service_of_the_cluster_gets_the_token() {
+    let token = [("QWERQ_AUTH_TOKEN", "the-secret")];
+    let Some(project) = project_with(&["compose.cluster.yaml"], &token) else { return };
+    for (name, service) in project["services"].as_object().expect("services") {
+        assert_eq!(service["environment"]["QWERQ_AUTH_TOKEN"], "the-secret", "{name}");
+    }
+}
+
+#[test]
+fn prometheus_can_scrape_with_and_without_a_token() {
+    for token in ["", "the-admin-token-of-this-test"] {
+        let variables = [("QWERQ_AUTH_TOKEN", token)];
+        let files = ["compose.yaml", "compose.monitoring.yaml"];
+        let Some(project) = project_with(&files, &variables) else { return };
+        let mount = &project["services"]["prometheus"]["configs"][0];
+        let [source, target] = ["source", "target"].map(|key| mount[key].as_str().expect("text"));
+        assert!(text("docs/monitoring/prometheus.yml").contains(&format!("_file: {target}\n")));
+
+        let broker = Broker::start_with(&["--allowed-hosts", "qwer-q"], &variables);
+        let credentials = project["configs"][source]["content"].as_str().expect("a token");
+        let authorization = format!("Bearer {credentials}");
+        let headers = [("Host", "qwer-q:9877"), ("Authorization", authorization.as_str())];
+        assert_eq!(ask(broker.http, "GET", "/metrics", &headers, b"").status, 200, "{token:?}");
+    }
 }
 
 #[test]
