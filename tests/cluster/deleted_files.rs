@@ -6,6 +6,7 @@ use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, done, stderr, stdout};
 use crate::support::nodes::Nodes;
 use crate::support::patience::until;
+use crate::support::raw::Raw;
 
 #[test]
 fn a_leader_hands_over_and_copies_the_data_after_a_restart() {
@@ -43,4 +44,33 @@ fn a_single_broker_refuses_publishes_and_can_still_be_backed_up() {
         done(&broker, &["restore", "--from", &backup, "--data-dir", &data.to_string_lossy()]);
         contains_all(&done(&Broker::start_by(Vec::new(), data), &["peek", "q"]), &["before"]);
     }
+}
+
+#[test]
+fn large_messages_in_a_deleted_journal_do_not_take_the_others_with_them() {
+    const LARGE_MESSAGES: usize = 25;
+
+    let broker = Broker::start(&[]);
+    let rescue = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let backup = rescue.path().join("backup");
+    let backup = backup.to_string_lossy();
+    let mut raw = Raw::hello(broker.address);
+    for _ in 0..LARGE_MESSAGES {
+        assert_eq!(raw.publish_payloads("large", &[&vec![7; 900_000]])[0].error, None);
+    }
+    done(&broker, &["publish", "small", "before"]);
+
+    // A backup forces a checkpoint, which leaves the large messages in the journal.
+    done(&broker, &["backup", "--to", &backup]);
+    until("it is deleted", || fs::remove_dir_all(broker.data().join("journal")).is_ok());
+    raw.consume("large", "workers", 1);
+    assert!(raw.take_one().seq > 0, "the first message was in a closed file");
+
+    let data = rescue.path().join("data");
+    broker.run(&["backup", "--to", &backup]);
+    done(&broker, &["restore", "--from", &backup, "--data-dir", &data.to_string_lossy()]);
+    let restored = Broker::start_by(Vec::new(), data);
+    contains_all(&done(&restored, &["peek", "small"]), &["before"]);
+    let mut raw = Raw::hello(restored.address);
+    assert_eq!(raw.info("large").depth + raw.info("large.dlq").depth, LARGE_MESSAGES as u64);
 }

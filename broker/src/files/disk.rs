@@ -5,7 +5,7 @@
 
 use std::fs::{self, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +21,7 @@ pub struct DiskFiles {
     sync_delay: Duration,
     reserve: Arc<Reserve>,
     health: Arc<DiskHealth>,
+    is_monitored: bool,
 }
 
 #[derive(Debug)]
@@ -51,6 +52,7 @@ impl DiskFiles {
             sync_delay: Duration::ZERO,
             reserve: Arc::default(),
             health: Arc::default(),
+            is_monitored: false,
         })
     }
 
@@ -62,6 +64,7 @@ impl DiskFiles {
             sync_delay: Duration::ZERO,
             reserve: Arc::default(),
             health: Arc::default(),
+            is_monitored: false,
         })
     }
 
@@ -79,7 +82,7 @@ impl DiskFiles {
 
     /// Reports the directory's files, writes and syncs to `health`.
     pub(crate) fn monitored(self, health: Arc<DiskHealth>) -> DiskFiles {
-        DiskFiles { health, ..self }
+        DiskFiles { health, is_monitored: true, ..self }
     }
 
     fn file(&self, name: &str, file: fs::File) -> DiskFile {
@@ -137,11 +140,17 @@ impl Files for DiskFiles {
     }
 
     fn create(&self, name: &str) -> io::Result<DiskFile> {
-        let file = self.reserve.write(0, || {
-            self.health.track(|| {
-                OpenOptions::new().read(true).write(true).create_new(true).open(self.path(name))
-            })
-        })?;
+        let create =
+            || OpenOptions::new().read(true).write(true).create_new(true).open(self.path(name));
+        let create_with_directory = || match create() {
+            // The health monitor reports the deleted files. Until a backup has saved their data,
+            // the journal must be able to begin new segments.
+            Err(error) if self.is_monitored && error.kind() == io::ErrorKind::NotFound => {
+                fs::create_dir_all(&self.directory.path).and_then(|()| create())
+            }
+            created => created,
+        };
+        let file = self.reserve.write(0, || self.health.track(create_with_directory))?;
         Ok(self.file(name, file))
     }
 
@@ -217,6 +226,10 @@ impl File for DiskFile {
 
     fn len(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
+    }
+
+    fn is_deleted(&self) -> bool {
+        self.file.metadata().is_ok_and(|file| file.nlink() == 0)
     }
 }
 

@@ -82,6 +82,11 @@ pub trait File: Send + Sync + 'static {
     /// Length in bytes.
     fn len(&self) -> io::Result<u64>;
 
+    /// Whether the file has lost its last name, so that only open handles keep its data.
+    fn is_deleted(&self) -> bool {
+        false
+    }
+
     /// Whether the file has no bytes.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)

@@ -59,7 +59,7 @@ use batch::BatchPlacement;
 use end_mark::{End, EndMark};
 use pinned::PinnedSegments;
 use reader::Shared;
-use segment::{HEADER_END, LiveSegment, Segment, SegmentHeader, Slot, io_error};
+use segment::{HEADER_END, LiveSegment, Segment, SegmentHeader, Slot};
 pub(crate) use segment::{has_segments, is_its_file};
 use slow::{CommitTimes, SlowCommits};
 use sync::{Handles, Unsynced};
@@ -264,12 +264,8 @@ impl<F: Files> Journal<F> {
         let mut took = self.make_room(&batch)?;
         let bytes = batch.len();
         let (appended, file) = self.poisoning(|journal| {
-            let slot = &journal.current.slot;
             // Opened before the write, because only such a handle reports that the write failed.
-            let file = journal
-                .files
-                .open(&slot.name)
-                .map_err(|error| io_error(&slot.path, "open", error))?;
+            let file = journal.current.slot.reopen(&journal.files)?;
             Ok((journal.write(batch, false, &mut took)?, file))
         })?;
         self.ahead.push_back(self.number);
@@ -473,7 +469,14 @@ impl<F: Files> Journal<F> {
         let mut covered = 0;
         {
             let mut live = self.shared.live_mut();
-            while live.len() > 1 && live.front().is_some_and(|live| live.last_index <= index) {
+            // A kept segment is read by its name, so one that was deleted must stay open.
+            let must_stay = |segment: &Segment<F::File>| {
+                kept.contains(&segment.number)
+                    && matches!(segment.slot.reopen(&self.files), Ok(None))
+            };
+            while live.len() > 1
+                && live.front().is_some_and(|it| it.last_index <= index && !must_stay(&it.segment))
+            {
                 let Some(LiveSegment { segment, .. }) = live.pop_front() else { break };
                 covered += 1;
                 match kept.contains(&segment.number) {

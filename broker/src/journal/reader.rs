@@ -6,6 +6,7 @@
 //! bytes.
 
 use std::collections::VecDeque;
+use std::io;
 use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -105,7 +106,22 @@ impl<H: File> Reader<H> {
             self.missing(format!("{bytes} bytes at byte {offset} of segment {segment}"))
         };
         let bytes = buffer.len();
-        self.shared.kept.read_into(segment, offset, buffer).unwrap_or_else(|| Err(missing(bytes)))
+        match self.shared.kept.read_into(segment, offset, buffer) {
+            // An error would stop the broker, which has the only handles of the other segments.
+            // Zeros fail their checksum instead, so only this message is lost.
+            Some(Err(JournalError::Io { source, .. }))
+                if source.kind() == io::ErrorKind::NotFound && self.has_deleted_segment() =>
+            {
+                buffer.fill(0);
+                Ok(())
+            }
+            Some(read) => read,
+            None => Err(missing(bytes)),
+        }
+    }
+
+    fn has_deleted_segment(&self) -> bool {
+        self.shared.live().iter().any(|live| live.segment.slot.file.is_deleted())
     }
 
     /// The `len` bytes at `position`.

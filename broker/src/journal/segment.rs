@@ -168,6 +168,16 @@ impl<H> Slot<H> {
         let id = name.strip_suffix(".seg")?.parse().ok()?;
         (Slot::<H>::file_name(id) == name).then_some(id)
     }
+
+    /// Opens another handle of the file. Returns `None` if the file was deleted: the journal then
+    /// continues with the handle that it has, so that a backup can still save the data.
+    pub(super) fn reopen(&self, files: &impl Files<File = H>) -> Result<Option<H>, JournalError> {
+        match files.open(&self.name) {
+            Ok(file) => Ok(Some(file)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(io_error(&self.path, "open", error)),
+        }
+    }
 }
 
 impl<H: File> Slot<H> {

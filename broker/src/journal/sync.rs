@@ -38,13 +38,10 @@ impl<H> Handles<H> {
         files: &impl Files<File = H>,
         segment: &Segment<H>,
     ) -> Result<(), JournalError> {
-        let open = || {
-            files
-                .open(&segment.slot.name)
-                .map(Arc::new)
-                .map_err(|error| io_error(&segment.slot.path, "open", error))
-        };
-        self.0.insert(segment.number, [open()?, open()?]);
+        let open = || segment.slot.reopen(files);
+        if let (Some(timer), Some(checkpoint)) = (open()?, open()?) {
+            self.0.insert(segment.number, [Arc::new(timer), Arc::new(checkpoint)]);
+        }
         Ok(())
     }
 
@@ -67,7 +64,8 @@ pub struct SyncJob<H> {
 /// A segment of a [`SyncJob`].
 pub(super) struct Unsynced<H> {
     pub(super) segment: Arc<Segment<H>>,
-    /// `None` in the mode `fsync`, where commits leave nothing for a timer or a checkpoint to sync.
+    /// `None` in the mode `fsync`, where commits leave nothing for a timer or a checkpoint to sync,
+    /// and for a segment that was deleted.
     pub(super) handle: Option<Arc<H>>,
 }
 
