@@ -38,6 +38,9 @@ pub(crate) const GROUP: &str = "qwerq-group";
 /// When it became a dead letter.
 pub(crate) const FAILED_AT: &str = "qwerq-failed-at";
 
+/// Ends the [`ERROR`] of a `damaged` dead letter that has lost only its delay, and can be redriven.
+pub(crate) const PAYLOAD_IS_INTACT: &str = "; its payload is intact";
+
 /// What a dead letter's headers say; times are those of the wall clock.
 pub(crate) struct Cause<'a> {
     pub(crate) reason: &'a str,

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use clap::Args;
-use qwerq_broker::doctor::{self, DoctorError, Finding, Published, Report};
+use clap::{Args, ValueEnum};
+use qwerq_broker::doctor::{self, DoctorError, Finding, LostDelays, Published, Report};
 use qwerq_broker::timestamp::format_ms;
 
 use crate::failure::Failure;
@@ -15,6 +15,7 @@ pub(super) const EXAMPLES: &str = "\
 Examples:
   qwer-q doctor --data-dir /var/lib/qwerq
   qwer-q doctor --data-dir /var/lib/qwerq --repair
+  qwer-q doctor --data-dir /var/lib/qwerq --repair --lost-delays dead-letter
   qwer-q doctor --json | jq '.findings[] | select(.lost)'";
 
 /// Lines about damage that are printed at most.
@@ -32,17 +33,35 @@ pub(crate) struct DoctorArgs {
     /// start
     #[arg(long)]
     repair: bool,
+    /// What a repair does with delayed messages whose due times are lost
+    #[arg(long, value_name = "ACTION", default_value = "deliver")]
+    lost_delays: LostDelayAction,
     /// Print one JSON object: queues, messages, findings, set_aside
     #[arg(long)]
     json: bool,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum LostDelayAction {
+    /// Deliver them as soon as the broker starts
+    Deliver,
+    /// Move them to the dead letter queue, from which you can redrive them
+    DeadLetter,
 }
 
 pub(crate) fn run(args: DoctorArgs) -> Result<(), Failure> {
     // The doctor has all files of the journal open, and there may be thousands. If the limit stays,
     // an error names it.
     qwerq_broker::raise_file_limit();
-    let report =
-        if args.repair { doctor::repair(&args.data_dir) } else { doctor::examine(&args.data_dir) };
+    let lost_delays = match args.lost_delays {
+        LostDelayAction::Deliver => LostDelays::Deliver,
+        LostDelayAction::DeadLetter => LostDelays::DeadLetter,
+    };
+    let report = if args.repair {
+        doctor::repair(&args.data_dir, lost_delays)
+    } else {
+        doctor::examine(&args.data_dir, lost_delays)
+    };
     let report = report.map_err(|error| failure(&error))?;
     let mut output = Output::stdout();
     if args.json {

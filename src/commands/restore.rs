@@ -121,7 +121,7 @@ pub(crate) fn run(args: RestoreArgs) -> Result<(), Failure> {
 /// Makes dead letters of the damaged messages. A node sends no damaged message to other nodes, so
 /// no cluster could begin with them.
 fn dead_letter_damaged(data_dir: &Path) {
-    match doctor::repair(data_dir) {
+    match doctor::repair(data_dir, doctor::LostDelays::default()) {
         // The backup has the same data. If the folder stays, it only takes disk space.
         Ok(report) => drop(report.set_aside.map(fs::remove_dir_all)),
         Err(error) => output::note(format!(

@@ -71,9 +71,8 @@ fn a_lease_survives_a_compaction_and_a_kill_and_keeps_its_id() {
     let mut broker = Broker::start(&[]);
     let (worker, job) = stop_during_a_job(&broker, "", true);
     leave(&mut broker, worker);
-    assert!(
-        broker.run(&["compact", "--data-dir", &broker.data().to_string_lossy()]).status.success()
-    );
+    let compacted = broker.run(&["compact", "--data-dir", &broker.data().to_string_lossy()]);
+    assert!(stdout(&compacted).contains("the stored lease of a job"), "{compacted:?}");
     broker.restart();
     broker.kill();
     broker.restart();

@@ -41,6 +41,8 @@ mod power;
 mod records;
 // What a repair keeps: sound messages, and the need for a token.
 mod repair;
+// Repairs that lose due times or fan-in sets.
+mod repair_delays;
 // Schedules after kills, in a backup, and after a repair.
 mod schedules;
 // SIGTERM while the broker recovers, has a full disk, or has clients that stay.

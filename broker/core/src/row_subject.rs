@@ -47,6 +47,14 @@ impl State {
                 "its options, its labels, or its use through the SQS port".to_owned()
             }
             (Some(QueueRow::SchemaVersion | QueueRow::SchemaMarks), _) => "its contract".to_owned(),
+            (Some(QueueRow::Group), Some(group)) if format >= Format::V0_1_2 => format!(
+                "the stored lease of a job that was running in group {group} (start the broker \
+                 and let the job finish; without its worker, the lease ends after 10 s)"
+            ),
+            (Some(QueueRow::Group), Some(group)) if format >= Format::V0_1_1 => format!(
+                "the stored leases of SQS receives in group {group} (wait until their messages \
+                 are deleted or visible again)"
+            ),
             (Some(QueueRow::Group), Some(group)) => format!("the filter of group {group}"),
             (Some(QueueRow::Chunk | QueueRow::Delayed), _) if format >= Format::V0_1_1 => {
                 "messages published with `--find-by` or `--keep-finished`".to_owned()

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use qwerq_core::{Body, Millis, QueueId, Space, State};
 
+use super::delays::DelayLosses;
 use super::replay::Progress;
 use super::report::{Finding, Report};
 use super::{DoctorError, on};
@@ -34,6 +35,10 @@ pub(super) struct Examination {
     pub(super) applied: Applied,
     /// Messages that are lost.
     pub(super) damages: BTreeMap<(QueueId, Space, u64), Damage>,
+    /// Delayed messages that are readable, but may not be safe to deliver.
+    pub(super) delay_losses: DelayLosses,
+    /// The delayed messages that were made due at once, by queue and number.
+    pub(super) lost_due_times: BTreeSet<(QueueId, u64)>,
     /// What a node of a cluster has in its store besides; `None`: the broker ran alone.
     pub(super) applied_state: Option<AppliedState>,
     pub(super) progress: Progress,
@@ -141,6 +146,8 @@ impl Examination {
             locations: Locations::default(),
             journal: None,
             damages: BTreeMap::new(),
+            delay_losses: DelayLosses::new(),
+            lost_due_times: BTreeSet::new(),
             applied_state: None,
             progress: Progress::default(),
             may_lack_tokens: false,

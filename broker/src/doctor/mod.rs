@@ -4,6 +4,7 @@
 //! data, and moves the old ones aside. `examination.rs` finds the damage, and `rebuild.rs` writes
 //! the new files.
 
+mod delays;
 mod examination;
 mod losses;
 mod rebuild;
@@ -18,6 +19,7 @@ use crate::cluster::{AppliedState, DataDirError, KnownMembers};
 use crate::journal::JournalError;
 use crate::store::{Replacement, StoreError, lock};
 
+pub use delays::LostDelays;
 pub use report::{Finding, Published, Report};
 
 use examination::Examination;
@@ -64,13 +66,16 @@ fn on(path: &Path) -> impl FnOnce(io::Error) -> DoctorError + '_ {
     move |source| DoctorError::Io { path: path.to_owned(), source }
 }
 
-/// Reads everything in a data directory, and changes nothing.
+/// Reads everything in a data directory, and changes nothing. The report describes a repair with
+/// `lost_delays`.
 ///
 /// # Errors
 /// [`DoctorError`]. Damage is a finding, and not an error.
-pub fn examine(data_dir: &Path) -> Result<Report, DoctorError> {
+pub fn examine(data_dir: &Path, lost_delays: LostDelays) -> Result<Report, DoctorError> {
     let _lock = hold(data_dir)?;
-    Ok(Examination::of(data_dir)?.report)
+    let mut examination = Examination::of(data_dir)?;
+    examination.plan_lost_delays(lost_delays);
+    Ok(examination.report)
 }
 
 /// The same, and makes the directory usable: what can be read is written anew, the old files are
@@ -78,9 +83,10 @@ pub fn examine(data_dir: &Path) -> Result<Report, DoctorError> {
 ///
 /// # Errors
 /// [`DoctorError`]; the directory is as it was.
-pub fn repair(data_dir: &Path) -> Result<Report, DoctorError> {
+pub fn repair(data_dir: &Path, lost_delays: LostDelays) -> Result<Report, DoctorError> {
     let _lock = hold(data_dir)?;
-    let examination = Examination::of(data_dir)?;
+    let mut examination = Examination::of(data_dir)?;
+    examination.plan_lost_delays(lost_delays);
     if examination.report.findings.is_empty() {
         return Ok(examination.report);
     }

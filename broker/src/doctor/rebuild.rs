@@ -5,7 +5,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use qwerq_core::entry::{ItemWriter, Moved};
+use qwerq_core::entry::{Cancelled, ItemWriter, Moved, Origin};
 use qwerq_core::{Body, Space};
 
 use super::examination::Examination;
@@ -15,6 +15,7 @@ use super::{DoctorError, on};
 use crate::cluster;
 use crate::files::DiskFiles;
 use crate::journal::{Position, Salvage};
+use crate::replay::MovedMessage;
 use crate::replay::apply::apply_entry;
 use crate::replay::checkpoint::checkpoint_of;
 use crate::replay::damage::{DamageEntry, Lost, replacing_entries};
@@ -50,7 +51,10 @@ fn rebuild_alone(data_dir: &Path, found: &mut Examination) -> Result<PathBuf, Do
 
 /// Writes everything that was found to a new store.
 fn build(place: &Path, found: &mut Examination) -> Result<Store, DoctorError> {
-    let dead_letters = dead_letter(found);
+    let mut dead_letters = Vec::new();
+    dead_letter_delays(found, &mut dead_letters).map_err(on(place))?;
+    dead_letter_damaged(found, &mut dead_letters);
+
     let mut builder = Builder::begin(place)?;
     found.rows.iter().try_for_each(|(key, value)| builder.add(Piece::Row(key, value)))?;
     let (index, mut added) = (Index::of(&found.state), Ok(()));
@@ -80,45 +84,69 @@ fn build(place: &Path, found: &mut Examination) -> Result<Store, DoctorError> {
     Ok(store)
 }
 
-/// Makes dead letters of the messages that are lost; returns the bytes of these dead letters.
-fn dead_letter(found: &mut Examination) -> Vec<u8> {
-    let mut dead_letters = Vec::new();
-    let (now, index) = (found.state.clock(), Index::of(&found.state));
+/// Moves the delayed messages that are not safe to deliver to their dead letter queues.
+fn dead_letter_delays(found: &mut Examination, segment: &mut Vec<u8>) -> io::Result<()> {
+    for (queue, key, dead_letter) in found.dead_letters_of_delays()? {
+        // Like a damaged message, it stays out of a named dead letter queue that has a contract.
+        if !move_message(found, segment, Origin::Invalid { queue, count: 1 }, dead_letter) {
+            return Err(io::Error::other("more than 4 GiB of messages would become dead letters"));
+        }
+        found.decide(Body::Cancelled { queue, which: Cancelled::At(key) });
+    }
+    Ok(())
+}
+
+/// Replaces the messages that are lost with dead letters.
+fn dead_letter_damaged(found: &mut Examination, segment: &mut Vec<u8>) {
+    let wall = found.wall(found.state.clock());
+    let index = Index::of(&found.state);
     for ((queue, space, number), damage) in std::mem::take(&mut found.damages) {
         let lost = if space == Space::Live {
             Some(Lost::Live(number))
         } else {
             index.delayed(queue, number).map(Lost::Delayed)
         };
-        for step in lost
-            .map(|lost| replacing_entries(&found.state, found.wall(now), queue, lost, &damage))
-            .unwrap_or_default()
-        {
-            let start = dead_letters.len();
-            let body = match step {
-                DamageEntry::Move(origin, dead_letter)
-                    if u32::try_from(start + 2 * dead_letter.stored.len()).is_ok() =>
-                {
-                    let mut writer = ItemWriter::begin_moved(&mut dead_letters, now, &origin);
-                    writer.item(&mut dead_letters, dead_letter.head, |out| {
-                        out.extend_from_slice(&dead_letter.stored)
-                    });
-                    Body::Moved(Moved { origin, items: writer.finish() })
+        let Some(lost) = lost else { continue };
+
+        for step in replacing_entries(&found.state, wall, queue, lost, &damage) {
+            match step {
+                DamageEntry::Move(origin, dead_letter) => {
+                    // After 4 GiB of dead letters the broker makes the others, when their turn
+                    // comes.
+                    if !move_message(found, segment, origin, dead_letter) {
+                        return;
+                    }
                 }
-                // After 4 GiB of dead letters the broker makes the others, when their turn comes.
-                DamageEntry::Move(..) => return dead_letters,
-                DamageEntry::Remove(queue, seq) => Body::Removed { queue, seqs: vec![seq] },
-            };
-            let place = Position {
-                segment: DEAD_LETTERS,
-                offset: u32::try_from(start).unwrap_or(u32::MAX),
-            };
-            apply_entry(&mut found.state, &mut found.locations, now, body, |range| {
-                Location::within(place, &dead_letters[start..], range)
-            });
+                DamageEntry::Remove(queue, seq) => {
+                    found.decide(Body::Removed { queue, seqs: vec![seq] });
+                }
+            }
         }
     }
-    dead_letters
+}
+
+/// Appends a moved message to the virtual segment, and applies the move. Returns `false` if the
+/// segment is full.
+fn move_message(
+    found: &mut Examination,
+    segment: &mut Vec<u8>,
+    origin: Origin,
+    message: MovedMessage,
+) -> bool {
+    let start = segment.len();
+    let fits = u32::try_from(start + 2 * message.stored.len()).is_ok();
+    let Some(offset) = u32::try_from(start).ok().filter(|_| fits) else { return false };
+
+    let now = found.state.clock();
+    let mut writer = ItemWriter::begin_moved(segment, now, &origin);
+    writer.item(segment, message.head, |out| out.extend_from_slice(&message.stored));
+    let body = Body::Moved(Moved { origin, items: writer.finish() });
+
+    let place = Position { segment: DEAD_LETTERS, offset };
+    apply_entry(&mut found.state, &mut found.locations, now, body, |range| {
+        Location::within(place, &segment[start..], range)
+    });
+    true
 }
 
 /// Payloads of the old journal. What cannot be read fails its checksum later, and counts as

@@ -3,7 +3,7 @@
 //!
 //! `losses.rs` reports the defects found here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -18,6 +18,7 @@ use qwerq_core::{
 };
 use qwerq_proto::wire;
 
+use super::delays::DelayLoss;
 use super::examination::Examination;
 use super::report::Finding;
 use super::{DoctorError, on};
@@ -112,7 +113,16 @@ impl Examination {
         let lacks_rows = stored.lost().any(|about| {
             matches!(about, About::Rows) || matches!(about, About::Row(key) if gives_positions(key))
         });
-        let lacks_rows = !self.load(data_dir)? || lacks_rows;
+        let unreadable = self.load(data_dir)?;
+        let lacks_rows = lacks_rows || !unreadable.is_empty();
+        if lacks_rows {
+            let named = stored.lost().filter_map(|about| match about {
+                About::Row(key) => Some(key),
+                _ => None,
+            });
+            self.suspect_sets(named.chain(&unreadable).filter_map(|key| tied_by(key)).collect());
+            self.suspect_sets(self.state.final_steps());
+        }
         // Mending settles what no row names, so the messages of lost rows must be taken in before
         // it.
         if !lacks_rows {
@@ -128,8 +138,8 @@ impl Examination {
         Ok(stored)
     }
 
-    /// Loads the rows; whether all of them can be read.
-    fn load(&mut self, data_dir: &Path) -> Result<bool, DoctorError> {
+    /// Loads the rows, and returns the keys of those that cannot be read.
+    fn load(&mut self, data_dir: &Path) -> Result<Vec<Vec<u8>>, DoctorError> {
         let mut unreadable = Vec::new();
         // The queues come first, so that a made-up name is not that of a later queue.
         let (queues, others): (Vec<_>, Vec<_>) =
@@ -157,7 +167,7 @@ impl Examination {
                 ..Finding::default()
             });
         }
-        Ok(unreadable.is_empty())
+        Ok(unreadable.into_iter().map(|(key, _)| key).collect())
     }
 
     /// Takes in the messages that no row names, if rows are lost, or if they are newer than the
@@ -178,6 +188,9 @@ impl Examination {
             return Ok(false);
         }
         let (index, mut found) = (Index::of(state), BTreeMap::<_, Vec<_>>::new());
+        let mut delay_keys = BTreeMap::new();
+        let mut may_be_final_steps = BTreeSet::new();
+        let has_unknown_losses = stored.lost().any(|about| *about == About::Rows);
         self.store.read(&mut |piece| {
             let (key, bytes) = match piece {
                 Piece::Row(..) => return,
@@ -191,8 +204,20 @@ impl Examination {
                     facts_of(bytes)
                 };
                 found.entry(numbering(key)).or_default().push((key.number, facts));
+
+                if let (queue, Space::Delayed) = numbering(key) {
+                    // Every final step has a delay key. Its tie may be in a lost or later row.
+                    let delay_key = wire::Delivered::decode(bytes).unwrap_or_default().delay_key;
+                    let may_lack_tie = has_unknown_losses || is_newer(numbering(key), key.number);
+                    if may_lack_tie && !delay_key.is_empty() {
+                        may_be_final_steps.insert((queue, key.number));
+                    }
+                    delay_keys.insert((queue, key.number), delay_key);
+                }
             }
         })?;
+        self.suspect_sets(may_be_final_steps);
+
         let has_found = !found.is_empty();
         for ((queue, space), messages) in found {
             self.state.adopt_queue(now(), queue);
@@ -201,10 +226,9 @@ impl Examination {
                     ("records", "nothing else; the records are kept")
                 }
                 Space::Live => ("messages", "their times to live; the messages are kept"),
-                Space::Delayed => (
-                    "delayed messages",
-                    "their delays and times to live; the messages are delivered at once",
-                ),
+                Space::Delayed => {
+                    ("delayed messages", "their times to live; the messages are kept")
+                }
             };
             let what = format!("the rows of stored {what} are lost ({} in all)", messages.len());
             self.find(Finding {
@@ -215,9 +239,16 @@ impl Examination {
             });
             match space {
                 Space::Live => self.state.adopt_messages(queue, messages),
-                Space::Delayed => messages
-                    .into_iter()
-                    .for_each(|(number, facts)| self.state.adopt_delayed(queue, number, facts)),
+                Space::Delayed => {
+                    let with_key = |(number, facts)| {
+                        (number, facts, delay_keys.remove(&(queue, number)).unwrap_or_default())
+                    };
+                    let messages = messages.into_iter().map(with_key).collect();
+                    for number in self.state.adopt_delayed(queue, messages) {
+                        self.lost_due_times.insert((queue, number));
+                        self.delay_losses.entry((queue, number)).or_insert(DelayLoss::DueTime);
+                    }
+                }
             }
         }
         self.state.mend();
@@ -257,6 +288,8 @@ impl Examination {
             }
             (_, Some((_, 10))) => "a schedule; create it again",
             (_, Some((_, 11))) => "the counters and pending runs of a schedule",
+            (_, Some((_, 12))) => "the max_delay of a message, or its role in a fan-in",
+            (_, Some((_, 13))) => "the record that a fan-in part was published",
             _ => "a row whose key cannot be read",
         };
         (part_of(key).map(|(id, _)| self.name_of(id)), what.to_owned())
@@ -267,6 +300,14 @@ impl Examination {
 fn part_of(key: &[u8]) -> Option<(QueueId, u8)> {
     let (id, rest) = key.strip_prefix(b"Q")?.split_first_chunk::<4>()?;
     Some((QueueId(u32::from_be_bytes(*id)), *rest.first()?))
+}
+
+/// Returns the queue and number of the delayed message whose tie is in the row with this key.
+fn tied_by(key: &[u8]) -> Option<(QueueId, u64)> {
+    let (queue, 12) = part_of(key)? else { return None };
+    let (rest, number) = key.split_last_chunk::<8>()?;
+    let due = u64::from_be_bytes(*rest.last_chunk::<8>()?);
+    (due != 0).then(|| (queue, u64::from_be_bytes(*number)))
 }
 
 /// Whether later records of the journal may mean other messages without this row.

@@ -3,6 +3,7 @@
 //! It invents as little as it can: a queue without its row gets a name and the default options, and
 //! counters rise above all existing values.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::State;
@@ -84,18 +85,47 @@ impl State {
         }
     }
 
-    /// Loads a stored delayed message that no row names. Its time was in that row, so it is due at
-    /// once.
-    pub fn adopt_delayed(&mut self, id: QueueId, number: u64, mut facts: Facts) {
-        self.adopt_facts(id, &mut facts);
-        let Some(queue) = self.queues.get_mut(&id) else { return };
-        let key = DelayedKey { due: facts.at.max(1), number };
-        queue.delayed.insert(
-            key,
-            DelayedMessage { size: facts.size, properties: facts.properties },
-            "",
-        );
-        self.dirty.delayed.insert((id, key));
+    /// Loads stored delayed messages that no row names, each with its number and delay key.
+    ///
+    /// The key of a tie's row includes the due time, so a message with a tie continues to wait. The
+    /// others are due at once, and their numbers are returned.
+    pub fn adopt_delayed(&mut self, id: QueueId, found: Vec<(u64, Facts, String)>) -> Vec<u64> {
+        let Some(queue) = self.queue(id) else { return Vec::new() };
+        let tied: BTreeMap<u64, DelayedKey> =
+            queue.ties.places(DelayedKey::AFTER_POSITIONS).map(|key| (key.number, key)).collect();
+
+        let mut due_at_once = Vec::new();
+        for (number, mut facts, delay_key) in found {
+            self.adopt_facts(id, &mut facts);
+            let queue = self.queues.get_mut(&id).expect("it was just found");
+            let (key, delay_key) = if let Some(key) = tied.get(&number) {
+                (*key, delay_key.as_str())
+            } else {
+                due_at_once.push(number);
+                (DelayedKey { due: facts.at.max(1), number }, "")
+            };
+
+            let set_bytes = queue.ties.set(key).map_or(0, |set| set.tally().bytes());
+            let size = facts.size.saturating_add(set_bytes);
+            let message = DelayedMessage { size, properties: facts.properties };
+            queue.delayed.insert(key, message, delay_key);
+            self.dirty.delayed.insert((id, key));
+        }
+        due_at_once
+    }
+
+    /// Returns the queue and number of each delayed message that a part or a roster refers to. Call
+    /// it before [`State::mend`], which drops the rosters of lost sets.
+    #[must_use]
+    pub fn final_steps(&self) -> BTreeSet<(QueueId, u64)> {
+        let mut steps = BTreeSet::new();
+        for queue in self.queues() {
+            let ties = queue.ties.places(DelayedKey::FIRST).filter_map(|key| queue.ties.get(key));
+            let parts = ties.filter_map(|tie| tie.part);
+            steps.extend(parts.map(|part| (part.queue, part.waiting.number)));
+            steps.extend(queue.rosters.sets(0).map(|number| (queue.id, number)));
+        }
+        steps
     }
 
     /// The stored form of a dead letter shows a lane and a priority, which its queue ignores.

@@ -20,7 +20,7 @@ use qwerq_proto::{ErrorCode, name, secret, wire};
 
 use super::redrive_cursors::Continuation;
 use crate::dead_letter::{
-    CONTRACT_QUEUE, ERROR, FAILED_AT, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ,
+    CONTRACT_QUEUE, ERROR, FAILED_AT, GROUP, PAYLOAD_IS_INTACT, REASON, SOURCE_QUEUE, SOURCE_SEQ,
 };
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::metrics::{Sender, Sent};
@@ -259,8 +259,9 @@ impl Admin<'_> {
                 .iter()
                 .map(|header| header.name.len() + header.value.len())
                 .sum::<usize>();
+        let is_intact = header(message, ERROR).is_some_and(|it| it.ends_with(PAYLOAD_IS_INTACT));
         let attachment = match header(message, REASON) {
-            Some(reason) if reason == Reason::Damaged.word() => None,
+            Some(reason) if reason == Reason::Damaged.word() && !is_intact => None,
             _ if facts.size as usize > known => {
                 self.reader.read_message((from, Space::Live), seq, |stored| {
                     split_attachment(stored).0.to_vec()
