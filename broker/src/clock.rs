@@ -3,8 +3,8 @@
 //! clock ends no lease and lets no message expire. Users give and see wall-clock times.
 //!
 //! The clock records each change of the offset between the two, so that it can convert in both
-//! directions. The state stores the offsets for the next run of the broker, and for the next
-//! leader.
+//! directions. The state stores the offsets for the next run of the broker. In a cluster, a new
+//! leader gets its starting time from `cluster/time.rs`.
 
 use std::time::Duration;
 
@@ -14,11 +14,20 @@ use crate::runtime;
 
 /// A smaller change of the offset is no step. Reading two clocks takes less, and a gradual
 /// correction moves both clocks.
-const STEP_MS: u64 = 100;
+pub(crate) const STEP_MS: u64 = 100;
 
 /// A wait does not count the time that the machine sleeps, so the shard reads the logical clock at
 /// least this often.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
+
+/// The source of a new leader's logical time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StartTime {
+    /// The cluster's current logical time.
+    Logical(Millis),
+    /// The current wall-clock time, if no node knows the logical time.
+    Wall(Millis),
+}
 
 /// Gives `now`.
 #[derive(Debug, Clone)]
@@ -35,6 +44,24 @@ impl Clock {
     /// Continues after the last recorded time, with the last recorded offset.
     pub(crate) fn after(state: &State) -> Clock {
         Clock::starting(state.clock(), state.wall_clock(), wall_clock())
+    }
+
+    /// Continues the time of a cluster's previous leader.
+    pub(crate) fn continuing(state: &State, start: StartTime) -> Clock {
+        let time = match start {
+            StartTime::Logical(time) => time,
+            StartTime::Wall(wall) => {
+                return Clock::starting(state.clock(), state.wall_clock(), wall);
+            }
+        };
+        let mut clock = Clock::after(state);
+
+        // The estimate lags by a network delay. If the wall clock agrees with it, using the wall
+        // clock keeps those delays from adding up in timestamps.
+        let by_wall = clock.when(wall_clock());
+        let time = if by_wall.abs_diff(time) < STEP_MS { by_wall } else { time };
+        clock.base = time.max(state.clock() + 1);
+        clock
     }
 
     fn starting(recorded: Millis, known: &[(Millis, i64)], wall: Millis) -> Clock {
@@ -114,11 +141,13 @@ pub(crate) fn wall_clock() -> Millis {
     millis(runtime::wall())
 }
 
-fn millis(duration: Duration) -> Millis {
+/// Converts a duration to whole milliseconds.
+pub(crate) fn millis(duration: Duration) -> Millis {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn difference(wall: Millis, logical: Millis) -> i64 {
+/// Returns how many milliseconds `wall` is ahead of `logical`.
+pub(crate) fn difference(wall: Millis, logical: Millis) -> i64 {
     wall.checked_signed_diff(logical).unwrap_or(0)
 }
 

@@ -10,6 +10,9 @@ mod audit;
 mod beginning;
 // What is around a cluster: clients in three languages, the command line, REST, the dashboard.
 mod clients;
+// A node whose wall clock is wrong.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod clocks;
 // `qwer-q compact` on the directory of a node.
 mod compaction;
 // Nodes that lose files, and nodes that are far behind.

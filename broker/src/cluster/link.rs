@@ -24,6 +24,7 @@ use super::raft::promise::Promise;
 use super::raft::record;
 use super::raft::transfer::LastNotice;
 use super::raft::types::{Raft, Turn};
+use super::time::ClusterTime;
 use crate::files::{DiskFiles, Files};
 use crate::journal::Position;
 use crate::limits::QUORUM_TIMEOUT;
@@ -149,6 +150,7 @@ pub(crate) struct Link<F: Files = DiskFiles> {
     pub(crate) queue: Arc<ApplyQueue>,
     pub(crate) lease: Arc<Lease>,
     pub(crate) flags: Arc<NodeFlags>,
+    pub(crate) time: Arc<ClusterTime>,
     /// What the shard has applied.
     pub(crate) applied_state: AppliedState,
     /// The journal's segment with the last turn of it; 0: there was none since the start.

@@ -23,6 +23,7 @@ mod state;
 mod status;
 #[cfg(test)]
 mod tests;
+mod time;
 pub(crate) mod turn;
 
 pub(crate) use bootstrap::data_dir::{

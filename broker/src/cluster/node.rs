@@ -221,6 +221,7 @@ impl Node {
             tls,
             addresses,
             formats: Formats::default(),
+            time: Arc::default(),
             log_throttle: LogThrottle::default(),
             recovered_as: watch::Sender::default(),
             metrics,
@@ -446,6 +447,7 @@ impl Node {
         {
             self.identity.formats.restore(&known.formats);
         }
+        self.identity.time.restore(hard_state.wall_offset);
         let applied = next(applied_state.last);
         let name = hard_state.cluster_id.clone().unwrap_or_default();
         let io = |error: std::io::Error| MemberError::HardState(Box::new(error));
@@ -482,6 +484,7 @@ impl Node {
             queue,
             lease,
             flags,
+            time: Arc::clone(&self.identity.time),
             applied_state,
             segment: 0,
             answers: Vec::new(),
@@ -620,6 +623,7 @@ impl Task {
             tokio::join!(
                 serve(&listener, server),
                 heartbeats.beat(),
+                self.identity.time.keep_saved(&self.log, &self.lease),
                 watch.follow(raft),
                 election::watch(raft, &self.log, &self.flags, &self.lease, |id, address, last| {
                     let (identity, cluster) =
@@ -755,6 +759,7 @@ impl View {
             expects_leader: !serves
                 && (transfer.is_some() || expects_leader(state, leader, &flags.promise)),
             disks: lease.disk_reports(now),
+            clock_skews: identity.time.skews(node_id, |id| membership.get_node(&id).is_some()),
             names: names.collect(),
         };
         let applied_index = flags.applied.load(Ordering::Acquire);

@@ -103,6 +103,9 @@ pub(crate) struct Details {
     pub(crate) expects_leader: bool,
     /// The disk health of the other members. Only the leader knows it.
     pub(crate) disks: BTreeMap<u64, DiskReport>,
+    /// How many milliseconds each member's wall clock is ahead of the median one. Only the leader
+    /// knows all of them.
+    pub(crate) clock_skews: BTreeMap<u64, i64>,
     /// The names of the members that have one.
     pub(crate) names: BTreeMap<u64, String>,
 }

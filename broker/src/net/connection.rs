@@ -35,7 +35,7 @@ use super::requests::Client;
 use super::transport::{
     CloseReason, Disconnect, Sink, SocketSink, Source, StreamSink, StreamSource,
 };
-use super::{Shared, hello, requests, stopped, websocket};
+use super::{Shared, hello, requests, running_time, stopped, websocket};
 
 /// How much is read at once.
 const READ_BYTES: usize = 128 << 10;
@@ -320,7 +320,7 @@ async fn handshake(
             source.read(buffer).await?;
         }
     };
-    let Ok(frame) = timeout(HELLO_TIMEOUT, first).await else {
+    let Some(frame) = running_time::timeout(HELLO_TIMEOUT, first).await else {
         return Err(Disconnect::protocol(hello_timeout()));
     };
     let Frame { opcode, request_id, payload } = frame?;
@@ -471,10 +471,17 @@ impl Reader<'_> {
             } else {
                 READ_BYTES
             });
-            let until = draining.unwrap_or_else(|| Instant::now() + SILENCE);
+            let drain_end = draining;
+            let read = async {
+                let read = read_on(source, &mut buffer, &mut self.partial, &self.shared.budget);
+                match drain_end {
+                    Some(until) => timeout_at(until, read).await.ok(),
+                    None => running_time::timeout(SILENCE, read).await,
+                }
+            };
             let got = tokio::select! {
                 biased;
-                got = timeout_at(until, read_on(source, &mut buffer, &mut self.partial, &self.shared.budget)) => got,
+                got = read => got,
                 until = stopped(&mut stop), if draining.is_none() => {
                     draining = Some(until);
                     self.outbox.append(|out| {
@@ -486,9 +493,9 @@ impl Reader<'_> {
                 }
             };
             match got {
-                Ok(read) => read?,
-                Err(_) if draining.is_some() => return Ok(()),
-                Err(_) => {
+                Some(read) => read?,
+                None if draining.is_some() => return Ok(()),
+                None => {
                     let text = format!(
                         "no data received for {} s; send a heartbeat every {} s",
                         SILENCE.as_secs(),
@@ -530,14 +537,14 @@ impl Reader<'_> {
         }
         self.shared.send(Command::Unheard(self.client.session));
         let done = loop {
-            match timeout(LIVENESS_INTERVAL, &mut wait).await {
-                Ok(done) => break Ok(done),
-                Err(_) if self.outbox.is_stalled(SILENCE) => {
+            match running_time::timeout(LIVENESS_INTERVAL, &mut wait).await {
+                Some(done) => break Ok(done),
+                None if self.outbox.is_stalled(SILENCE) => {
                     let text =
                         format!("the client has not read its replies for {} s", SILENCE.as_secs());
                     break Err(Disconnect::protocol(ErrorCode::HeartbeatLost.with(text)));
                 }
-                Err(_) => {}
+                None => {}
             }
         };
         self.shared.send(Command::Listening(self.client.session));

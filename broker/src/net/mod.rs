@@ -13,6 +13,7 @@ mod hello;
 mod phase;
 pub(crate) mod requests;
 mod rules;
+mod running_time;
 mod stats;
 mod status;
 mod transport;

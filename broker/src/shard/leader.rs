@@ -22,6 +22,7 @@ use super::delivery::DeliverFrames;
 use super::delivery::drain::Drain;
 use super::delivery::failed_attempts::FailedAttempts;
 use super::delivery::fetch::Fetches;
+use super::delivery::pauses::PauseDetector;
 use super::delivery::progress::Reports;
 use super::delivery::transit::Transits;
 use super::filters::Filters;
@@ -54,6 +55,7 @@ pub(super) struct Leader {
     pub(super) large_replies: LargeReplies,
     pub(super) frames: DeliverFrames,
     pub(super) transits: Transits,
+    pub(super) pauses: PauseDetector,
     pub(super) drain: Option<Drain>,
     pub(super) fetches: Fetches,
     pub(super) filters: Filters,
@@ -95,6 +97,7 @@ impl Leader {
             large_replies: LargeReplies::default(),
             frames: DeliverFrames::default(),
             transits: Transits::default(),
+            pauses: PauseDetector::default(),
             drain: None,
             fetches: Fetches::default(),
             filters: Filters::default(),

@@ -105,6 +105,12 @@ const TIMERS: &[Timer] = &[
             shard.resume(Reason::Sorting)
         }),
     },
+    // A shard with leases takes turns regularly, to detect a pause before it lets them expire.
+    Timer {
+        due: |shard| shard.until_pause_check().map(Due::In),
+        action: Action::Batch(|shard, now| Ok(shard.detect_pause(now))),
+    },
+    Timer { due: |_| None, action: Action::End(|shard| Ok(shard.arm_pause_detector())) },
     // Deliveries are in transit. It runs before the next timer, which would let their leases
     // expire.
     Timer {

@@ -4,6 +4,7 @@
 use qwerq_core::dispatch::GRACE_MS;
 use qwerq_proto::wire;
 
+use super::clock_skew::of_clocks;
 use super::memory::of_memory;
 use super::{Report, remedy};
 use crate::cluster::{ClusterStatus, Member, Role};
@@ -105,6 +106,7 @@ fn of_cluster(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
         .filter_map(|member| {
             missing(member).or_else(|| (member.missing_bytes > 0).then(|| lacks_room(member)))
         })
+        .chain(of_clocks(cluster))
         .collect()
 }
 

@@ -8,6 +8,7 @@
 mod alert;
 mod broker;
 mod check;
+mod clock_skew;
 mod disk_health;
 mod memory;
 mod publishers;

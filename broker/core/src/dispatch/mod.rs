@@ -50,6 +50,8 @@ pub use inspect::obstacle::{Consumers, Obstacle, Scope};
 pub use inspect::symptoms::{GRACE_MS, LATE_MS, Symptom, SymptomKind};
 use lease::failure::Failure;
 pub use lease::failure::{DeadLetter, Reason};
+use lease::grace::GracePeriods;
+pub use lease::grace::PAUSE_MIN_MS;
 pub use lease::intervention::{Inapplicable, Intervention};
 pub use lease::receipts::{Receipt, Redeemed, Redemption, Standing};
 pub use lease::record::LeaseId;
@@ -206,6 +208,7 @@ pub struct Dispatch {
     /// How many subscriptions were ever opened. It gives each one its serial.
     opened: u64,
     leases: Leases,
+    grace: GracePeriods,
     /// Retries that are not due yet.
     retries: BTreeSet<(Millis, GroupKey, Seq)>,
     /// When suspects are delivered although their consumer is not idle.
@@ -252,6 +255,7 @@ impl Dispatch {
             closed: BTreeMap::new(),
             opened: 0,
             leases: Leases::new(LeaseIds::new(state.epoch(), secret)),
+            grace: GracePeriods::default(),
             retries: BTreeSet::new(),
             isolations: BTreeSet::new(),
             skips: BTreeSet::new(),
@@ -435,7 +439,8 @@ impl Dispatch {
         self.end_waits_for_idle(now);
         self.end_skips(now);
         let mut proposals = Vec::new();
-        while let Some(counter) = self.leases.next_expired(now) {
+        let horizon = self.grace.expiry_horizon(now);
+        while let Some(counter) = self.leases.next_expired(horizon) {
             if self.is_unheard(counter) {
                 self.renew(now, counter);
                 continue;
@@ -476,7 +481,7 @@ impl Dispatch {
     /// When [`Dispatch::tick`] has something to do next.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Millis> {
-        let lease = self.leases.next_deadline();
+        let lease = self.leases.next_deadline().map(|deadline| self.grace.postpone(deadline));
         let retry = self.retries.first().map(|(at, ..)| *at);
         let isolation = self.isolations.first().map(|(until, _)| *until);
         let skip = self.skips.first().map(|(until, _)| *until);

@@ -280,6 +280,7 @@ mod tests {
                     format: 1,
                     begins,
                     front_ends: Default::default(),
+                    clock: None,
                 },
             )
         };

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use super::handshake::Refused;
 use super::transport::Stream;
 use crate::cluster::raft::types::{Address, Vote};
+use crate::cluster::time::ClockReport;
 use crate::disk_health::DiskReport;
 use crate::limits::NODE_FRAME_BYTES_MAX;
 use crate::store::Shortage;
@@ -51,6 +52,8 @@ pub(super) mod kind {
     pub(crate) const REFUSALS_TAKEN: u8 = 31;
     pub(crate) const TRANSFER: u8 = 32;
     pub(crate) const TRANSFER_NOTED: u8 = 33;
+    /// The leader's clocks. It has no answer.
+    pub(crate) const TIME: u8 = 34;
 }
 
 /// Work that a follower passes to the leader.
@@ -77,6 +80,9 @@ pub(super) struct Appended {
     /// The health of its disk, in the answer to a heartbeat.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) disk: Option<DiskReport>,
+    /// Its clocks, in the answer to a heartbeat.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) clock: Option<ClockReport>,
 }
 
 impl Appended {
@@ -88,6 +94,7 @@ impl Appended {
                 shortage: Shortage::default(),
                 missing_bytes: 0,
                 disk: None,
+                clock: None,
             })
         })
     }
@@ -302,6 +309,7 @@ mod tests {
             response: AppendEntriesResponse::HigherVote(Vote::new(3, 1)),
             is_low: true,
             shortage: Shortage(1),
+            clock: None,
             missing_bytes: 0,
             disk: None,
         };

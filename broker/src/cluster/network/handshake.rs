@@ -12,6 +12,7 @@ use super::identity::Identity;
 use crate::cluster::membership::formats::Formats;
 use crate::cluster::raft::lease::LeaderInfo;
 use crate::cluster::raft::types::Address;
+use crate::cluster::time::ClockReport;
 use crate::limits::HELLO_TIMEOUT;
 
 /// The first frame of the node that dials. It has the token, and therefore no `Debug`.
@@ -50,6 +51,9 @@ pub(crate) struct Welcome {
     /// Its front ends. An older version tells none.
     #[serde(default)]
     pub(crate) front_ends: Offer,
+    /// Its clocks. Only a node that reports them understands TIME frames.
+    #[serde(default)]
+    pub(crate) clock: Option<ClockReport>,
 }
 
 /// The answer that refuses a HELLO or a request.
@@ -148,6 +152,7 @@ impl Identity {
             format: Format::NEWEST.0,
             begins,
             front_ends,
+            clock: Some(self.time.report()),
         };
         wire.send_json(kind::WELCOME, &welcome).await
     }

@@ -3,7 +3,7 @@
 //!
 //! A heartbeat is an AppendEntries without entries, `prev_log_id` and commit index, so nodes of
 //! every version answer it. It extends the leader's lease, and resets the followers' election
-//! timers.
+//! timers. A TIME frame precedes it if the follower understands those (`cluster/time.rs`).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -87,14 +87,16 @@ impl<F: Files> Heartbeats<F> {
             replication_wire(&self.identity, &self.log, &self.lease, node, address).await?;
         // This handshake may have changed the entry for `node`, which that node does not need.
         formats.extend(self.identity.formats.of(node).map(|format| (node, format)));
+        let wants_time = self.identity.time.is_kept_by(node);
         let mut unanswered: VecDeque<(Vote, Moment)> = VecDeque::new();
         let mut due = interval(LEADER_HEARTBEAT);
         due.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 answer = wire.expect(kind::APPENDED) => {
-                    let Appended { response, shortage, missing_bytes, disk, .. } =
+                    let Appended { response, shortage, missing_bytes, disk, clock, .. } =
                         Appended::read(&answer?)?;
+                    self.identity.time.note(node, clock);
                     let is_stalled = disk.as_ref().is_some_and(|disk| disk.is_stalled);
                     if let Some(disk) = disk {
                         self.lease.note_health(node, disk, Moment::now());
@@ -114,6 +116,9 @@ impl<F: Files> Heartbeats<F> {
                     let Some(vote) = self.vote() else { return Ok(()) };
                     if unanswered.front().is_some_and(|(_, sent)| Moment::now().since(*sent) > HEARTBEAT_ANSWER_TIMEOUT) {
                         return Err(io::ErrorKind::TimedOut.into());
+                    }
+                    if wants_time {
+                        wire.send_json(kind::TIME, &self.identity.time.report()).await?;
                     }
                     let request = rpc::heartbeat(vote);
                     unanswered.push_back((vote, Moment::now()));

@@ -10,6 +10,7 @@ use super::front_ends::FrontEnds;
 use super::log_throttle::LogThrottle;
 use crate::cluster::membership::formats::Formats;
 use crate::cluster::raft::types::Address;
+use crate::cluster::time::ClusterTime;
 use crate::metrics::Metrics;
 use crate::tls::Tls;
 use crate::token::Token;
@@ -26,6 +27,8 @@ pub(crate) struct Identity {
     pub(crate) addresses: NodeAddresses,
     /// The data format that each other node reads.
     pub(crate) formats: Formats,
+    /// The cluster's time, and the clocks of the other nodes.
+    pub(crate) time: Arc<ClusterTime>,
     /// Keeps repeated warnings about other nodes out of the log.
     pub(crate) log_throttle: LogThrottle,
     /// The id of the cluster that was recovered from this one, once another node has reported it.

@@ -175,6 +175,9 @@ pub(super) async fn dial(
         }
         let welcome: Welcome = json(&answer?)?;
         identity.formats.note(to, welcome.format);
+        if to != identity.node_id {
+            identity.time.note(to, welcome.clock);
+        }
         wire.frame_bytes_max = NODE_FRAME_BYTES_MAX;
         Ok((wire, welcome))
     };
@@ -566,6 +569,7 @@ mod tests {
             tls: None,
             addresses: NodeAddresses::new(Default::default()),
             formats: Default::default(),
+            time: Arc::default(),
             log_throttle: Default::default(),
             recovered_as: Default::default(),
             metrics: Arc::new(Metrics::new()),

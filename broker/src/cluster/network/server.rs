@@ -222,7 +222,8 @@ impl<F: Files> Server<F> {
                     let headroom = self.identity.metrics.headroom.get();
                     self.queue.until_below(headroom / UNAPPLIED_DIVISOR).await;
                 }
-                let disk = rpc::is_heartbeat(&request).then(|| self.identity.metrics.disk.report());
+                let is_heartbeat = rpc::is_heartbeat(&request);
+                let disk = is_heartbeat.then(|| self.identity.metrics.disk.report());
                 let is_older = hello.format < Format::V0_1_2.0;
                 self.flags.rivals.has_older_leader.store(is_older, Ordering::Release);
                 let response = rpc::append(&self.raft, &self.log, &self.flags, request)
@@ -235,14 +236,19 @@ impl<F: Files> Server<F> {
                     Some(_) => {
                         let is_low = self.flags.low.load(Ordering::Acquire);
                         let missing_bytes = self.flags.missing_bytes.load(Ordering::Acquire);
+                        let clock = is_heartbeat.then(|| self.identity.time.report());
                         wire.send_json(
                             kind::APPENDED,
-                            &Appended { response, is_low, shortage, missing_bytes, disk },
+                            &Appended { response, is_low, shortage, missing_bytes, disk, clock },
                         )
                         .await
                     }
                     None => wire.send_json(kind::APPENDED, &response).await,
                 }
+            }
+            kind::TIME => {
+                self.identity.time.follow(json(&body)?);
+                Ok(())
             }
             kind::VOTE => {
                 let response =

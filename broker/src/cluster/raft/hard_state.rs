@@ -8,6 +8,7 @@ use std::io;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::time::WallOffset;
 use crate::files::{File, Files};
 
 use super::record::journal_index;
@@ -45,6 +46,9 @@ pub(crate) struct HardState {
     /// again.
     #[serde(default)]
     pub(crate) is_recovering: bool,
+    /// The offset of this node's wall clock from the cluster's time. Older versions ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) wall_offset: Option<WallOffset>,
 }
 
 /// How far a node that has lost its files must catch up before it votes.
@@ -110,6 +114,7 @@ impl HardState {
             gives_way_to: None,
             recovered_from: Vec::new(),
             is_recovering: false,
+            wall_offset: None,
         }
     }
 

@@ -21,6 +21,13 @@ use crate::shard::{Command, PublishCommand};
 const QUEUE: &str = "orders";
 const GROUP: &str = "billing";
 
+/// The time to live of every message. It is longer than a run, and shorter than the offsets of the
+/// wall clocks. A message that expires is never settled, which fails the run.
+const TTL_MS: u64 = 20 * 60_000;
+
+/// Delayed messages have ordering keys from here on, one each, because they overtake nothing.
+const DELAYED_KEYS: u64 = 1_000_000;
+
 /// What the clients share with the world.
 #[derive(Clone)]
 pub(super) struct Clients {
@@ -63,7 +70,7 @@ impl Clients {
         for number in first..first + count {
             let key = publisher * 100 + dice(|rng| u64::try_from(rng.below(3)).expect("small")) + 1;
             self.net.ledger.invents(number, key);
-            while !self.is_stored(&mut connection, number, key).await {
+            while !self.is_stored(&mut connection, number, key, None).await {
                 sleep(up_to(5, 120)).await;
                 connection = self.connect().await;
             }
@@ -78,8 +85,28 @@ impl Clients {
         self.publishing.fetch_sub(1, Ordering::Relaxed);
     }
 
+    /// Publishes one message with a delay, and waits until it is acknowledged.
+    pub(super) async fn publish_delayed(self, number: u64, delay: Duration) {
+        let key = DELAYED_KEYS + number;
+        self.net.ledger.invents(number, key);
+        self.net.ledger.delays(number, delay);
+
+        let delay_ms = Some(u64::try_from(delay.as_millis()).expect("it is short"));
+        while !self.is_stored(&mut self.connect().await, number, key, delay_ms).await {
+            sleep(up_to(5, 120)).await;
+        }
+        self.net.ledger.acknowledges(number);
+        self.publishing.fetch_sub(1, Ordering::Relaxed);
+    }
+
     /// Publishes a message, and says whether that was acknowledged.
-    async fn is_stored(&self, connection: &mut Connection, number: u64, key: u64) -> bool {
+    async fn is_stored(
+        &self,
+        connection: &mut Connection,
+        number: u64,
+        key: u64,
+        delay_ms: Option<u64>,
+    ) -> bool {
         let (lane, priority) =
             if self.net.ledger.has_limits() { lane_and_priority(number) } else { ("", None) };
         let item = wire::PublishItem {
@@ -88,6 +115,8 @@ impl Clients {
             payload: payload_of(number, self.net.ledger.is_large()).into(),
             ordering_key: key.to_string(),
             idempotency_key: number.to_string(),
+            delay_ms,
+            ttl_ms: Some(TTL_MS),
             ..wire::PublishItem::default()
         };
         let publish = wire::Publish {

@@ -3,12 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use bytes::Bytes;
 use qwerq_core::{Body, Entry};
 
 use super::limits::Limits;
-use super::runtime::stamp;
+use super::runtime::{now, stamp};
 use super::shard::number_of;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::raft::types::LogId;
@@ -41,6 +42,8 @@ pub(super) struct Covered {
     pub(super) crashes: u64,
     pub(super) cuts: u64,
     pub(super) pauses: u64,
+    pub(super) clock_steps: u64,
+    pub(super) delays: u64,
     pub(super) snapshots: u64,
     pub(super) purges: u64,
     pub(super) healed: u64,
@@ -60,7 +63,7 @@ impl Covered {
     /// What every run of many seeds must have seen. A turn that outlives its leadership is not
     /// among it: Raft takes proposals in order, so that takes a term that is lost and won again
     /// between two of its steps. The rule for it is held by the tests of `leadership.rs`.
-    fn counts(&self) -> [(&'static str, u64); 26] {
+    fn counts(&self) -> [(&'static str, u64); 28] {
         [
             ("acknowledged", self.acknowledged),
             ("deliveries", self.deliveries),
@@ -75,6 +78,8 @@ impl Covered {
             ("crashes", self.crashes),
             ("cuts", self.cuts),
             ("pauses", self.pauses),
+            ("clock steps", self.clock_steps),
+            ("delays", self.delays),
             ("snapshots", self.snapshots),
             ("purges", self.purges),
             ("healed", self.healed),
@@ -106,6 +111,8 @@ impl Covered {
         self.crashes += other.crashes;
         self.cuts += other.cuts;
         self.pauses += other.pauses;
+        self.clock_steps += other.clock_steps;
+        self.delays += other.delays;
         self.snapshots += other.snapshots;
         self.purges += other.purges;
         self.healed += other.healed;
@@ -141,6 +148,8 @@ struct Inner {
     leaderships: BTreeMap<u64, u64>,
     /// The ordering key of each message; smaller numbers of a key were published before.
     keys: BTreeMap<Number, u64>,
+    /// The true time before which each delayed message must not be delivered.
+    not_before: BTreeMap<Number, Duration>,
     acknowledged: BTreeSet<Number>,
     /// At which index a message was stored.
     stored: BTreeMap<Number, u64>,
@@ -294,6 +303,16 @@ impl Ledger {
         self.lock().keys.insert(number, key);
     }
 
+    /// Records that a publisher is about to send a message with a delay.
+    pub(super) fn delays(&self, number: Number, delay: Duration) {
+        // Simulated monotonic clocks drift, and a node that was cut off brings its drift along.
+        const DRIFT_ALLOWANCE: Duration = Duration::from_secs(2);
+
+        let mut inner = self.lock();
+        inner.covered.delays += 1;
+        inner.not_before.insert(number, now() + (delay * 19 / 20).saturating_sub(DRIFT_ALLOWANCE));
+    }
+
     /// A publisher hears that its message is stored.
     pub(super) fn acknowledges(&self, number: Number) {
         let mut inner = self.lock();
@@ -313,6 +332,10 @@ impl Ledger {
         assert!(
             !inner.settled.contains(&number),
             "node {node} delivers message {number}, whose settlement was confirmed"
+        );
+        assert!(
+            inner.not_before.get(&number).is_none_or(|earliest| now() >= *earliest),
+            "node {node} delivers message {number} before its delay is over"
         );
         let key = inner.keys[&number];
         let earlier = inner

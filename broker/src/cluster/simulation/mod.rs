@@ -20,4 +20,6 @@ pub(crate) mod thread;
 mod witness;
 mod world;
 
-pub(crate) use runtime::{Runtime, instant_here as now, part_of, random, ring_here, shown};
+pub(crate) use runtime::{
+    Runtime, instant_here as now, part_of, random, ring_here, shown, shown_wall,
+};

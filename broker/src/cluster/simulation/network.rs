@@ -36,6 +36,7 @@ use crate::cluster::raft::rpc;
 use crate::cluster::raft::snapshot::{self, Incoming};
 use crate::cluster::raft::transfer::{self, Notice, Transport};
 use crate::cluster::raft::types::{Address, LogId, Raft, Vote};
+use crate::cluster::time::{ClockReport, ClusterTime};
 use crate::files::DiskFiles;
 use crate::limits::LEADER_HEARTBEAT;
 use crate::store::Applied;
@@ -47,6 +48,7 @@ pub(super) struct End {
     pub(super) log: Log<DiskFiles>,
     pub(super) lease: Arc<Lease>,
     pub(super) flags: Arc<NodeFlags>,
+    pub(super) time: Arc<ClusterTime>,
     pub(super) queue: Arc<ApplyQueue>,
     /// Where a snapshot is put together.
     pub(super) incoming: PathBuf,
@@ -246,7 +248,8 @@ impl Net {
             };
             for target in end.lease.members().into_keys().filter(|id| *id != node) {
                 let (log, lease) = (end.log.clone(), Arc::clone(&end.lease));
-                let mut peer = Peer { node, target, net: self.clone(), log, lease };
+                let time = Arc::clone(&end.time);
+                let mut peer = Peer { node, target, net: self.clone(), log, lease, time };
                 spawn_on(node, async move {
                     let option = RPCOption::new(LEADER_HEARTBEAT);
                     drop(peer.append_entries(rpc::heartbeat(vote), option).await);
@@ -298,6 +301,7 @@ pub(super) struct Dialler {
     pub(super) net: Net,
     pub(super) log: Log<DiskFiles>,
     pub(super) lease: Arc<Lease>,
+    pub(super) time: Arc<ClusterTime>,
 }
 
 impl RaftNetworkFactory<Raft> for Dialler {
@@ -310,6 +314,7 @@ impl RaftNetworkFactory<Raft> for Dialler {
             net: self.net.clone(),
             log: self.log.clone(),
             lease: Arc::clone(&self.lease),
+            time: Arc::clone(&self.time),
         }
     }
 }
@@ -321,11 +326,13 @@ pub(super) struct Peer {
     net: Net,
     log: Log<DiskFiles>,
     lease: Arc<Lease>,
+    time: Arc<ClusterTime>,
 }
 
 impl Peer {
     fn sends<T>(&self, sent: T) -> FromLeader<T> {
-        FromLeader { led: self.lease.led(Moment::now()), net: self.net.clone(), sent }
+        let led = self.lease.led(Moment::now());
+        FromLeader { led, clock: self.time.report(), net: self.net.clone(), sent }
     }
 }
 
@@ -339,6 +346,7 @@ fn failed(error: &io::Error) -> Failure {
 #[derive(Clone)]
 struct FromLeader<T> {
     led: LeaderInfo,
+    clock: ClockReport,
     net: Net,
     sent: T,
 }
@@ -355,16 +363,20 @@ impl<T> FromLeader<T> {
     }
 }
 
-/// The answer, and whether the node's disk is low.
+/// The answer, whether the node's disk is low, and its clocks.
 fn answer_append(
     end: End,
     request: FromLeader<Bytes>,
-) -> Reply<(AppendEntriesResponse<u64>, bool)> {
+) -> Reply<(AppendEntriesResponse<u64>, bool, ClockReport)> {
     Box::pin(async move {
         request.let_learn(&end).await?;
+        let leader_clock = request.clock;
         let request = append::decode(request.sent).expect("it comes as it was sent");
+        if rpc::is_heartbeat(&request) {
+            end.time.follow(leader_clock);
+        }
         let response = rpc::append(&end.raft, &end.log, &end.flags, request).await.ok()?;
-        Some((response, end.flags.low.load(Ordering::Acquire)))
+        Some((response, end.flags.low.load(Ordering::Acquire), end.time.report()))
     })
 }
 
@@ -428,7 +440,8 @@ impl RaftNetwork<Raft> for Peer {
         let sent = Moment::now();
         let request_bytes = self.sends(Bytes::from(bytes));
         let answered = self.net.ask(self.node, self.target, request_bytes, answer_append).await;
-        let (response, is_low) = answered.map_err(|error| failed(&error))?;
+        let (response, is_low, clock) = answered.map_err(|error| failed(&error))?;
+        self.time.note(self.target, Some(clock));
         self.lease.notes_disk(self.target, is_low, sent);
         rpc::appended(&self.lease, request.vote.leader_id.term, self.target, sent, &response);
         Ok(response)

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::connection::ClientPort;
 use super::network::{Dialler, End, Net};
-use super::runtime::{dice, on_node, ring, sleep, spawn_on, up_to};
+use super::runtime::{dice, on_node, ring, sleep, spawn_on, up_to, wall_offset};
 use super::shard::{Shown, Watched, checkpoint, found, generation, parts};
 use super::witness::Witness;
 use crate::cluster::link::{Link, NodeFlags};
@@ -24,6 +24,7 @@ use crate::cluster::raft::record;
 use crate::cluster::raft::state_machine::StateMachine;
 use crate::cluster::raft::types::{Address, LogId, Membership, Raft, StoredMembership, config};
 use crate::cluster::raft::watch::Watch;
+use crate::cluster::time::{ClusterTime, WallOffset};
 use crate::files::rng::Rng;
 use crate::files::sim::SimFiles;
 use crate::files::{DiskFiles, Files};
@@ -37,8 +38,9 @@ const FOUNDING: Applied = Applied { term: 0, index: 1, crc: 0 };
 /// Small, so that a run fills several of them.
 const SEGMENT_BYTES: u32 = 8 << 10;
 
-/// What the shard takes a batch to hold at most: more than any does.
-const BATCH_BYTES_MAX: usize = 1 << 20;
+/// The shard's limit for a batch. No simulated batch comes near it, but the shard moves due messages
+/// only if the largest possible one would fit.
+const BATCH_BYTES_MAX: usize = 16 << 20;
 
 fn room(is_low: bool) -> Capacity {
     Capacity {
@@ -129,6 +131,8 @@ impl Node {
             cluster_id: Some("simulated".to_owned()),
             purged: Some(last),
             healing: None,
+            // Real nodes join one by one, and learn the time from the first leader.
+            wall_offset: Some(WallOffset { term: 0, ahead_ms: wall_offset(self.id) }),
             ..HardState::new(self.id)
         };
         hard_state.save(&self.hard_state).unwrap();
@@ -214,6 +218,8 @@ impl Node {
         let last = last.or_else(|| applied_state.last.max(hard_state.purged));
         let applied = next(applied_state.last);
         let healing = hard_state.healing.is_some();
+        let time = Arc::new(ClusterTime::default());
+        time.restore(hard_state.wall_offset);
         let reader = journal.reader();
         let (log, writer) =
             ManualWriter::open(journal, self.hard_state.clone().into(), hard_state, last, applied);
@@ -235,6 +241,7 @@ impl Node {
             net: self.net.clone(),
             log: log.clone(),
             lease: Arc::clone(&lease),
+            time: Arc::clone(&time),
         };
         self.net.ledger.note(
             self.id,
@@ -267,11 +274,16 @@ impl Node {
                 log: log.clone(),
                 lease: Arc::clone(&lease),
                 flags: Arc::clone(&flags),
+                time: Arc::clone(&time),
                 queue: Arc::clone(&queue),
                 incoming,
                 door: door.clone(),
             };
             spawn_on(id, net.clone().send_heartbeats(id, end.clone()));
+            spawn_on(id, {
+                let end = end.clone();
+                async move { end.time.keep_saved(&end.log, &end.lease).await }
+            });
             net.plug(id, end);
             spawn_on(id, observe(net.clone(), raft.clone()));
             let watch = Watch {
@@ -318,6 +330,7 @@ impl Node {
                 queue,
                 lease,
                 flags,
+                time,
                 applied_state,
                 segment: 0,
                 answers: Vec::new(),

@@ -22,6 +22,9 @@ use crate::files::rng::Rng;
 /// The node of what runs beside the nodes: clients, and messages on their way.
 pub(super) const WORLD: u64 = 0;
 
+/// What a correct wall clock shows at the beginning, in milliseconds since 1970.
+const BEGINNING_MS: u64 = 1_800_000_000_000;
+
 const NANOS: u64 = 1_000_000_000;
 const MILLION: i128 = 1_000_000;
 
@@ -39,6 +42,8 @@ pub(super) struct Executor {
     rng: Rng,
     /// By how much each node's clock runs faster, in millionths.
     drifts: BTreeMap<u64, i64>,
+    /// By how many milliseconds each node's wall clock is ahead, apart from its drift.
+    wall_offsets: BTreeMap<u64, i64>,
     paused: BTreeSet<u64>,
     tasks: BTreeMap<u64, Task>,
     next_task: u64,
@@ -82,6 +87,7 @@ pub(super) fn begin(seed: u64) -> Ending {
         origin: std::time::Instant::now(),
         rng: Rng::new(seed),
         drifts: BTreeMap::new(),
+        wall_offsets: BTreeMap::new(),
         paused: BTreeSet::new(),
         tasks: BTreeMap::new(),
         next_task: 0,
@@ -140,6 +146,23 @@ pub(crate) fn instant_here() -> Option<std::time::Instant> {
 /// What the current node's clock shows, if this is a simulation.
 pub(crate) fn shown() -> Option<Duration> {
     is_here().then(local)
+}
+
+/// The current node's wall clock, if this is a simulation.
+pub(crate) fn shown_wall() -> Option<Duration> {
+    let elapsed = shown()?;
+    let offset_ms = wall_offset(with(|executor| executor.current));
+    Some(Duration::from_millis(BEGINNING_MS.saturating_add_signed(offset_ms)) + elapsed)
+}
+
+/// Returns by how many milliseconds a node's wall clock was set ahead.
+pub(super) fn wall_offset(node: u64) -> i64 {
+    with(|executor| executor.wall_offsets.get(&node).copied().unwrap_or(0))
+}
+
+/// Sets a node's wall clock forward, or back if `ms` is negative.
+pub(super) fn step_wall_clock(node: u64, ms: i64) {
+    with(|executor| *executor.wall_offsets.entry(node).or_default() += ms);
 }
 
 /// Any number by the seed, if this is a simulation.

@@ -10,9 +10,6 @@ use rustix::time::clock_gettime;
 use crate::cluster::simulation::{self, thread};
 use crate::system::STEADY;
 
-/// What the wall clocks of simulated nodes show at the beginning, since 1970.
-const BEGINNING: Duration = Duration::from_secs(1_800_000_000);
-
 /// The shortest wait. Simulated time passes only while all tasks wait.
 const SHORTEST: Duration = Duration::from_micros(10);
 
@@ -30,10 +27,8 @@ pub(crate) fn steady() -> Duration {
 }
 
 pub(crate) fn wall() -> Duration {
-    simulation::shown().map_or_else(
-        || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(),
-        |shown| BEGINNING + shown,
-    )
+    simulation::shown_wall()
+        .unwrap_or_else(|| SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
 pub(crate) fn random() -> u64 {

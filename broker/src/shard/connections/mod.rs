@@ -148,6 +148,7 @@ impl Shard {
 
     pub(super) fn closed(&mut self, session: SessionId, graceful: bool) {
         let now = self.clock.now();
+        self.detect_pause(now);
         self.client_gone(session, now);
         self.forget_fetches(session);
         self.leader.jobs.end(session);

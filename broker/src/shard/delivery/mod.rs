@@ -14,6 +14,7 @@ pub(super) mod failed_attempts;
 pub(super) mod fetch;
 mod group_rights;
 pub(super) mod new_groups;
+pub(super) mod pauses;
 pub(super) mod progress;
 mod read;
 mod recalls;

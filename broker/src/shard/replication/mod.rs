@@ -12,6 +12,7 @@ mod observers;
 #[cfg(test)]
 pub(super) mod simulated;
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -228,13 +229,15 @@ impl Shard {
 
     /// Proposes the Epoch that begins a leadership, once this node leads.
     fn seek_leadership(&mut self) {
-        let clock = Clock::after(&self.state);
         let epoch = self.state.epoch() + 1;
         let Some(in_cluster) = self.in_cluster.as_mut() else { return };
         let term = in_cluster.link.leads().filter(|term| in_cluster.link.may_serve(*term));
         let Some((term, serial)) = in_cluster.leadership.seeks(term, runtime::now()) else {
             return;
         };
+
+        // A quorum has answered in this term, so its clock reports have arrived.
+        let clock = Clock::continuing(&self.state, in_cluster.link.time.start_time());
         self.log.push(clock.now(), Body::Epoch { epoch });
         self.log.push(clock.now(), Body::ClientsWatched);
         self.propose_broker_id(clock.now());
@@ -295,7 +298,10 @@ impl Shard {
     }
 
     fn begin_leadership(&mut self, term: u64) -> Result<(), Fault> {
-        self.clock = Clock::after(&self.state);
+        let time = Arc::clone(&self.link().time);
+        self.clock = Clock::continuing(&self.state, time.start_time());
+        time.lead(term, self.clock.now());
+
         self.parts.registry.clear();
         self.parts.policies.clear();
         self.announce_broker_id();

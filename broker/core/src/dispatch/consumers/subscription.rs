@@ -286,7 +286,8 @@ impl Dispatch {
     /// Ends all subscriptions of a connection. The oldest `concurrency` leases of each, closed ones
     /// included, count as attempts, unless the close was `graceful` or they may have waited for a
     /// shared slot. The other leases are released without counting. Detached leases stay. During a
-    /// drain, so do those that can be claimed.
+    /// drain, so do those that can be claimed. The same holds after a long pause of the broker,
+    /// when no lease counts.
     pub fn disconnect(
         &mut self,
         state: &State,
@@ -304,14 +305,15 @@ impl Dispatch {
             self.closed.range((first, 0)..=(last, u64::MAX)).map(|(key, _)| *key).collect();
         gone.extend(closed.into_iter().filter_map(|key| self.closed.remove(&key)));
         let excused = if graceful { BTreeSet::new() } else { self.excuse_waiting(&gone) };
+        let follows_pause = !graceful && self.grace.excuse_disconnects(now);
         let mut proposals = Vec::new();
         for subscription in gone.into_iter().filter(|subscription| !subscription.is_detached()) {
-            let mut counted = if graceful { 0 } else { subscription.concurrency };
+            let mut counted = if graceful || follows_pause { 0 } else { subscription.concurrency };
             for counter in self.leases.of(subscription.leases).collect::<Vec<_>>() {
                 if self.leases.get(counter).is_none_or(|lease| lease.settling) {
                     continue;
                 }
-                if self.is_draining && subscription.claims {
+                if (self.is_draining || follows_pause) && subscription.claims {
                     self.await_claim(now, counter);
                     continue;
                 }

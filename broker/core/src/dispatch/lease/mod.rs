@@ -4,6 +4,7 @@
 pub(super) mod claims;
 pub(super) mod drain;
 pub(super) mod failure;
+pub(super) mod grace;
 pub(super) mod intervention;
 pub(super) mod isolation;
 pub(super) mod lifecycle;

@@ -9,7 +9,7 @@ use crate::cluster::simulation::clients::Clients;
 
 impl World {
     /// Runs the cluster until a client's task is done.
-    fn complete<F>(&mut self, task: impl FnOnce(Clients) -> F) -> F::Output
+    pub(super) fn complete<F>(&mut self, task: impl FnOnce(Clients) -> F) -> F::Output
     where
         F: Future<Output: Send> + Send + 'static,
     {
@@ -26,7 +26,7 @@ impl World {
         }
     }
 
-    fn replace_leader(&mut self) {
+    pub(super) fn replace_leader(&mut self) {
         let leader = self.leader().expect("a node leads");
         self.nodes[leader].crash(false);
         self.pass(Duration::from_secs(3));

@@ -1,6 +1,7 @@
 //! One run: a cluster with clients, a phase of faults, a phase of recovery, and the final checks.
 
 mod claims;
+mod clocks;
 mod handover;
 mod lease;
 mod removal;
@@ -48,6 +49,8 @@ pub(super) struct World {
     /// Nodes that are no members any more.
     removed: Arc<Mutex<BTreeSet<u64>>>,
     next_node: u64,
+    /// How many delayed messages were published.
+    delayed: u64,
     /// Scheduled ends of faults, by true time.
     returns: Vec<(Duration, Return)>,
     /// A membership change or a leadership transfer is under way.
@@ -125,6 +128,7 @@ impl World {
             nodes: Vec::new(),
             removed: Arc::default(),
             next_node: size + 1,
+            delayed: 0,
             returns: Vec::new(),
             changing: Arc::default(),
             fails,
@@ -154,6 +158,7 @@ impl World {
             id,
             i64::try_from(drift).expect("small") - i64::try_from(DRIFT).expect("small"),
         );
+        runtime::step_wall_clock(id, clocks::random_offset_ms());
         Node::new(id, &self.net, self.home.path())
     }
 
@@ -252,6 +257,7 @@ impl World {
         self.pass(up_to(500, 2_500));
         while runtime::now() < until {
             if self.fails {
+                self.disturb_time();
                 self.go_wrong();
             }
             self.pass(up_to(50, 900));
