@@ -115,6 +115,11 @@ class Connection:
         return self
 
 
+def inserts_nothing(statement: str, parameter: str) -> str:
+    """Returns asyncpg's command tag for an insert whose row a trigger has dropped."""
+    return "INSERT 0 0"
+
+
 def test_a_test_double_that_reports_no_rows_is_accepted() -> None:
     double = Connection(selected=0, inserted=0)
     qwerq.SyncQueueOutbox(NOTES).publish(double, StringValue())
@@ -127,7 +132,7 @@ def test_a_test_double_that_reports_no_rows_is_accepted() -> None:
     [
         (Connection(selected=1, inserted=0), "inserted 0 of 1 rows"),
         (Connection(selected=2, inserted=1), "without a transaction"),
-        (lambda statement, parameter: "INSERT 0 0", "inserted 0 of 1 rows"),
+        (inserts_nothing, "inserted 0 of 1 rows"),
     ],
 )
 def test_a_driver_that_inserts_nothing_or_autocommits_is_refused(
