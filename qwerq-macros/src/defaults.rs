@@ -1,8 +1,8 @@
 //! Makes prost's derive omit the same values as the contract.
 //!
 //! A field without presence is not encoded when it has its default, which is always zero or empty.
-//! prost instead takes the default from the field's `default` argument, or from the `Default` of its
-//! Rust enum. A `subset` enum may have no variant for zero at all. So such fields are passed to
+//! prost instead takes the default from the field's `default` argument, or from the `Default` of
+//! its Rust enum. A `subset` enum may have no variant for zero at all. So such fields are passed to
 //! prost as plain numbers, and their accessors and `Debug` are generated here.
 
 use proc_macro2::TokenStream;

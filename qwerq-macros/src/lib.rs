@@ -146,9 +146,9 @@ pub fn message(arguments: TokenStream, item: TokenStream) -> TokenStream {
 /// }
 /// ```
 ///
-/// The `other` variant holds the values that the enum lacks, such as those of a newer contract. With
-/// it, the enum can be the type of a field, and converts to and from `i32` with `From`. Without it,
-/// the macro derives `prost::Enumeration`, and the field is an `i32`.
+/// The `other` variant holds the values that the enum lacks, such as those of a newer contract.
+/// With it, the enum can be the type of a field, and converts to and from `i32` with `From`.
+/// Without it, the macro derives `prost::Enumeration`, and the field is an `i32`.
 ///
 /// Accepts the `queue`, `subset` and `schema` options of [`macro@message`].
 ///

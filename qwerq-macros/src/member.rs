@@ -128,7 +128,8 @@ impl<'i> Member<'i> {
         }
     }
 
-    /// Finds a field by name. An exact match wins, because proto2 allows `user_id` next to `userId`.
+    /// Finds a field by name. An exact match wins, because proto2 allows `user_id` next to
+    /// `userId`.
     fn named<'m>(&self, fields: impl Iterator<Item = &'m Field>) -> Option<&'m Field> {
         let own = self.name()?;
         fields.filter(|field| self.is_named(&field.name)).min_by_key(|field| field.name != own)

@@ -17,6 +17,7 @@ use crate::lock::schema::{Cardinality, Field, Message};
 use crate::member::{Member, is_qwerq};
 use crate::own_types::Layout;
 use crate::prost_attribute::ProstType;
+use crate::rust_type::name_self;
 use crate::slot::{Content, Slot};
 use crate::untagged::{self, Untagged};
 use crate::{defaults, field_check, subset};
@@ -64,7 +65,8 @@ pub(crate) fn bind(
         errors.on(&item.generics, "a message struct cannot be generic");
     }
     let subset = arguments.has("subset");
-    let fields = item.fields.clone();
+    let mut fields = item.fields.clone();
+    name_self(&mut fields, &item.ident);
     let members = Member::fields(&fields, errors);
     let is_tagged = members.iter().any(|member| member.prost.is_numbered());
     if is_tagged {
@@ -86,7 +88,7 @@ pub(crate) fn bind(
                 Layout::Prost if matches!(item.fields, Fields::Unit) => Layout::Either,
                 layout => layout,
             };
-            untagged = Untagged::check(slots, layout, definition, errors);
+            untagged = Untagged::check(&item.ident, slots, layout, definition, errors);
         }
         missing(&item, &checked, definition, subset, errors);
     }

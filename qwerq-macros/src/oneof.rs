@@ -60,7 +60,7 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
             let slot = |(member, field)| Slot::new(member, Content::Field(field));
             let slots: Vec<Slot<'_>> = found.into_iter().map(slot).collect();
             let layout = Layout::of(&slots, arguments.has("own_types"), Derive::Oneof, &item.attrs);
-            untagged = Untagged::check(slots, layout, definition, &mut errors);
+            untagged = Untagged::check(&item.ident, slots, layout, definition, &mut errors);
         }
     }
 

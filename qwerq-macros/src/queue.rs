@@ -246,8 +246,8 @@ impl Target<'_> {
         impls
     }
 
-    /// Implements the trait `name` with the items `prost` if both the message and `answer` are prost
-    /// messages, and otherwise its `Any` counterpart with the items `own`.
+    /// Implements the trait `name` with the items `prost` if both the message and `answer` are
+    /// prost messages, and otherwise its `Any` counterpart with the items `own`.
     fn answer_impls(
         &self,
         part: Part,

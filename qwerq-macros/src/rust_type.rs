@@ -2,8 +2,8 @@
 //!
 //! Macros cannot resolve type aliases, so those are left to const assertions.
 
-use proc_macro2::{Ident, Span, TokenStream};
-use quote::quote;
+use proc_macro2::{Ident, Span, TokenStream, TokenTree};
+use quote::{ToTokens, quote};
 use syn::{GenericArgument, PathArguments, Type};
 
 use crate::lock::schema::Scalar;
@@ -74,6 +74,21 @@ pub(crate) fn scalar_type(scalar: Scalar) -> TokenStream {
         _ => {
             let name = Ident::new(scalar_name(scalar), Span::call_site());
             quote!(#name)
+        }
+    }
+}
+
+/// Replaces `Self` in the fields' types with the struct's name, so that they can be used outside
+/// it.
+pub(crate) fn name_self(fields: &mut syn::Fields, name: &Ident) {
+    let is_self = |token: &TokenTree| matches!(token, TokenTree::Ident(ident) if ident == "Self");
+    for field in fields {
+        let tokens: Vec<TokenTree> = field.ty.to_token_stream().into_iter().collect();
+        if tokens.iter().any(is_self) {
+            let named =
+                |token: TokenTree| if is_self(&token) { name.clone().into() } else { token };
+            field.ty = syn::parse2(tokens.into_iter().map(named).collect())
+                .expect("a name can stand where `Self` can");
         }
     }
 }

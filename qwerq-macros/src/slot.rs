@@ -174,8 +174,8 @@ pub(crate) fn is_string(kind: &FieldType) -> bool {
     }
 }
 
-/// Returns the `W` in `qwerq::Field<W>` for one value, or `None` if it is a message that `qwerq` has
-/// no type for.
+/// Returns the `W` in `qwerq::Field<W>` for one value, or `None` if it is a message that `qwerq`
+/// has no type for.
 pub(crate) fn field_wire_type(kind: &FieldType) -> Option<TokenStream> {
     let message = match kind {
         FieldType::Scalar(scalar) => return Some(scalar_type(*scalar)),

@@ -34,6 +34,7 @@ impl<'a> Untagged<'a> {
 
     /// Reports mismatches, and prepares the checks that only the compiler can make.
     pub(crate) fn check(
+        ident: &Ident,
         slots: Vec<Slot<'a>>,
         layout: Layout,
         definition: &Definition<'_, Message>,
@@ -47,7 +48,7 @@ impl<'a> Untagged<'a> {
                 errors
                     .at(span, "`string` applies only to a field that is a string in the contract");
             } else if layout != Layout::Prost && slot.fit != Fit::Mismatch {
-                checked.assertions.extend(own_types::assertions(slot, definition));
+                checked.assertions.extend(own_types::assertions(ident, slot, definition));
             } else if let Some(inferred) = infer(slot, definition, errors) {
                 checked.attributes.push(inferred.attribute);
                 checked.assertions.extend(inferred.assertions);

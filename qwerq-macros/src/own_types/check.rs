@@ -8,6 +8,7 @@ use quote::{format_ident, quote, quote_spanned};
 use syn::Ident;
 use syn::spanned::Spanned;
 
+use super::layout::HOPS_MAX;
 use super::value::{Value, Via};
 use crate::assertion;
 use crate::definition::Definition;
@@ -29,8 +30,12 @@ const FEATURES: [(&str, &[&str], &[&str]); 5] = [
 /// A constant condition, and the parts of the error message if it holds.
 type Fault = (TokenStream, TokenStream);
 
-/// Generates the assertions for one member.
-pub(crate) fn assertions(slot: &Slot<'_>, definition: &Definition<'_, Message>) -> TokenStream {
+/// Generates the assertions for one member of the item `owner`.
+pub(crate) fn assertions(
+    owner: &Ident,
+    slot: &Slot<'_>,
+    definition: &Definition<'_, Message>,
+) -> TokenStream {
     let shown = &definition.shown;
     let expectation = match &slot.content {
         Content::Field(field) => {
@@ -42,7 +47,7 @@ pub(crate) fn assertions(slot: &Slot<'_>, definition: &Definition<'_, Message>) 
     };
 
     let mut checks: TokenStream =
-        Value::all(slot).map(|value| of_value(&value, definition, &expectation)).collect();
+        Value::all(slot).map(|value| of_value(owner, &value, definition, &expectation)).collect();
     if let Some(path) = slot.member.prost.enumeration()
         && let Some(name) = slot.field().and_then(|field| field.kind.type_name())
         && !slot.member.unchecked
@@ -74,6 +79,7 @@ pub(super) fn not_implemented(ident: &Ident, name: &str) -> TokenStream {
 }
 
 fn of_value(
+    owner: &Ident,
     value: &Value<'_>,
     definition: &Definition<'_, Message>,
     expectation: &str,
@@ -137,10 +143,11 @@ fn of_value(
             faults.drain(..usize::from(value.is_unchecked));
             faults
         }
-        // A well-known type, which is either converted or bound like any other message.
+        // A well-known type. A struct that does not convert may also hold a message bound to it.
         _ => {
             let what = text(&remedy(value));
-            vec![(quote!(#unsupported && !#is_expected), what)]
+            let converts = quote!(::qwerq::__private::probe::Within::<#owner, #HOPS_MAX>::CONVERTS);
+            vec![(quote!(#unsupported && (#converts || !#is_expected)), what)]
         }
     };
 

@@ -1,9 +1,9 @@
 //! Generates what `prost::Message` and `prost::Oneof` derive, from the same functions of prost.
 //!
 //! The derives cannot be used, because their impls have no condition, and their bodies compile only
-//! for prost's field types. Here a field is accessed through `Select`, which yields the field itself
-//! if the item does not convert, and otherwise lends it the wire type so that the unused impl still
-//! compiles.
+//! for prost's field types. Here a field is accessed through `Select`, which yields the field
+//! itself if the item does not convert, and otherwise lends it the wire type so that the unused
+//! impl still compiles.
 
 use proc_macro2::{Literal, TokenStream};
 use quote::{format_ident, quote};

@@ -197,8 +197,8 @@ fn value_from_wire(value: &Value<'_>) -> TokenStream {
     }
 }
 
-/// For a oneof, returns the `Converts` type that selects between its conversion and prost's inherent
-/// methods, and a type that has those methods in both cases.
+/// For a oneof, returns the `Converts` type that selects between its conversion and prost's
+/// inherent methods, and a type that has those methods in both cases.
 fn oneof_selection(value: &Value<'_>) -> Option<(TokenStream, TokenStream)> {
     let Via::Oneof(..) = value.via else { return None };
     let Value { ty, is_unchecked, .. } = value;

@@ -13,7 +13,7 @@ use crate::slot::{Fit, Slot};
 
 /// How far the search for own field types follows recursive messages. A constant cannot depend on
 /// itself, so each step uses the next lower limit.
-const HOPS_MAX: u8 = 8;
+pub(super) const HOPS_MAX: u8 = 8;
 
 /// How an item is encoded.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]

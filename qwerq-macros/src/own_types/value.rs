@@ -1,5 +1,5 @@
-//! Describes the single values of a member, such as the elements of a list or the keys of a map, and
-//! how each is converted.
+//! Describes the single values of a member, such as the elements of a list or the keys of a map,
+//! and how each is converted.
 
 use proc_macro2::TokenStream;
 use quote::quote;

@@ -1,8 +1,8 @@
 //! Compares a nested 1 KiB struct under the macros with the same struct under prost's derive:
 //! `cargo bench --bench structs`.
 //!
-//! The macros encode a struct with nested messages through impls of their own. These should reach at
-//! least 0.95 of the derive's rate.
+//! The macros encode a struct with nested messages through impls of their own. These should reach
+//! at least 0.95 of the derive's rate.
 
 use std::collections::HashMap;
 use std::hint::black_box;

@@ -1,8 +1,8 @@
 //! The traits of the Rust types that can be sent and received.
 //!
 //! Every prost message implements them. So does a struct under [`macro@crate::queue`] or
-//! [`macro@crate::message`] that has its own field types, although it is no prost message. Use these
-//! traits and [`AnyContract`](crate::AnyContract) as bounds in code that must accept both.
+//! [`macro@crate::message`] that has its own field types, although it is no prost message. Use
+//! these traits and [`AnyContract`](crate::AnyContract) as bounds in code that must accept both.
 //!
 //! ```
 //! use qwerq::payload::Payload;
@@ -40,7 +40,8 @@ pub trait Payload: Encode + Sized {
     /// Decodes a message.
     ///
     /// # Errors
-    /// Fails if the bytes are not a valid encoding, or a value does not convert to its field's type.
+    /// Fails if the bytes are not a valid encoding, or a value does not convert to its field's
+    /// type.
     fn decode_payload(payload: Bytes) -> Result<Self, prost::DecodeError>;
 
     /// Decodes a message inside another one, which extends the error's path.

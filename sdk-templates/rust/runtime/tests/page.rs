@@ -1,6 +1,6 @@
-//! The code of docs/clients/rust.md and rust-types.md, as it stands there: that it compiles, and what
-//! its tests say. A test of the workspace compares it with the pages, line by line; only the place of
-//! the lock is added here.
+//! The code of docs/clients/rust.md and rust-types.md, as it stands there: that it compiles, and
+//! what its tests say. A test of the workspace compares it with the pages, line by line; only the
+//! place of the lock is added here.
 
 #![expect(dead_code, reason = "the page shows code for others to run")]
 

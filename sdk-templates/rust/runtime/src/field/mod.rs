@@ -21,9 +21,9 @@ pub use error::FieldError;
 
 /// A type that can be a field of a message, where the contract has the wire type `W`.
 ///
-/// `W` is the type that generated code uses: `String`, `Vec<u8>`, `bool` or a number for a scalar or
-/// its wrapper message, `i32` for an enum, and a type of [`prost_types`] for a well-known message. An
-/// implementation also applies inside `Option`, `Vec` and maps.
+/// `W` is the type that generated code uses: `String`, `Vec<u8>`, `bool` or a number for a scalar
+/// or its wrapper message, `i32` for an enum, and a type of [`prost_types`] for a well-known
+/// message. An implementation also applies inside `Option`, `Vec` and maps.
 ///
 /// [Derive](macro@crate::Field) it for a newtype, or implement it to validate values:
 ///

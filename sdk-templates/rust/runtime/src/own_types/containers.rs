@@ -1,4 +1,5 @@
-//! Applies the conversion of a value to a whole field, and adds indexes and keys to an error's path.
+//! Applies the conversion of a value to a whole field, and adds indexes and keys to an error's
+//! path.
 //!
 //! Every function returns the first error of `convert`.
 

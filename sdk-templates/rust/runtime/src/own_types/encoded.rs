@@ -1,8 +1,8 @@
 //! A nested message or a oneof in its encoded form.
 //!
 //! A wire type holds these instead of the user's types, which may not be prost messages. Decoding
-//! appends each field as it arrives, so a message that is split over several occurrences is merged as
-//! protobuf requires.
+//! appends each field as it arrives, so a message that is split over several occurrences is merged
+//! as protobuf requires.
 
 use std::cell::Cell;
 

@@ -1,7 +1,7 @@
 //! Support code for structs with their own field types, which may change without notice.
 //!
-//! The macros convert such a struct to a hidden prost message, using `containers` and `encoded`. They
-//! learn about field types from `probe`, and enable impls with `selection`.
+//! The macros convert such a struct to a hidden prost message, using `containers` and `encoded`.
+//! They learn about field types from `probe`, and enable impls with `selection`.
 
 pub mod containers;
 pub(crate) mod encoded;

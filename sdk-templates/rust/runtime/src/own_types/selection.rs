@@ -1,7 +1,7 @@
 //! Enables one of two sets of impls for a struct, depending on a constant.
 //!
-//! A struct whose fields all have prost's types is a prost message, and any other struct converts to
-//! one. Only the compiler knows which, because a macro cannot resolve a type's name.
+//! A struct whose fields all have prost's types is a prost message, and any other struct converts
+//! to one. Only the compiler knows which, because a macro cannot resolve a type's name.
 
 use prost::encoding::{DecodeContext, WireType};
 
@@ -12,14 +12,15 @@ use crate::field::FieldError;
 #[derive(Debug)]
 pub struct Converts<const YES: bool>;
 
-/// The decision that the `where` clauses of a type's impls test. `PART` tells the message, reply and
-/// result of a contract apart.
+/// The decision that the `where` clauses of a type's impls test. `PART` tells the message, reply
+/// and result of a contract apart.
 pub trait FieldTypes<const PART: u8> {
     /// A [`Converts`].
     type Own;
 }
 
-/// Tells an enclosing struct whether this type converts. It follows at most `HOPS` recursive fields.
+/// Tells an enclosing struct whether this type converts. It follows at most `HOPS` recursive
+/// fields.
 pub trait ConvertsWithin<const HOPS: u8> {
     /// Whether a field does not have prost's type.
     const CONVERTS: bool;

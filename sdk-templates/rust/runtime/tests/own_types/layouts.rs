@@ -210,3 +210,17 @@ fn proto2_keeps_its_defaults_and_groups() {
     let error = Converted::decode_payload(().encode_payload().unwrap().into()).unwrap_err();
     assert!(error.to_string().ends_with("field `id`: the field is missing"), "{error}");
 }
+
+#[test]
+fn a_field_may_name_its_struct_as_self() {
+    #[qwerq::queue("samples", subset, schema = "tests/contracts")]
+    #[derive(Debug, PartialEq)]
+    struct Sample {
+        an_int64: model::Cents,
+        inner: Option<Box<Self>>,
+    }
+
+    let inner = Sample { an_int64: model::Cents { value: 1 }, inner: None };
+    let outer = Sample { an_int64: model::Cents { value: 0 }, inner: Some(inner.into()) };
+    assert_eq!(outer.encode_payload().unwrap(), b"\xfa\x01\x02\x20\x01");
+}

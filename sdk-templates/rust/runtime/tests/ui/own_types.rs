@@ -73,6 +73,17 @@ struct Tagged {
 #[derive(qwerq::Field)]
 struct Pair(u64, u64);
 
+#[qwerq::message("google.protobuf.Timestamp")]
+struct Instant {
+    seconds: i64,
+    nanos: i32,
+}
+
+#[qwerq::queue("orders.created", subset, own_types)]
+struct BoundInstead {
+    placed_at: Option<Instant>,
+}
+
 // Their uses cause no further errors.
 async fn used(client: &qwerq::Client, order: Order, payment: NoString) {
     let _ = client.queue::<Order>().publish(&order).await;
