@@ -110,15 +110,11 @@ pub(crate) fn lower(
     }
     if schema.has_client {
         let view = clients::view(schema, clients, &index, &packages, options);
-        emitted.push(OutputFile {
-            path: PathBuf::from(format!("{}.go", clients::package_name(&options.module))),
-            text: view.text(),
-        });
+        let stem = package::buildable_stem(&clients::package_name(&options.module), "client");
+        emitted.push(OutputFile { path: PathBuf::from(format!("{stem}.go")), text: view.text() });
         emitted.extend(strict::view(clients, &index, options, &schema.settings).map(|view| {
-            OutputFile {
-                path: PathBuf::from(format!("{}_strict.go", view.package)),
-                text: view.text(),
-            }
+            let stem = package::buildable_stem(&format!("{}_strict", view.package), "client");
+            OutputFile { path: PathBuf::from(format!("{stem}.go")), text: view.text() }
         }));
         emitted.extend(runtime(options));
     }

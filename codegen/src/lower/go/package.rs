@@ -291,29 +291,30 @@ fn name_of(package: &str) -> String {
 pub(super) fn output_path(file: &str, package: &Package, taken: &mut BTreeSet<String>) -> PathBuf {
     let stem = file.strip_suffix(".proto").unwrap_or(file);
     let base = stem.rsplit('/').next().unwrap_or(stem);
-    let safe = |stem: &str| {
-        let build = stem
-            .split('.')
-            .next()
-            .unwrap_or(stem)
-            .rsplit('_')
-            .next()
-            .filter(|_| stem.contains('_'));
-        let excluded = build.is_some_and(|word| BUILD_SUFFIXES.contains(&format!(" {word} ")));
-        let stem = if excluded { format!("{stem}_proto") } else { stem.to_owned() };
-        // Such files are ignored.
-        if stem.starts_with(['_', '.']) { format!("x{stem}") } else { stem }
-    };
     let candidates = [base.to_owned(), stem.replace('/', "_")]
         .into_iter()
         .chain((2..).map(|n| format!("{}_{n}", stem.replace('/', "_"))));
-    let path = candidates.map(|stem| format!("{}/{}.pb.go", package.folder, safe(&stem)));
+    let path = candidates
+        .map(|stem| format!("{}/{}.pb.go", package.folder, buildable_stem(&stem, "proto")));
     // Paths must be unique on case-insensitive file systems too.
     let path = path
         .into_iter()
         .find(|path| taken.insert(path.to_lowercase()))
         .expect("the counter is endless");
     PathBuf::from(path)
+}
+
+/// Adjusts a file name without its extension so that Go builds the file everywhere. `suffix` is
+/// appended to a name that ends in a build constraint, such as `_test` or `_windows`.
+pub(super) fn buildable_stem(stem: &str, suffix: &str) -> String {
+    let before_dot = stem.split('.').next().unwrap_or(stem);
+    let last_word = before_dot.rsplit('_').next().filter(|_| stem.contains('_'));
+    let is_constrained =
+        last_word.is_some_and(|word| BUILD_SUFFIXES.contains(&format!(" {word} ")));
+    let stem = if is_constrained { format!("{stem}_{suffix}") } else { stem.to_owned() };
+
+    // Go ignores files whose names begin with these characters.
+    if stem.starts_with(['_', '.']) { format!("x{stem}") } else { stem }
 }
 
 /// Merges packages that form an import cycle, which protobuf allows but Go does not.
