@@ -259,3 +259,37 @@ fn a_stale_output_of_another_version_gets_one_line() {
     assert_eq!((checked.status.code(), error.lines().count()), (Some(1), 1), "{error}");
     contains_all(&error, &["0.0.7", env!("CARGO_PKG_VERSION")]);
 }
+
+#[test]
+fn an_import_that_the_project_compiles_under_another_path_gets_the_advice_from() {
+    for (buf, root) in [(None, "api/proto"), (Some("version: v2\nmodules: [{path: proto}]"), "api")]
+    {
+        let project = Project::new(CONFIG);
+        buf.inspect(|text| project.write("api/buf.yaml", text));
+        project.write("api/proto/acme/money.proto", "syntax = 'proto3'; message Money {}");
+        project.write("api/proto/shop/order.proto", &(order("") + "import 'acme/money.proto';"));
+        let from = format!("from = \"{root}\"");
+        contains_all(&project.ends(1, NOBODY, &[]), &[&from]);
+
+        project.write("qwerq.toml", &format!("{from}\n{CONFIG}"));
+        project.ok(NOBODY, &[]);
+        assert_eq!(generated(&project), BOTH);
+    }
+}
+
+#[test]
+fn google_api_is_bundled_and_a_copy_takes_precedence() {
+    let project = Project::new(CONFIG);
+    let field = "string note = 2 [(google.api.field_behavior) = REQUIRED];";
+    project.write("order.proto", &(order(field) + "import 'google/api/field_behavior.proto';"));
+    project.ok(NOBODY, &[]);
+    let bundled = project.read("qwerq.lock");
+
+    let copy = "syntax = 'proto3'; package google.api; import 'google/protobuf/descriptor.proto';
+        enum Behavior { NONE = 0; REQUIRED = 7; }
+        extend google.protobuf.FieldOptions { Behavior field_behavior = 1052; }";
+    project.write("google/api/field_behavior.proto", copy);
+    project.ok(NOBODY, &[]);
+    assert_ne!(project.read("qwerq.lock"), bundled);
+    contains_all(&project.read("queues/google/api/field_behavior_pb.ts"), &["REQUIRED = 7"]);
+}

@@ -9,8 +9,8 @@ use yaml_rust2::{Yaml, YamlLoader};
 
 use crate::{diagnostic::Diagnostic, saved_text};
 
-const BUF_YAML: &str = "buf.yaml";
-const BUF_WORK_YAML: &str = "buf.work.yaml";
+pub(super) const BUF_YAML: &str = "buf.yaml";
+pub(super) const BUF_WORK_YAML: &str = "buf.work.yaml";
 
 /// A buf workspace. All paths are absolute.
 #[derive(Debug, Default)]

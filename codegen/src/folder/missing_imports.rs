@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use super::layout::Layout;
+use super::buf::{BUF_WORK_YAML, BUF_YAML};
+use super::layout::{Input, Layout};
 use crate::{config::Config, diagnostic::Diagnostic};
 
 /// The buf modules of widely used imports, by the prefix of their paths.
@@ -25,12 +26,45 @@ pub(super) fn explain(errors: &mut Vec<Diagnostic>, layout: &Layout, config: &Co
     for error in errors {
         let Some(missing) = name(error) else { continue };
         let importer = error.place.as_ref().map_or("", |place| &place.file);
+        if let Some(help) = root_advice(missing, layout, config) {
+            error.help = Some(help);
+            continue;
+        }
+
         let step = match folder_with(missing, Path::new(importer), layout, config) {
             Some(folder) => format!("the file is in {folder}: add that folder"),
             None => download(missing, layout),
         };
         error.help = Some(format!("{step} to `include` in qwerq.toml (or --include, with --from)"));
     }
+}
+
+/// Advises `from` if the project already compiles the import under a longer path. Adding its folder
+/// to `include` would generate the file twice.
+fn root_advice(missing: &str, layout: &Layout, config: &Config) -> Option<String> {
+    let input = layout.inputs.iter().find(|input| input.path.ends_with(missing))?;
+    let top = config.folder().canonicalize().ok()?;
+    let root = input.path.ancestors().nth(Path::new(missing).components().count())?;
+    let root = root.canonicalize().ok()?;
+
+    // The workspace's folder also brings its other modules.
+    let mut folders = root.ancestors().take_while(|folder| *folder != top);
+    let workspace = folders.find(|folder| folder.join(BUF_WORK_YAML).is_file()).or_else(|| {
+        let mut folders = root.ancestors().take_while(|folder| *folder != top);
+        folders.find(|folder| folder.join(BUF_YAML).is_file())
+    });
+    let root = workspace.unwrap_or(&root);
+    let shown = root.strip_prefix(&top).ok()?.display();
+
+    let is_inside = |input: &Input| input.path.canonicalize().is_ok_and(|it| it.starts_with(root));
+    Some(if layout.inputs.iter().all(is_inside) {
+        format!("imports are relative to {shown}: set `from = \"{shown}\"` in qwerq.toml")
+    } else {
+        format!(
+            "the file is in {shown}: list that folder in `from` in qwerq.toml, with the other \
+             folders that imports are relative to"
+        )
+    })
 }
 
 /// Finds a nearby folder that has the import. The result is relative to qwerq.toml if possible.
