@@ -5,7 +5,8 @@
 //! options, fields by number, extensions, oneofs, ranges, reserved names, and all options, custom
 //! ones included. Not in it: files, source text, source locations, default `json_name`s, services,
 //! and everything that is not reached. The order of enum values is in it only where it means
-//! something: the first value of a closed enum is its default.
+//! something: the first value of a closed enum is its default. A map in an option keeps its order,
+//! because stored fingerprints depend on it; see `descriptors/option_order.rs`.
 
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;

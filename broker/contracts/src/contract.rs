@@ -4,7 +4,7 @@
 //! It holds what validation needs, the fingerprint, and the raw files for the store. It does not
 //! know queues, versions or which contract is active: that is `registry` and, durably, the core.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use prost_reflect::DescriptorPool;
@@ -16,6 +16,7 @@ use crate::descriptors::{
     find::find_message,
     limits::check_size,
     link,
+    option_order::link_sorted,
     pool::{self, PoolError, descriptor_pool},
     rules::{self, Breach},
     schema::LinkedFiles,
@@ -33,6 +34,7 @@ pub struct Contract {
     answer_type: Option<String>,
     has_result: bool,
     fingerprint: Fingerprint,
+    sorted_fingerprint: Fingerprint,
     tables: Arc<Tables>,
     /// They are not shared by fingerprint, which lacks the expressions of predefined rules.
     value_rules: Arc<ValueRules>,
@@ -46,7 +48,12 @@ pub struct Contract {
 
 /// Files that were accepted before, linked once for all contracts whose types they hold.
 #[derive(Debug)]
-pub struct StoredFiles(LinkedFiles, Vec<Bytes>);
+pub struct StoredFiles {
+    schema: LinkedFiles,
+    raw_files: Vec<Bytes>,
+    /// The same files with the maps in their options sorted, or `None` if they already are.
+    sorted: OnceLock<Option<LinkedFiles>>,
+}
 
 impl StoredFiles {
     /// Links the raw files of a contract, imports included.
@@ -54,7 +61,8 @@ impl StoredFiles {
     /// # Errors
     /// As [`Contract::restore`].
     pub fn link(raw_files: &[Bytes]) -> Result<StoredFiles, SchemaError> {
-        link::link(raw_files).map(|linked| StoredFiles(linked, raw_files.to_vec()))
+        let schema = link::link(raw_files)?;
+        Ok(StoredFiles { schema, raw_files: raw_files.to_vec(), sorted: OnceLock::new() })
     }
 
     /// Links the files of a descriptor set.
@@ -67,7 +75,7 @@ impl StoredFiles {
 
     /// The import paths of the files.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.0.files.iter().map(|file| file.name.as_str())
+        self.schema.files.iter().map(|file| file.name.as_str())
     }
 
     /// The fingerprint that the contract of these types has.
@@ -79,10 +87,23 @@ impl StoredFiles {
         message_type: &str,
         answer: impl Into<Answer<'a>>,
     ) -> Result<Fingerprint, SchemaError> {
-        let message = find_message(&self.0, message_type)?;
-        let answer: Answer<'_> = answer.into();
-        let reply = answer.name().map(|name| find_message(&self.0, name)).transpose()?;
-        Ok(canonical::fingerprint(&self.0, message, reply, answer.is_result()))
+        fingerprint_in(&self.schema, message_type, answer.into())
+    }
+
+    /// The [sorted fingerprint](Contract::sorted_fingerprint) of the contract of these types.
+    ///
+    /// # Errors
+    /// When the files do not define them.
+    pub fn sorted_fingerprint<'a>(
+        &self,
+        message_type: &str,
+        answer: impl Into<Answer<'a>>,
+    ) -> Result<Fingerprint, SchemaError> {
+        fingerprint_in(self.sorted().unwrap_or(&self.schema), message_type, answer.into())
+    }
+
+    fn sorted(&self) -> Option<&LinkedFiles> {
+        self.sorted.get_or_init(|| link_sorted(&self.schema, &self.raw_files)).as_ref()
     }
 
     /// What the fingerprint lacks: the name of each predefined rule that these types use, with a
@@ -99,8 +120,8 @@ impl StoredFiles {
         let roots = [Some(message_type), answer.name()]
             .into_iter()
             .flatten()
-            .map(|name| find_message(&self.0, name));
-        Ok(stated_rules::predefined(&self.0, &roots.collect::<Result<Vec<_>, _>>()?))
+            .map(|name| find_message(&self.schema, name));
+        Ok(stated_rules::predefined(&self.schema, &roots.collect::<Result<Vec<_>, _>>()?))
     }
 
     /// Builds the contract with a known fingerprint, for validation only. It has no files.
@@ -113,7 +134,7 @@ impl StoredFiles {
         answer: impl Into<Answer<'a>>,
         fingerprint: Fingerprint,
     ) -> Result<Contract, SchemaError> {
-        Contract::of_types(&self.0, &self.1, message_type, answer.into(), Some(fingerprint))
+        Contract::of_types(self, message_type, answer.into(), Some(fingerprint))
     }
 }
 
@@ -140,12 +161,11 @@ impl Contract {
     ) -> Result<Contract, SchemaError> {
         let raw_files = split(Bytes::copy_from_slice(descriptor_set))?;
         check_size(&raw_files)?;
-        let schema = link::link(&raw_files)?;
-        let breach = rules::of_schema(&raw_files, &schema)?.into_iter().next().map(Arc::new);
-        let contract = Contract {
-            breach,
-            ..Contract::of_schema(&schema, raw_files, message_type, answer.into())?
-        };
+        let files = StoredFiles::link(&raw_files)?;
+        let schema = &files.schema;
+        let breach = rules::of_schema(&raw_files, schema)?.into_iter().next().map(Arc::new);
+        let contract =
+            Contract { breach, ..Contract::of_files(&files, message_type, answer.into())? };
         // Lowering can lose features that only editions have. That limits the JSON mapping, but
         // does not refuse the contract.
         if !schema.files.iter().any(|file| file.syntax.is_edition()) {
@@ -164,26 +184,23 @@ impl Contract {
         message_type: &str,
         answer: impl Into<Answer<'a>>,
     ) -> Result<Contract, SchemaError> {
-        let raw_files = split(Bytes::copy_from_slice(descriptor_set))?;
-        let schema = link::link(&raw_files)?;
-        Contract::of_schema(&schema, raw_files, message_type, answer.into())
+        let files = StoredFiles::of_set(Bytes::copy_from_slice(descriptor_set))?;
+        Contract::of_files(&files, message_type, answer.into())
     }
 
-    fn of_schema(
-        schema: &LinkedFiles,
-        raw_files: Vec<Bytes>,
+    fn of_files(
+        files: &StoredFiles,
         message_type: &str,
         answer: Answer<'_>,
     ) -> Result<Contract, SchemaError> {
-        let mut contract = Contract::of_types(schema, &raw_files, message_type, answer, None)?;
-        contract.files = schema
-            .files
-            .iter()
-            .zip(raw_files)
-            .map(|(file, content)| ContractFile {
-                name: file.name.clone(),
-                hash: Sha256::digest(&content).into(),
-                content,
+        let mut contract = Contract::of_types(files, message_type, answer, None)?;
+        contract.files = files
+            .names()
+            .zip(&files.raw_files)
+            .map(|(name, content)| ContractFile {
+                name: name.to_owned(),
+                hash: Sha256::digest(content).into(),
+                content: content.clone(),
             })
             .collect();
         Ok(contract)
@@ -191,23 +208,30 @@ impl Contract {
 
     /// A contract without its files; its fingerprint is made if it is not known.
     fn of_types(
-        schema: &LinkedFiles,
-        raw_files: &[Bytes],
+        files: &StoredFiles,
         message_type: &str,
         answer: Answer<'_>,
         fingerprint: Option<Fingerprint>,
     ) -> Result<Contract, SchemaError> {
+        let StoredFiles { schema, raw_files, .. } = files;
         let message = find_message(schema, message_type)?;
         let reply = answer.name().map(|name| find_message(schema, name)).transpose()?;
         let roots: Vec<u32> = [Some(message), reply].into_iter().flatten().collect();
         let tables = Arc::new(Tables::compile(schema, &roots));
+
+        let fingerprint = fingerprint
+            .unwrap_or_else(|| canonical::fingerprint(schema, message, reply, answer.is_result()));
+        let sorted_fingerprint = match files.sorted() {
+            Some(sorted) => fingerprint_in(sorted, message_type, answer)?,
+            None => fingerprint,
+        };
+
         Ok(Contract {
             message_type: schema.message(message).full_name.clone(),
             answer_type: reply.map(|reply| schema.message(reply).full_name.clone()),
             has_result: answer.is_result(),
-            fingerprint: fingerprint.unwrap_or_else(|| {
-                canonical::fingerprint(schema, message, reply, answer.is_result())
-            }),
+            fingerprint,
+            sorted_fingerprint,
             value_rules: ValueRules::of(schema, raw_files, &roots, &tables),
             predefined: stated_rules::predefined(schema, &roots),
             tables,
@@ -345,6 +369,14 @@ impl Contract {
         &self.fingerprint
     }
 
+    /// The fingerprint that the contract has if the maps in its options are sorted, as the compiler
+    /// emits them. It differs from [`Contract::fingerprint`] only for descriptors from another
+    /// compiler, or from a release before 0.1.3.
+    #[must_use]
+    pub fn sorted_fingerprint(&self) -> &Fingerprint {
+        &self.sorted_fingerprint
+    }
+
     /// The raw files, in the order in which they came; empty after `take_files`.
     #[must_use]
     pub fn files(&self) -> &[ContractFile] {
@@ -387,6 +419,16 @@ impl Contract {
     pub(crate) fn tables(&self) -> &Arc<Tables> {
         &self.tables
     }
+}
+
+fn fingerprint_in(
+    schema: &LinkedFiles,
+    message_type: &str,
+    answer: Answer<'_>,
+) -> Result<Fingerprint, SchemaError> {
+    let message = find_message(schema, message_type)?;
+    let reply = answer.name().map(|name| find_message(schema, name)).transpose()?;
+    Ok(canonical::fingerprint(schema, message, reply, answer.is_result()))
 }
 
 fn refused(error: PoolError) -> SchemaError {

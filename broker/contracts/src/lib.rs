@@ -60,6 +60,7 @@ pub use self::{
         limits::{FILES_MAX, check_size},
         lowered::lowered,
         name_conflicts::{told_apart, with_names_of},
+        option_order::with_sorted_options,
         pool::{PoolError, descriptor_pool, message_descriptor},
         rules::{Breach, breaches, place},
     },

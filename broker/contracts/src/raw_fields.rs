@@ -13,7 +13,7 @@ pub(crate) struct RawField<'a> {
 }
 
 /// A field's value as the wire shows it.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum RawValue<'a> {
     Varint(u64),
     Fixed64([u8; 8]),

@@ -80,9 +80,11 @@ impl Checker {
                 self.metrics.note_broken_rules(self.sent(sender, queue), &[(&warning, payload)]);
             }
         }
-        if !declared.is_empty()
-            && version.as_ref().is_none_or(|version| version.contract.fingerprint() != declared)
-        {
+        let is_declared = version.as_ref().is_some_and(|version| {
+            version.contract.fingerprint() == declared
+                || version.contract.sorted_fingerprint() == declared
+        });
+        if !declared.is_empty() && !is_declared {
             self.metrics.note_unknown_contract(self.sent(sender, queue), payload, 1);
         }
         Ok(version.map_or(0, |version| version.version))

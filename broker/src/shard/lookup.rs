@@ -3,7 +3,11 @@
 //!
 //! It only reads the state. Administration and delivery both use it.
 
-use qwerq_core::{GroupId, Queue, Seq, State};
+use std::sync::Arc;
+
+use qwerq_contracts::Fingerprint;
+use qwerq_contracts::registry::Registry;
+use qwerq_core::{GroupId, Queue, SchemaRecord, Seq, State};
 use qwerq_proto::wire::start_at::At;
 use qwerq_proto::{ErrorCode, excerpt, name, wire};
 
@@ -24,6 +28,21 @@ pub(crate) fn queue_not_found(name: &str) -> wire::Error {
             or see `qwer-q queue list`"
         ))
         .detail("queue", name)
+}
+
+/// Returns the contract version that a fingerprint names. Unlike the state, the registry also knows
+/// the sorted fingerprint of each version.
+pub(super) fn version_with<'a>(
+    registry: &Registry,
+    queue: &'a Queue,
+    fingerprint: &Fingerprint,
+) -> Option<&'a Arc<SchemaRecord>> {
+    let contract = registry.get(&queue.name);
+    let compiled = contract.as_ref().and_then(|contract| contract.by_fingerprint(fingerprint));
+    match compiled {
+        Some(compiled) => queue.schemas().version(compiled.version),
+        None => queue.schemas().by_fingerprint(fingerprint),
+    }
 }
 
 /// A queue and one of its groups by name, or the error that the requester gets.

@@ -13,7 +13,7 @@ use prost_types::{DescriptorProto, FileDescriptorProto, SourceCodeInfo};
 use qwerq_contracts::bundled::{DESCRIPTOR, needs_newer_descriptor, newer_descriptor};
 use qwerq_contracts::{
     Breach, EditionFiles, SchemaError, breaches, check_size, descriptor_set, needed_imports, place,
-    told_apart, with_names_of,
+    told_apart, with_names_of, with_sorted_options,
 };
 
 use super::edition::Edition;
@@ -121,6 +121,10 @@ pub(super) fn link(parsed: Vec<ParsedFile>) -> Result<Linked, SourceError> {
     let breaches = breaches(&linked).map_err(too_much)?;
     if editions.iter().any(Option::is_some) {
         linked = with_editions(&linked, &editions, &breaches)?;
+    }
+    // Only a set with descriptor.proto can have custom options.
+    if pool.get_file_by_name(DESCRIPTOR).is_some() {
+        linked = with_sorted_options(linked);
     }
     Ok(Linked { descriptor_set: descriptor_set(&linked), breaches })
 }

@@ -2,8 +2,8 @@
 //! repository.
 
 use bytes::Bytes;
-use qwerq::{Client, Schema, SchemaVersion, SourceFile};
-use qwerq_contracts::Answer;
+use qwerq::{Client, ErrorCode, Schema, SchemaVersion, SourceFile};
+use qwerq_contracts::{Answer, Fingerprint};
 
 use super::wanted;
 
@@ -63,6 +63,25 @@ impl<'a> Registry<'a> {
                 let found = queues.iter().find(|known| known.name == queue);
                 Ok(found.and_then(Stored::first_of).expect("the state was built from these queues"))
             }
+        }
+    }
+
+    /// Returns the number of the version that a fingerprint names, in a queue whose active version
+    /// is `active`. The broker also recognizes a version that it stored with unsorted options.
+    pub(super) async fn number_of(
+        self,
+        active: &SchemaVersion,
+        queue: &str,
+        fingerprint: &Fingerprint,
+    ) -> Result<Option<u32>, qwerq::Error> {
+        if active.fingerprint == fingerprint[..] {
+            return Ok(Some(active.version));
+        }
+        let Some(client) = self.client() else { return Ok(None) };
+        match client.schema_by_fingerprint(queue, fingerprint).await {
+            Ok(schema) => Ok(Some(schema.version.version)),
+            Err(error) if error.code() == Some(ErrorCode::SchemaNotFound) => Ok(None),
+            Err(error) => Err(error),
         }
     }
 

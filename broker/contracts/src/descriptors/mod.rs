@@ -15,6 +15,7 @@ pub(crate) mod limits;
 pub(crate) mod link;
 pub(crate) mod lowered;
 pub(crate) mod name_conflicts;
+pub(crate) mod option_order;
 pub(crate) mod pool;
 pub(crate) mod rules;
 pub(crate) mod schema;

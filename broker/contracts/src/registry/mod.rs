@@ -65,7 +65,8 @@ impl QueueContract {
         self.active.as_ref()
     }
 
-    /// The version that a publisher's fingerprint names.
+    /// The version that a publisher's fingerprint names. A version also answers to its
+    /// [sorted fingerprint](Contract::sorted_fingerprint).
     #[must_use]
     pub fn by_fingerprint(&self, fingerprint: &[u8]) -> Option<&Arc<ContractVersion>> {
         self.by_fingerprint.get(fingerprint)
@@ -111,6 +112,21 @@ impl QueueContract {
     pub fn versions(&self) -> &[Arc<ContractVersion>] {
         &self.versions
     }
+
+    /// Rebuilds `by_fingerprint`. Several versions can share a sorted fingerprint. It names the
+    /// active one, or else the newest that is not retired.
+    fn index_fingerprints(&mut self) {
+        let active = self.active.as_ref().map(|active| active.version);
+        let mut ranked: Vec<_> = self.versions.iter().collect();
+        ranked.sort_by_key(|it| (Some(it.version) == active, !self.is_retired(it.version)));
+
+        let mut index = HashMap::default();
+        for version in ranked {
+            index.insert(*version.contract.fingerprint(), Arc::clone(version));
+            index.insert(*version.contract.sorted_fingerprint(), Arc::clone(version));
+        }
+        self.by_fingerprint = index;
+    }
 }
 
 impl Default for Registry {
@@ -155,7 +171,6 @@ impl Registry {
         share(&mut tables, &mut contract);
         self.update(queue, |queue| {
             let installed = Arc::new(ContractVersion { version, contract });
-            queue.by_fingerprint.insert(*installed.contract.fingerprint(), Arc::clone(&installed));
             match queue.versions.binary_search_by_key(&version, |known| known.version) {
                 Ok(index) => queue.versions[index] = Arc::clone(&installed),
                 Err(index) => queue.versions.insert(index, Arc::clone(&installed)),
@@ -221,6 +236,7 @@ impl Registry {
         let mut contracts =
             next.get(queue).map(|known| QueueContract::clone(known)).unwrap_or_default();
         change(&mut contracts);
+        contracts.index_fingerprints();
         let contracts = Arc::new(contracts);
         next.insert(queue.to_owned(), Arc::clone(&contracts));
         shard.store(Arc::new(next));

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use qwerq_contracts::registry::Registry;
 use qwerq_core::{Millis, Queue, QueueId, SessionId};
 use qwerq_proto::{COMMAND_LINE, excerpt, wire};
 use rustc_hash::FxHashMap;
@@ -18,6 +19,7 @@ use crate::shard::Shard;
 use crate::shard::connections::reply::Handled;
 use crate::shard::inspect::View;
 use crate::shard::lookup::queue_of;
+use crate::shard::lookup::version_with;
 
 /// How long a client that is gone is remembered.
 pub(in crate::shard) const REMEMBERED_MS: Millis = 30 * 24 * 60 * 60 * 1_000;
@@ -243,7 +245,13 @@ impl Clients {
 
     /// The clients of a queue, sorted by name, including callers and responders. A client with
     /// several connections appears once.
-    fn of(&self, queue: &Queue, calls: &[(SessionId, CallUse)], now: Millis) -> Vec<Seen> {
+    fn of(
+        &self,
+        registry: &Registry,
+        queue: &Queue,
+        calls: &[(SessionId, CallUse)],
+        now: Millis,
+    ) -> Vec<Seen> {
         let mut clients: BTreeMap<(Use, ClientName), (bool, Millis)> = BTreeMap::new();
         for ((what, who), seen) in &self.gone {
             if what.queue == queue.id && seen.saturating_add(REMEMBERED_MS) > now {
@@ -266,7 +274,7 @@ impl Clients {
             |((what, client), (connected, last_ms)): ((Use, ClientName), (bool, Millis))| Seen {
                 version: what
                     .contract
-                    .and_then(|contract| queue.schemas().by_fingerprint(&contract))
+                    .and_then(|contract| version_with(registry, queue, &contract))
                     .map_or(0, |record| record.version),
                 what,
                 client,
@@ -373,7 +381,7 @@ impl Shard {
 
 impl View<'_> {
     pub(in crate::shard) fn clients_of(&self, queue: &Queue, now: Millis) -> Vec<Seen> {
-        self.clients.of(queue, &self.parts.calls.uses_of(&queue.name), now)
+        self.clients.of(&self.parts.registry, queue, &self.parts.calls.uses_of(&queue.name), now)
     }
 
     pub(in crate::shard) fn schema_clients(&self, name: &str) -> Handled<wire::SchemaClients> {
@@ -444,7 +452,11 @@ mod tests {
         let serve = CallUse { serves: true, contract: None };
         let live = [(SessionId(1), call), (SessionId(2), serve)];
         let told = |clients: &Clients, live: &[(SessionId, CallUse)]| -> Vec<String> {
-            clients.of(queue, live, 9_000).iter().map(|seen| seen.in_words(9_000)).collect()
+            clients
+                .of(&Registry::new(), queue, live, 9_000)
+                .iter()
+                .map(|seen| seen.in_words(9_000))
+                .collect()
         };
         let connected = [
             "desk (serves calls, no known version, connected)",

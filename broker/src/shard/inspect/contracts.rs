@@ -9,7 +9,7 @@ use super::View;
 use super::owners::owner_of;
 use crate::session::Requester;
 use crate::shard::connections::reply::Handled;
-use crate::shard::lookup::queue_of;
+use crate::shard::lookup::{queue_of, version_with};
 use crate::token::Who;
 
 /// Separates the client from its token in the stored text `registered_by`. A field of its own would
@@ -24,7 +24,7 @@ impl View<'_> {
         let queue = queue_of(self.state, &get.queue)?;
         let schemas = queue.schemas();
         let record = match (<&[u8; 32]>::try_from(get.fingerprint.as_ref()), get.version) {
-            (Ok(fingerprint), _) => schemas.by_fingerprint(fingerprint),
+            (Ok(fingerprint), _) => version_with(&self.parts.registry, queue, fingerprint),
             (Err(_), 0) => schemas.active(),
             (Err(_), version) => schemas.version(version),
         };

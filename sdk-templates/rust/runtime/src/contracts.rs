@@ -194,25 +194,40 @@ impl Contracts {
         let active = client.list_schemas().await?;
         let mut differences = Vec::new();
         for contract in self.list {
-            let is_it = |version: &&SchemaVersion| *version.fingerprint == contract.fingerprint;
             let broker = match active.iter().find(|version| version.queue == contract.queue) {
                 None => BrokerContract::Missing,
-                Some(active) if is_it(&active) => continue,
-                Some(active) => {
-                    let versions = client.schema_versions(contract.queue).await?;
-                    match versions.iter().find(is_it) {
-                        Some(known) if known.retired => BrokerContract::Retired {
-                            version: known.version,
-                            active: active.version,
-                        },
-                        Some(_) => continue,
-                        None => BrokerContract::Other { active: active.version },
+                Some(active) if *active.fingerprint == contract.fingerprint => continue,
+                Some(active) => match registered_version(client, contract).await? {
+                    Some(known) if known.retired => {
+                        BrokerContract::Retired { version: known.version, active: active.version }
                     }
-                }
+                    Some(_) => continue,
+                    None => BrokerContract::Other { active: active.version },
+                },
             };
             differences.push(ContractDifference { contract: *contract, broker });
         }
         Ok(differences)
+    }
+}
+
+/// Returns the broker's version of a contract, if it has one.
+async fn registered_version(
+    client: &Client,
+    contract: &ContractInfo,
+) -> Result<Option<SchemaVersion>, Error> {
+    let versions = client.schema_versions(contract.queue).await?;
+    let listed = versions.into_iter().find(|version| *version.fingerprint == contract.fingerprint);
+    if listed.is_some() || contract.version != 0 {
+        return Ok(listed);
+    }
+
+    // A contract without a number was compiled locally. The broker may list it under another
+    // fingerprint, if it stored the maps in its options in another order.
+    match client.schema_by_fingerprint(contract.queue, &contract.fingerprint).await {
+        Ok(schema) => Ok(Some(schema.version)),
+        Err(error) if error.code() == Some(crate::ErrorCode::SchemaNotFound) => Ok(None),
+        Err(error) => Err(error),
     }
 }
 

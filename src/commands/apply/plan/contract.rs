@@ -104,9 +104,14 @@ impl Planner<'_> {
         let (wanted, active) =
             (self.wanted, self.found.and_then(|found| found.info.contract.as_ref()));
         let new = wanted.contract.as_ref().map(|given| &given.value);
-        self.has_new_contract = new.is_some_and(|(_, fingerprint)| {
-            active.is_none_or(|active| active.fingerprint != fingerprint[..])
-        });
+        let known = match new.zip(active) {
+            Some(((_, fingerprint), active)) => {
+                run.broker.number_of(active, &wanted.name, fingerprint).await?
+            }
+            None => None,
+        };
+        self.has_new_contract =
+            new.is_some() && active.is_none_or(|active| Some(active.version) != known);
         let is_used = self.has_new_contract && self.found.is_some()
             || self.options.lane_by != self.options_before.lane_by
             || self.options.find_by != self.options_before.find_by
@@ -131,8 +136,8 @@ impl Planner<'_> {
         self.contract_before =
             if self.has_new_contract { of_broker } else { self.contract.clone() };
         match (new, active) {
-            (Some((schema, fingerprint)), _) if self.has_new_contract => {
-                self.plan_version(run, schema, fingerprint, stored.as_ref()).await
+            (Some((schema, _)), _) if self.has_new_contract => {
+                self.plan_version(run, schema, known, stored.as_ref()).await
             }
             (Some((schema, _)), Some(active)) => {
                 let stored = run.broker.get(&wanted.name, active.version).await?;
@@ -196,15 +201,11 @@ impl Planner<'_> {
         &mut self,
         run: &Run<'_>,
         new: &SchemaRegister,
-        fingerprint: &[u8],
+        known: Option<u32>,
         old: Option<&Stored>,
     ) -> Result<(), qwerq::Error> {
         let (queue, place) = (&self.wanted.name, self.place_of_contract());
         let versions = if old.is_some() { run.broker.versions(queue).await? } else { Vec::new() };
-        let known = versions
-            .iter()
-            .find(|version| version.fingerprint == fingerprint)
-            .map(|version| version.version);
         if let Some(known) = known
             && self.changes_predefined_rule(run, new, &run.broker.get(queue, known).await?)
         {

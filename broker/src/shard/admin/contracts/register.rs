@@ -21,7 +21,7 @@ use crate::shard::admin::queues::field_options::{check_keeps_fields, fields_lost
 use crate::shard::command::{Compare, RegisterCommand};
 use crate::shard::connections::reply::{Handled, NoReply};
 use crate::shard::inspect::contracts::{registered_by, version_on_wire};
-use crate::shard::lookup::check_new_queue;
+use crate::shard::lookup::{check_new_queue, version_with};
 
 /// Asks the connection to compare versions. The command comes back with the verdict, unless the
 /// connection is gone.
@@ -41,7 +41,7 @@ impl Committer<'_> {
         let wanted = command.check.wanted.take();
         let command = &command;
         let is_known = |queue: &Queue| {
-            queue.schemas().by_fingerprint(command.contract.fingerprint()).is_some()
+            version_with(&self.parts().registry, queue, command.contract.fingerprint()).is_some()
         };
         if let Some(breach) = command.contract.breach()
             && !self.state().queue_named(&command.queue).is_some_and(is_known)
@@ -78,10 +78,8 @@ impl Committer<'_> {
             (command.contract.message_type(), command.contract.fingerprint());
         let without_effect = self.planner().check_predefined(queue, &command.contract, rules)?;
         let keeps_text = without_effect.is_some();
-        let known = queue
-            .schemas()
-            .by_fingerprint(command.contract.fingerprint())
-            .map(|record| record.version);
+        let known =
+            version_with(&self.parts().registry, queue, fingerprint).map(|record| record.version);
         // `force` does not pass these. A dry run without it lists them as findings.
         if !command.dry_run || command.force {
             check_keeps_fields(queue, &command.contract)?;
@@ -163,7 +161,7 @@ impl Committer<'_> {
     ) -> Result<u32, Fault> {
         let queue = self.state().queue(id).expect("the caller has just found it");
         let known = queue.schemas().version(version).expect("the caller has just found it");
-        let record = SchemaRecord {
+        let mut record = SchemaRecord {
             version,
             registered_at: known.registered_at,
             registered_by: known.registered_by.clone(),
@@ -175,6 +173,14 @@ impl Committer<'_> {
             },
             ..self.planner().new_record(queue, command)
         };
+        // The version was stored with unsorted options. Clients declare its fingerprint, and locks
+        // check that against its descriptors, so only the text can be refreshed.
+        let keeps_descriptors = record.fingerprint != known.fingerprint;
+        if keeps_descriptors {
+            record.fingerprint = known.fingerprint;
+            record.files.clone_from(&known.files);
+        }
+
         let is_active = queue.schemas().active().is_some_and(|active| active.version == version);
         let is_refreshed = record != **known && !keeps_text;
         self.commit()?;
@@ -186,7 +192,7 @@ impl Committer<'_> {
             self.push_change(Body::SchemaActive { queue: id, version });
         }
         self.commit_with_rules(id, command)?;
-        if is_refreshed {
+        if is_refreshed && !keeps_descriptors {
             self.planner().install(command, version, false);
         }
         self.planner().follow_policy(&command.queue);

@@ -4,12 +4,13 @@
 //! Two contracts *agree* if they have the same message type and share a version, so either queue
 //! can be upgraded first.
 
+use qwerq_contracts::registry::Registry;
 use qwerq_core::options::Mode;
 use qwerq_core::{Queue, SchemaRecord};
 use qwerq_proto::{DEAD_LETTER_RULE, ErrorCode, name, wire};
 
 use crate::shard::admin::Planner;
-use crate::shard::lookup::queue_of;
+use crate::shard::lookup::{queue_of, version_with};
 
 impl<'a> Planner<'a> {
     /// Checks the `dead_letter_queue` that a new or an existing queue gets. Empty: none.
@@ -46,7 +47,13 @@ impl<'a> Planner<'a> {
         match found.schemas().active() {
             Some(active)
                 if source.is_none_or(|source| {
-                    !agrees(source, found, &active.message_type, &active.fingerprint)
+                    !agrees(
+                        &self.view.parts.registry,
+                        source,
+                        found,
+                        &active.message_type,
+                        &active.fingerprint,
+                    )
                 }) =>
             {
                 refused(format!(
@@ -74,8 +81,9 @@ impl<'a> Planner<'a> {
             .dead_letter_sources(&queue.name)
             .filter(|_| queue.options.mode == Mode::Queue);
         let mut pairs = target.into_iter().chain(sources.map(|source| (source, queue, source)));
-        let (source, target, other) =
-            pairs.find(|(.., other)| !agrees(other, queue, message_type, fingerprint))?;
+        let (source, target, other) = pairs.find(|(.., other)| {
+            !agrees(&self.view.parts.registry, other, queue, message_type, fingerprint)
+        })?;
         let (source, target) = (&source.name, &target.name);
         Some(wire::SchemaFinding {
             rule: DEAD_LETTER_RULE.to_owned(),
@@ -147,9 +155,19 @@ impl<'a> Planner<'a> {
 
 /// Whether the contract of `other` agrees with that of `queue`, whose active version has this type
 /// and fingerprint.
-fn agrees(other: &Queue, queue: &Queue, message_type: &str, fingerprint: &[u8; 32]) -> bool {
-    let mut fingerprints =
-        queue.schemas().versions().iter().map(|version| &version.fingerprint).chain([fingerprint]);
+fn agrees(
+    registry: &Registry,
+    other: &Queue,
+    queue: &Queue,
+    message_type: &str,
+    fingerprint: &[u8; 32],
+) -> bool {
+    let contract = registry.get(&queue.name);
+    let compiled = contract.iter().flat_map(|contract| contract.versions());
+    let sorted = compiled.map(|version| version.contract.sorted_fingerprint());
+    let stored = queue.schemas().versions().iter().map(|version| &version.fingerprint);
+    let mut fingerprints = stored.chain(sorted).chain([fingerprint]);
+
     other.schemas().active().is_some_and(|active| active.message_type == message_type)
-        && fingerprints.any(|fingerprint| other.schemas().by_fingerprint(fingerprint).is_some())
+        && fingerprints.any(|fingerprint| version_with(registry, other, fingerprint).is_some())
 }
