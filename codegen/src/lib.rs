@@ -7,8 +7,10 @@
 //!
 //! The crate does no network I/O. The caller supplies contracts from a broker or a [`folder`].
 
+pub mod buf_gen;
 pub mod compile;
 pub mod config;
+mod conflict_markers;
 pub mod contract;
 pub mod diagnostic;
 pub mod file_map;

@@ -47,7 +47,7 @@ fn reference() -> String {
         page.push_str(&format!("\n## {name}\n\n```text\n{}\n```\n", help.join("\n").trim_end()));
         command
             .get_subcommands_mut()
-            .filter(|child| child.get_name() != "help")
+            .filter(|child| child.get_name() != "help" && !child.is_hide_set())
             .for_each(|child| add(child, page));
     }
     let mut root = command_line().term_width(110);

@@ -181,3 +181,44 @@ fn typescript_folders_are_relative_to_qwerq_toml_or_else_to_the_output() {
         project.ok(NOBODY, &["--check"]);
     }
 }
+
+/// Returns a Go project with one queue, whose file has no `go_package`.
+fn plain_go_project(out: &str) -> Project {
+    let project = Project::new(&format!(
+        "from = 'proto'\n[[queue]]\nname = 'orders'\nmessage = 'shop.v1.Order'\n\
+         [[output]]\nlang = 'go'\nout = '{out}'\nstrict = true\n"
+    ));
+    project.write("go.mod", GO_MOD);
+    project.write("proto/shop/v1/order.proto", &crate::support::project::order(""));
+    project
+}
+
+#[test]
+fn a_copy_of_what_managed_mode_generates_gets_a_warning_with_the_fix() {
+    let project = plain_go_project("queues");
+    let template = "version: v2\r\nmanaged:\r\n  enabled: true\r\n  override:\r\n  \
+        - { file_option: go_package_prefix, value: example.com/shop/gen }\r\n";
+    project.write("buf.gen.yaml", template);
+    let fix = r#"files = { "shop/" = "example.com/shop/gen" }"#;
+    contains_all(&project.ends(0, NOBODY, &[]), &["shop/v1/order.proto", "panics", fix]);
+
+    project.write("qwerq.toml", &(project.read("qwerq.toml") + fix));
+    project.ok(NOBODY, &[]);
+    contains_all(&project.read("queues/queues.go"), &["\"example.com/shop/gen/shop/v1\""]);
+    assert!(!project.path("queues/shop").exists());
+}
+
+#[test]
+fn go_builds_the_client_whatever_its_folder_is_called() {
+    for (out, files) in [
+        ("gen/go", ["x_go.go", "x_go_strict.go"]),
+        ("queue_test", ["queue_test_client.go", "queue_test_strict.go"]),
+        ("rate_windows", ["rate_windows_client.go", "rate_windows_strict.go"]),
+    ] {
+        let project = plain_go_project(out);
+        project.ok(NOBODY, &[]);
+        for file in files {
+            assert!(project.path(out).join(file).is_file(), "{out}/{file}");
+        }
+    }
+}

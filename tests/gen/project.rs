@@ -295,7 +295,7 @@ fn a_schema_first_repository_needs_no_broker_and_pushes_what_it_has() {
         &ahead,
         &[
             "the lock has a content that is not registered, the broker version 1: compatible",
-            "`qwer-q gen push`",
+            "`qwer-q apply`",
         ],
     );
     assert_eq!(

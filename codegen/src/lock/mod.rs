@@ -4,7 +4,11 @@
 //! The lock is sorted TOML with one `[[contract]]` a queue; the descriptors of all contracts are
 //! one FileDescriptorSet, each file once, source info kept because doc comments come from there
 //! (docs/adr/clients/0012). Declared groups and job types are comments, which older versions skip.
-//! Nothing here knows where contracts come from or what is made of them.
+//! Nothing here knows where contracts come from or what is made of them. `damaged` reads what is
+//! left of a lock after a merge conflict.
+
+mod damaged;
+mod option_order;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,6 +21,7 @@ use prost::{Message, bytes::Bytes};
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
+use crate::conflict_markers;
 use crate::contract::ContractSource;
 use crate::file_paths::FilePaths;
 use crate::groups::Groups;
@@ -25,6 +30,7 @@ use crate::output::{Stale, difference};
 use crate::raw_files::{self, FileName, RawFiles};
 use crate::routers::Routers;
 use crate::saved_text;
+pub use damaged::{DamagedLock, ListedContract};
 
 /// The name of the lock file.
 pub const LOCK: &str = "qwerq.lock";
@@ -52,6 +58,8 @@ pub struct Lock {
     pub routers: Routers,
     /// The Go packages that are imported instead of generated, as (output, import path).
     pub go_imports: BTreeSet<(String, String)>,
+    /// The contracts that get no client because they conflict with others, as (output, queue).
+    pub skipped: BTreeSet<(String, String)>,
 }
 
 /// The declared groups by their source. A run without a broker keeps those of the broker, and takes
@@ -201,6 +209,21 @@ impl Lock {
         &self.contracts
     }
 
+    /// Adds a contract, or replaces that of its queue.
+    pub fn insert(&mut self, contract: ContractSource) {
+        match self.contracts.binary_search_by(|known| known.queue.cmp(&contract.queue)) {
+            Ok(at) => self.contracts[at] = contract,
+            Err(at) => self.contracts.insert(at, contract),
+        }
+    }
+
+    /// Returns the contract of a queue.
+    #[must_use]
+    pub fn contract(&self, queue: &str) -> Option<&ContractSource> {
+        let at = self.contracts.binary_search_by(|known| known.queue.as_str().cmp(queue)).ok()?;
+        Some(&self.contracts[at])
+    }
+
     /// Reads the lock file in `folder`. Returns `None` if it does not exist.
     ///
     /// # Errors
@@ -209,70 +232,76 @@ impl Lock {
     pub fn read(folder: &Path) -> Result<Option<Lock>, LockError> {
         let path = folder.join(LOCK);
         let Some(bytes) = read(&path)? else { return Ok(None) };
-        let broken = |what: String| LockError::Broken { path: path.clone(), what };
-        let text = String::from_utf8(bytes).map_err(|_| broken("is not UTF-8".to_owned()))?;
-        let (members, groups) =
-            (text.lines().filter_map(member).collect(), DeclaredGroups::read(&text));
-        let go_imports = text.lines().filter_map(go_import).collect();
-        let routers = text.lines().filter_map(job).collect();
-        let file_paths = path_lines(&text);
-        let text: Text = toml::from_str(&text).map_err(|error: toml::de::Error| {
+        let descriptors = read(&folder.join(DESCRIPTORS))?;
+        let lock = Lock::parse(&bytes, descriptors.as_deref());
+        lock.map(Some).map_err(|what| LockError::Broken { path, what })
+    }
+
+    /// Parses the contents of a lock file and of its descriptor file, if that exists.
+    ///
+    /// # Errors
+    /// Describes why the files are malformed, or do not belong together.
+    pub fn parse(lock: &[u8], descriptors: Option<&[u8]>) -> Result<Lock, String> {
+        let text = std::str::from_utf8(lock).map_err(|_| "is not UTF-8")?;
+        if conflict_markers::has_conflict(text) {
+            return Err("has an unresolved merge conflict".to_owned());
+        }
+        let comments = Lock::of_comments(text);
+
+        let text: Text = toml::from_str(text).map_err(|error: toml::de::Error| {
             // The error's first line has the location. The rest quotes the file.
-            broken(format!(
-                "{}: {}",
-                error.to_string().lines().next().unwrap_or_default(),
-                error.message()
-            ))
+            format!("{}: {}", error.to_string().lines().next().unwrap_or_default(), error.message())
         })?;
         if text.format != FORMAT {
-            return Err(broken(format!(
+            return Err(format!(
                 "has format {}, and this version reads {FORMAT}: use the same version of qwer-q \
                  everywhere",
                 text.format
-            )));
+            ));
         }
         if text.descriptors.file != DESCRIPTORS {
-            return Err(broken(format!(
+            return Err(format!(
                 "names the descriptor file {:?} instead of {DESCRIPTORS:?}",
                 text.descriptors.file
-            )));
+            ));
         }
-        let descriptors = read(&folder.join(DESCRIPTORS))?.ok_or_else(|| {
-            broken(format!("{DESCRIPTORS} is missing beside it; both files are committed together"))
+
+        let descriptors = descriptors.ok_or_else(|| {
+            format!("{DESCRIPTORS} is missing beside it; both files are committed together")
         })?;
-        if hex::encode(Sha256::digest(&descriptors)) != text.descriptors.sha256 {
-            return Err(broken(format!(
+        if hex::encode(Sha256::digest(descriptors)) != text.descriptors.sha256 {
+            return Err(format!(
                 "{DESCRIPTORS} is not the one that it was written with; both files are committed \
                  together"
-            )));
+            ));
         }
-        let files = Files::split(&descriptors)
-            .ok_or_else(|| broken(format!("{DESCRIPTORS} is not a FileDescriptorSet")))?;
-        let contracts =
-            text.contract.into_iter().map(|contract| files.contract(contract).map_err(&broken));
-        Ok(Some(Lock {
-            members,
-            file_paths,
-            groups,
-            routers,
-            go_imports,
-            ..Lock::new(contracts.collect::<Result<_, _>>()?)
-        }))
+        let files = Files::split(descriptors)
+            .ok_or_else(|| format!("{DESCRIPTORS} is not a FileDescriptorSet"))?;
+
+        let contracts = text.contract.into_iter().map(|contract| files.contract(contract));
+        let contracts = Lock::new(contracts.collect::<Result<_, _>>()?).contracts;
+        Ok(Lock { contracts, ..comments })
     }
 
-    /// Reads as much as possible of the previous lock file. A damaged file yields member names but
-    /// no contracts.
+    /// Reads everything that the text of a lock keeps in comments.
+    fn of_comments(text: &str) -> Lock {
+        Lock {
+            contracts: Vec::new(),
+            members: text.lines().filter_map(member).collect(),
+            file_paths: path_lines(text),
+            groups: DeclaredGroups::read(text),
+            routers: text.lines().filter_map(job).collect(),
+            go_imports: text.lines().filter_map(|line| of_output("# import ", line)).collect(),
+            skipped: text.lines().filter_map(|line| of_output("# skip ", line)).collect(),
+        }
+    }
+
+    /// Reads as much as possible of the previous lock file. A damaged file yields no contracts.
     #[must_use]
     pub fn of_earlier_run(folder: &Path) -> Lock {
-        if let Ok(lock) = Lock::read(folder) {
-            return lock.unwrap_or_default();
-        }
-        let text = fs::read(folder.join(LOCK)).unwrap_or_default();
-        Lock {
-            members: String::from_utf8_lossy(&text).lines().filter_map(member).collect(),
-            file_paths: path_lines(&String::from_utf8_lossy(&text)),
-            go_imports: String::from_utf8_lossy(&text).lines().filter_map(go_import).collect(),
-            ..Lock::default()
+        match Lock::read(folder) {
+            Ok(lock) => lock.unwrap_or_default(),
+            Err(_) => DamagedLock::read(folder).comments,
         }
     }
 
@@ -377,6 +406,12 @@ impl Lock {
         }
         for (out, package) in &self.go_imports {
             writeln!(text, "# import {package} in {out}").expect("writing to a String cannot fail");
+        }
+        if !self.skipped.is_empty() {
+            text.push_str("\n# Contracts that conflict with others, and so have no client:\n");
+        }
+        for (out, queue) in &self.skipped {
+            writeln!(text, "# skip {queue} in {out}").expect("writing to a String cannot fail");
         }
         if !self.file_paths.is_empty() {
             text.push_str("\n# Files that share a name keep their numbers:\n");
@@ -492,10 +527,10 @@ fn job(line: &str) -> Option<(String, String)> {
     Some((queue.to_owned(), service.to_owned()))
 }
 
-/// Parses the comment that records an imported Go package into (output, import path).
-fn go_import(line: &str) -> Option<(String, String)> {
-    let (package, rest) = line.strip_prefix("# import ")?.split_once(' ')?;
-    Some((rest.strip_prefix("in ")?.trim_end().to_owned(), package.to_owned()))
+/// Parses a comment of the form `PREFIX NAME in OUTPUT` into (output, name).
+fn of_output(prefix: &str, line: &str) -> Option<(String, String)> {
+    let (name, rest) = line.strip_prefix(prefix)?.split_once(' ')?;
+    Some((rest.strip_prefix("in ")?.trim_end().to_owned(), name.to_owned()))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use std::{
 use similar::TextDiff;
 
 use crate::members::{self, Member};
-use crate::saved_text;
+use crate::{conflict_markers, saved_text};
 
 /// The file name of the manifest, which lists an output's member names and generated paths.
 pub const MANIFEST: &str = ".qwerq-gen";
@@ -165,11 +165,8 @@ impl Output {
         let names = std::iter::once(MANIFEST.to_owned())
             .chain(self.files.iter().map(|file| slashed(&file.path)));
         let ours = names.map(|name| format!("/{}{GENERATED}\n", pattern(&name)));
-        let added = before
-            .iter()
-            .flat_map(|text| text.lines().skip(1))
-            .filter(|line| !line.ends_with(GENERATED));
-        let lines: String = ours.chain(added.map(|line| format!("{line}\n"))).collect();
+        let added = added_attributes(before.as_deref().unwrap_or_default());
+        let lines: String = ours.chain(added.iter().map(|line| format!("{line}\n"))).collect();
         let text = format!("# {MARK}: reviews fold these files. Commit this file.\n{lines}");
         if before.as_ref() == Some(&text) { Ok(()) } else { put(&path, &text) }
     }
@@ -238,8 +235,24 @@ pub fn generator_version(folder: &Path) -> Option<String> {
     (!version.is_empty()).then(|| version.to_owned())
 }
 
+/// Returns the lines that the user added to the attributes file, on either side of a merge
+/// conflict.
+fn added_attributes(text: &str) -> Vec<String> {
+    let [mut ours, theirs] = conflict_markers::sides(text).map(|side| {
+        let added = side.lines().skip(1).filter(|line| !line.ends_with(GENERATED));
+        added.map(str::to_owned).collect::<Vec<_>>()
+    });
+    for line in theirs {
+        if !ours.contains(&line) {
+            ours.push(line);
+        }
+    }
+    ours
+}
+
 fn is_ours(text: &str) -> bool {
-    text.lines().next().is_some_and(|line| line.contains(MARK))
+    // A merge conflict can begin in the first line.
+    text.lines().find(|line| !line.starts_with("<<<<<<<")).is_some_and(|line| line.contains(MARK))
 }
 
 /// Converts a path to a Git pattern, replacing special bytes such as spaces and brackets with `?`.

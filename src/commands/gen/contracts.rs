@@ -16,7 +16,7 @@ use qwerq_codegen::folder::{self, Folder};
 use qwerq_codegen::groups::Groups;
 use qwerq_codegen::lock::{DeclaredGroups, Lock};
 use qwerq_codegen::routers::Routers;
-use qwerq_contracts::{SchemaError, StoredFiles};
+use qwerq_contracts::{Answer, SchemaError, StoredFiles};
 use qwerq_proto::wire::{QueueListResponse, SchemaRegister};
 
 use super::repository::registration;
@@ -38,6 +38,10 @@ pub(super) struct Input {
     pub(super) routers: Routers,
     /// The lock as it was before the run; empty where there is none.
     pub(super) before: Lock,
+    /// When the broker registered each contract. Empty if no broker was asked.
+    pub(super) registered_at_ms: BTreeMap<String, u64>,
+    /// The queues that had a contract and are still wanted, but whose contract is unavailable.
+    pub(super) lost: Vec<String>,
 }
 
 impl Input {
@@ -49,7 +53,13 @@ impl Input {
             groups: DeclaredGroups::default(),
             routers: Routers::new(),
             before: Lock::default(),
+            registered_at_ms: BTreeMap::new(),
+            lost: Vec::new(),
         }
+    }
+
+    pub(super) fn has_contract(&self, queue: &str) -> bool {
+        self.contracts.iter().any(|contract| contract.queue == queue)
     }
 
     /// Splits the job types into the project's own and those of other projects.
@@ -84,6 +94,8 @@ pub(super) async fn of_broker(
     versions.retain(|version| wants(&version.queue));
     let QueueListResponse { queues, labels, .. } = client.list_queues_with_setup().await?;
     let routers = routers::of_broker(&versions, &labels);
+    let registered_at_ms =
+        versions.iter().map(|version| (version.queue.clone(), version.registered_at_ms)).collect();
 
     let mut contracts = Vec::new();
     for version in versions {
@@ -126,21 +138,27 @@ pub(super) async fn of_broker(
     Ok(Input {
         groups: DeclaredGroups { of_broker, ..DeclaredGroups::default() },
         routers,
+        registered_at_ms,
         ..Input::new(contracts)
     })
 }
 
 /// Loads a directory of .proto files, with all of its types if some output holds them. Version
-/// numbers are those that `known` has for the same content, else 0.
+/// numbers are those that `known` has for the same content, else 0. With `is_frozen`, the run must
+/// reproduce that lock.
 pub(super) fn of_folder(
     dir: &Path,
     includes: &[PathBuf],
     queues: &Config,
     all_types: bool,
     known: &Lock,
+    is_frozen: bool,
 ) -> Result<Input, Failure> {
     let read = if all_types { folder::read_with } else { folder::read_queues };
-    let folder = read(dir, includes, queues).map_err(|found| failure(&found))?;
+    let mut folder = read(dir, includes, queues).map_err(|found| failure(&found))?;
+    if is_frozen {
+        known.restore_option_order(&mut folder);
+    }
     let routers = queues.routers(&folder);
     Ok(Input { routers, ..of_compiled(folder, all_types, known)? })
 }
@@ -151,15 +169,16 @@ pub(super) fn of_compiled(folder: Folder, all_types: bool, known: &Lock) -> Resu
     let (mut contracts, mut linked) = (folder.contracts, Linked::default());
     let (mut known_files, mut new_files) = (BTreeSet::new(), BTreeSet::new());
     for contract in &mut contracts {
-        let compiled = linked.files(contract)?;
-        contract.fingerprint = fingerprint(compiled, contract)?;
-        let recorded = known
-            .contracts()
-            .iter()
-            .find(|old| old.queue == contract.queue && old.fingerprint == contract.fingerprint);
+        contract.fingerprint = fingerprint(linked.files(contract)?, contract)?;
+        let locked = known.contract(&contract.queue);
+        let recorded = locked.filter(|old| old.fingerprint == contract.fingerprint);
         contract.version = recorded.map_or(0, |old| old.version);
-        let files = if recorded.is_some() { &mut known_files } else { &mut new_files };
-        files.extend(compiled.names().map(str::to_owned));
+
+        let is_known = recorded.is_some()
+            || !folder.breaches.is_empty()
+                && locked.and_then(sorted_fingerprint) == Some(contract.fingerprint);
+        let files = if is_known { &mut known_files } else { &mut new_files };
+        files.extend(linked.files(contract)?.names().map(str::to_owned));
     }
     let (mut told, mut refused) = (Vec::new(), Vec::new());
     for Breach { file, diagnostic } in folder.breaches {
@@ -211,11 +230,23 @@ pub(super) fn fingerprints(contracts: &[ContractSource]) -> Result<Vec<[u8; 32]>
     contracts.iter().map(|contract| fingerprint(linked.files(contract)?, contract)).collect()
 }
 
+/// Returns the fingerprint that the contract has if the maps in its options are sorted.
+pub(super) fn sorted_fingerprint(contract: &ContractSource) -> Option<[u8; 32]> {
+    let files = StoredFiles::of_set(contract.descriptor_set.clone()).ok()?;
+    files.sorted_fingerprint(&contract.message_type, answer(contract)).ok()
+}
+
 /// Links contracts as the registry does. Many may have the same files, which are linked once.
 #[derive(Default)]
-struct Linked(BTreeMap<usize, Vec<(Bytes, StoredFiles)>>);
+pub(super) struct Linked(BTreeMap<usize, Vec<(Bytes, StoredFiles)>>);
 
 impl Linked {
+    /// Returns whether the contract's descriptors have the fingerprint that it states.
+    pub(super) fn is_intact(&mut self, contract: &ContractSource) -> bool {
+        let computed = self.files(contract).and_then(|files| fingerprint(files, contract));
+        computed == Ok(contract.fingerprint)
+    }
+
     fn files(&mut self, contract: &ContractSource) -> Result<&StoredFiles, Failure> {
         let set = &contract.descriptor_set;
         let known = self.0.entry(set.len()).or_default();
@@ -238,11 +269,12 @@ impl Linked {
 }
 
 fn fingerprint(files: &StoredFiles, contract: &ContractSource) -> Result<[u8; 32], Failure> {
-    let answer = qwerq_contracts::Answer::either(
-        contract.reply_type.as_deref(),
-        contract.result_type.as_deref(),
-    );
-    files.fingerprint(&contract.message_type, answer).map_err(|error| refused(contract, &error))
+    let computed = files.fingerprint(&contract.message_type, answer(contract));
+    computed.map_err(|error| refused(contract, &error))
+}
+
+fn answer(contract: &ContractSource) -> Answer<'_> {
+    Answer::either(contract.reply_type.as_deref(), contract.result_type.as_deref())
 }
 
 fn refused(contract: &ContractSource, error: &SchemaError) -> Failure {
@@ -266,8 +298,8 @@ mod tests {
         let config = Config::read(&folder.path().join("qwerq.toml"))
             .expect("it is right")
             .expect("it is there");
-        let refused =
-            of_folder(folder.path(), &[], &config, true, &Lock::default()).expect_err("it is new");
+        let refused = of_folder(folder.path(), &[], &config, true, &Lock::default(), false)
+            .expect_err("it is new");
         assert!(format!("{refused:?}").contains("m.proto:3:20"), "{refused:?}");
 
         let mut contracts =
@@ -275,7 +307,7 @@ mod tests {
         contracts[0].fingerprint =
             fingerprint(Linked::default().files(&contracts[0]).expect("it links"), &contracts[0])
                 .expect("it has a meaning");
-        let served = of_folder(folder.path(), &[], &config, true, &Lock::new(contracts))
+        let served = of_folder(folder.path(), &[], &config, true, &Lock::new(contracts), false)
             .expect("the lock has it");
         assert_eq!(served.contracts.len(), 1);
     }

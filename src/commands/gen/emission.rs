@@ -5,20 +5,24 @@ use std::path::{Path, PathBuf};
 
 use qwerq_broker::quantity::counted;
 use qwerq_codegen::contract::{ContractSource, Request};
+use qwerq_codegen::diagnostic::Diagnostics;
 use qwerq_codegen::groups::Groups;
 use qwerq_codegen::lock::Lock;
 use qwerq_codegen::members::KnownMembers;
 use qwerq_codegen::output::{Output as Generated, Stale, generator_version};
+use qwerq_codegen::settings::Settings;
 use qwerq_contracts::compatibility::Version;
 use qwerq_proto::router;
 
+use super::conflicts;
 use super::contracts::Input;
+use super::folder_locks::FolderLocks;
 use super::go_imports::GoImports;
 use super::one_program;
 use super::plan::{Plan, lock_failure};
 use super::stable_paths::StablePaths;
 use super::target::Target;
-use super::{failure, invalid_rules, unchecked_outbox, warn};
+use super::{failure, go_managed, invalid_rules, unchecked_outbox, warn};
 use crate::failure::Failure;
 use crate::output::{self, Output};
 
@@ -30,6 +34,38 @@ pub(super) struct Emission {
     schema_first: bool,
 }
 
+/// The choices for one output that depend on its contracts and on earlier runs.
+struct Choices {
+    imports: GoImports,
+    stable: StablePaths,
+    settings: Settings,
+}
+
+impl Choices {
+    fn new(
+        plan: &Plan,
+        target: &Target,
+        contracts: &Input,
+        request: &Request,
+        groups: &Groups,
+        is_locked: bool,
+    ) -> Result<Choices, Failure> {
+        let before = &contracts.before;
+        let imports = GoImports::decide(target, request, &plan.name_of(target), before, is_locked);
+
+        let mut settings = target.settings.clone();
+        settings.known = known_members(plan, target, before)?;
+        let stable = StablePaths::assign(plan, target, request, before, &settings.known);
+        settings.file_paths = stable.paths.clone();
+        settings.go_imports.clone_from(&imports.packages);
+        settings.go_aliases = imports.has_aliases;
+        settings.groups.clone_from(groups);
+        settings.without_records = plan.without_records(&contracts.routers);
+        settings.routers.clone_from(&contracts.routers);
+        Ok(Choices { imports, stable, settings })
+    }
+}
+
 impl Emission {
     /// With `is_locked`, the choices that the lock records are not revisited.
     pub(super) fn compile(
@@ -37,6 +73,9 @@ impl Emission {
         contracts: &Input,
         is_locked: bool,
     ) -> Result<Emission, Failure> {
+        if !contracts.lost.is_empty() && !is_locked {
+            return Err(clients_would_go(plan, &contracts.lost));
+        }
         let is_locked = is_locked && plan.keeps_lock;
         warn(&invalid_rules::warnings(&contracts.contracts));
         let mut outputs = Vec::with_capacity(plan.targets.len());
@@ -51,24 +90,29 @@ impl Emission {
                 .into_iter()
                 .filter(|(queue, _)| target.wants(queue))
                 .collect();
-            let request = request(target, contracts, &groups)?;
+            let mut request = request(target, contracts, &groups)?;
             let name = plan.name_of(target);
-            let imports = GoImports::decide(target, &request, &name, &contracts.before, is_locked);
+            let choose = |request: &Request| {
+                Choices::new(plan, target, contracts, request, &groups, is_locked)
+            };
+
+            let mut choices = choose(&request)?;
+            let mut generated = qwerq_codegen::generate_with(&request, &choices.settings);
+            if generated.is_err()
+                && let Some(skipped) =
+                    conflicts::to_skip(plan, target, contracts, &request, &choices.settings)
+            {
+                warn(&Diagnostics(skipped.iter().map(|it| it.warning(target)).collect()));
+                request.contracts.retain(|kept| skipped.iter().all(|it| it.queue != kept.queue));
+                lock.skipped.extend(skipped.into_iter().map(|it| (name.clone(), it.queue)));
+                choices = choose(&request)?;
+                generated = qwerq_codegen::generate_with(&request, &choices.settings);
+            }
+            let mut generated = generated.map_err(|found| failure(&found))?;
+
+            let Choices { imports, stable, settings } = choices;
             lock.go_imports
                 .extend(imports.packages.iter().map(|path| (name.clone(), path.clone())));
-
-            let mut settings = target.settings.clone();
-            settings.known = known_members(plan, target, &contracts.before)?;
-            let stable =
-                StablePaths::assign(plan, target, &request, &contracts.before, &settings.known);
-            settings.file_paths = stable.paths.clone();
-            settings.go_imports.clone_from(&imports.packages);
-            settings.go_aliases = imports.has_aliases;
-            settings.groups = groups;
-            settings.without_records = plan.without_records(&contracts.routers);
-            settings.routers.clone_from(&contracts.routers);
-            let generated = qwerq_codegen::generate_with(&request, &settings);
-            let mut generated = generated.map_err(|found| failure(&found))?;
             lock.remember(&name, &generated.members);
             stable.record(&mut lock, &mut generated);
             if request.contracts.is_empty() && request.types.is_none() {
@@ -80,10 +124,14 @@ impl Emission {
                 }
                 output::note(untyped(target));
             }
+            if plan.asks_broker() || is_locked {
+                warn_of_removed(plan, target, contracts, &settings.known);
+            }
             // Several outputs can produce the same warning for one schema.
             generated.warnings.0.retain(|warning| said.insert(warning.to_string()));
             warn(&generated.warnings);
             warn(&imports.warnings(&target.out, &generated));
+            warn(&go_managed::warnings(plan, target, &generated));
             warn(&unchecked_outbox::warnings(target, &request.contracts, &generated.members));
             outputs.push((target.out.clone(), generated));
         }
@@ -93,9 +141,10 @@ impl Emission {
     }
 
     /// Writes what differs, the lock last: it speaks of code that is there.
-    pub(super) fn write(&self, mut output: Output) -> Result<(), Failure> {
+    pub(super) fn write(&self, locks: &mut FolderLocks, mut output: Output) -> Result<(), Failure> {
         let (mut written, mut removed, mut unchanged) = (0, 0, 0);
         for (out, generated) in &self.outputs {
+            locks.add_output(out);
             let done = generated.write(out).map_err(|error| Failure::failed(error.to_string()))?;
             for (verb, files) in [("wrote", &done.written), ("removed", &done.removed)]
                 .into_iter()
@@ -124,10 +173,10 @@ impl Emission {
     }
 
     /// Writes what differs, unless the lock would.
-    pub(super) fn write_locked(&self) -> Result<(), Failure> {
+    pub(super) fn write_locked(&self, locks: &mut FolderLocks) -> Result<(), Failure> {
         let stale = self.stale_lock()?;
         if stale.is_empty() {
-            return self.write(Output::stdout());
+            return self.write(locks, Output::stdout());
         }
         let failure = Failure::failed("qwerq.lock would change, which --locked forbids");
         let failure = stale.iter().map(Stale::to_string).fold(failure, Failure::excerpt);
@@ -348,6 +397,40 @@ fn types_would_go(plan: &Plan, target: &Target) -> Failure {
         false => "correct `queues` of this [[output]]",
     };
     failure.next_step(format!("{mistake}; for an untyped client remove {out}{lock} first"))
+}
+
+/// The error for queues whose contract is neither in the lock nor available from a broker.
+fn clients_would_go(plan: &Plan, lost: &[String]) -> Failure {
+    let lock = shown(&plan.folder, qwerq_codegen::lock::LOCK);
+    Failure::failed(format!(
+        "the client of {} would be removed, because {lock} has no usable contract for it; nothing \
+         was changed",
+        lost.join(", ")
+    ))
+    .next_step(format!(
+        "run `qwer-q gen` with a broker that has the contract, or restore {lock} and its \
+         descriptor file; to drop the client, delete both and the generated files first"
+    ))
+}
+
+/// Warns about the clients that an output loses because a downloaded contract is gone.
+fn warn_of_removed(plan: &Plan, target: &Target, contracts: &Input, known: &KnownMembers) {
+    let is_removed = |queue: &&str| {
+        target.wants(queue)
+            && !contracts.has_contract(queue)
+            && plan.fetches(queue, &contracts.before)
+    };
+    let removed: Vec<&str> = known.names.keys().map(String::as_str).filter(is_removed).collect();
+    if removed.is_empty() {
+        return;
+    }
+
+    let why = match plan.asks_broker() {
+        true => "the broker has no contract that the token may read",
+        false => "qwerq.lock has no contract",
+    };
+    let out = target.out.display();
+    output::note(format!("warning: {out} loses the client of {}: {why}", removed.join(", ")));
 }
 
 fn shown(folder: &Path, name: impl AsRef<Path>) -> String {

@@ -33,8 +33,8 @@ impl Foreign {
     /// Adds the foreign contracts and their groups to `input`. Uses only the lock if `broker` is
     /// `None`.
     ///
-    /// Prints a note if an output's `queues` setting names a queue that has no contract. Other
-    /// queues get no note, because they may be untyped on purpose.
+    /// Reports the queues that are left without a contract. It stays silent if the broker confirms
+    /// that a queue is untyped, unless an output's `queues` setting names it.
     pub(super) fn add_to(
         &self,
         input: &mut Input,
@@ -49,9 +49,12 @@ impl Foreign {
             let wants = |queue: &str| self.contains(queue);
             broker::block_on(contracts::of_broker(broker, wants, &lock.groups.of_broker))
         };
+        let mut has_answer = false;
         let why_missing = broker.map(|broker| match fetch(broker) {
             Ok(fetched) => {
+                has_answer = true;
                 input.contracts.extend(fetched.contracts);
+                input.registered_at_ms = fetched.registered_at_ms;
                 input.routers.extend(fetched.routers);
                 input.groups.of_broker = fetched.groups.of_broker;
                 // Only the groups of locked contracts can be restored offline.
@@ -66,7 +69,7 @@ impl Foreign {
         // Version 0 is a former contract of the project itself.
         for locked in lock.contracts().iter().filter(|locked| locked.version > 0) {
             let queue = &locked.queue;
-            if self.contains(queue) && input.contracts.iter().all(|known| known.queue != *queue) {
+            if self.contains(queue) && !input.has_contract(queue) {
                 input.contracts.push(locked.clone());
                 let groups = lock.groups.of_broker.get(queue).cloned();
                 input.groups.of_broker.extend(groups.map(|groups| (queue.clone(), groups)));
@@ -82,11 +85,15 @@ impl Foreign {
         }
         let is_missing =
             |pattern: &&str| !input.contracts.iter().any(|known| matches(pattern, &known.queue));
-        let listed =
-            self.patterns.iter().filter(|it| targets.iter().any(|of| of.queues.contains(it)));
-        let missing: Vec<_> = listed.map(String::as_str).filter(is_missing).collect();
+        let is_expected = |pattern: &&String| {
+            !has_answer
+                || lock.contract(pattern).is_some()
+                || targets.iter().any(|target| target.queues.contains(pattern))
+        };
+        let expected = self.patterns.iter().filter(is_expected);
+        let missing: Vec<_> = expected.map(String::as_str).filter(is_missing).collect();
         if !missing.is_empty() {
-            output::note(format!("note: found no contract for {}: {why}", missing.join(", ")));
+            output::note(format!("warning: found no contract for {}: {why}", missing.join(", ")));
         }
     }
 }

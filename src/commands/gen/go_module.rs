@@ -55,6 +55,12 @@ impl GoModule {
             || self.folder.join("buf.gen.yaml").is_file()
     }
 
+    /// Returns whether the module has code for the .proto file `file` in the tree of `package`.
+    pub(super) fn has_file(&self, package: &str, file: &str) -> bool {
+        let Some(root) = below(&self.path, package) else { return false };
+        self.folder.join(root).join(file).with_extension("pb.go").is_file()
+    }
+
     fn workspace(&self) -> Vec<GoModule> {
         for folder in self.folder.ancestors() {
             if let Ok(text) = text::file(&folder.join("go.work")) {

@@ -2,14 +2,19 @@
 //!
 //! `qwerq-codegen` is the compiler; this module supplies its input. `plan` reads flags or
 //! qwerq.toml, `contracts` loads contracts from a broker, directory or lock file, and `emission`
-//! writes, compares or previews the output. `one_program` warns about conflicting outputs, and
-//! `unnamed` about unlisted generated code. `verify`, `push` and `proto_tree` are separate
-//! commands. `repository` loads the same contracts for `apply`.
+//! writes, compares or previews the output. `recovery` repairs the lock after a merge, and
+//! `conflicts` skips contracts that contradict others. `one_program` warns about conflicting
+//! outputs, and `unnamed` about unlisted generated code. `verify`, `push` and `proto_tree` are
+//! separate commands. `repository` loads the same contracts for `apply`.
 
+mod conflicts;
 mod contracts;
 mod emission;
+mod folder_locks;
 mod foreign;
+pub(crate) mod git;
 mod go_imports;
+mod go_managed;
 pub(crate) mod go_module;
 mod invalid_rules;
 pub(crate) mod offline;
@@ -18,6 +23,7 @@ mod paths;
 mod plan;
 mod proto_tree;
 mod push;
+mod recovery;
 pub(crate) mod repository;
 pub(crate) mod routers;
 mod stable_paths;
@@ -40,6 +46,7 @@ use crate::failure::Failure;
 use crate::output::{self, Output};
 
 use emission::Emission;
+use folder_locks::FolderLocks;
 use plan::Plan;
 pub(crate) use target::Lang;
 use target::{AdditionName, GoPackagesName, RuntimeName, Suffix};
@@ -74,13 +81,15 @@ enum GenCommand {
     #[command(
         after_help = "Exit codes: 0 the same, 1 failed, 2 usage error, 3 cannot reach the broker, \
             4 they differ and are compatible, 5 they differ and break the code generated from the \
-            lock.\n\nExamples:\n  qwer-q gen verify\n  qwer-q gen verify --config web/qwerq.toml \
+            lock.\n\nExamples:\n  qwer-q gen verify\n  qwer-q gen verify --allow-compatible     \
+            # for CI: fail only if the code breaks\n  qwer-q gen verify --config web/qwerq.toml \
             --broker queue.example"
     )]
     Verify(verify::VerifyArgs),
     /// Register the contracts in the directory set in qwerq.toml. If any breaks its queue's
     /// compatibility rule, none is registered
     #[command(
+        hide = true,
         after_help = "Exit codes: 0 registered or allowed, 1 failed or refused, 2 usage error, 3 \
             cannot reach the broker.\n\nExamples:\n  qwer-q gen push --check     # for CI: would \
             the broker allow it?\n  qwer-q gen push\n  qwer-q gen push --force orders"
@@ -205,6 +214,7 @@ pub(crate) fn run(args: GenArgs) -> Result<(), Failure> {
 
 fn generate(args: &RunArgs) -> Result<(), Failure> {
     let plan = Plan::of(args)?;
+    let mut locks = FolderLocks::acquire(&plan);
     let contracts = plan.contracts(&args.broker)?;
     if let Some(folder) = &args.emit_proto {
         if contracts.contracts.is_empty() {
@@ -222,8 +232,8 @@ fn generate(args: &RunArgs) -> Result<(), Failure> {
             emission.check()
         }
         (false, true) => emission.preview(),
-        (false, false) if args.locked => emission.write_locked(),
-        (false, false) => emission.write(Output::stdout()),
+        (false, false) if args.locked => emission.write_locked(&mut locks),
+        (false, false) => emission.write(&mut locks, Output::stdout()),
     }
 }
 

@@ -8,6 +8,7 @@ use qwerq_proto::wire::SchemaRegister;
 
 use super::contracts::Input;
 use super::emission::Emission;
+use super::folder_locks::FolderLocks;
 use super::plan::{self, Plan};
 use super::repository::registration;
 use crate::broker::BrokerArgs;
@@ -46,6 +47,7 @@ impl Project {
         if self.plan.targets.is_empty() {
             return Ok(());
         }
-        Emission::compile(&self.plan, &self.input, false)?.write(output)
+        let mut locks = FolderLocks::acquire(&self.plan);
+        Emission::compile(&self.plan, &self.input, false)?.write(&mut locks, output)
     }
 }

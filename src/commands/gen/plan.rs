@@ -3,18 +3,21 @@
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
-use qwerq_codegen::config::{CONFIG, Config};
+use qwerq_codegen::config::{CONFIG, Config, matches};
 use qwerq_codegen::groups::Groups;
 use qwerq_codegen::lock::{LOCK, Lock, LockError};
+use qwerq_codegen::members::KnownMembers;
 use qwerq_codegen::routers::Routers;
 
 use super::contracts::{self, Input};
 use super::foreign::Foreign;
+use super::recovery::Recovery;
 use super::target::Target;
 use super::{RunArgs, failure};
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
 use crate::input::text;
+use crate::output;
 
 /// One run.
 #[derive(Debug)]
@@ -27,6 +30,10 @@ pub(super) struct Plan {
     used: Vec<String>,
     /// Whether those contracts come from the lock instead of the broker.
     is_offline: bool,
+    /// Whether the run must reproduce the lock, as with `--locked` and `--check`.
+    is_frozen: bool,
+    /// The names of the `[[queue]]` tables.
+    declared: BTreeSet<String>,
     /// The folder of qwerq.lock.
     pub(super) folder: PathBuf,
     /// Whether the lock belongs to what is written and compared.
@@ -59,12 +66,15 @@ impl Plan {
                 groups: None,
                 used: Vec::new(),
                 is_offline: args.locked,
+                is_frozen: args.locked,
+                declared: BTreeSet::new(),
                 folder,
                 keeps_lock: false,
             });
         }
         if let Some(config) = read(&args.config.config)? {
-            return Plan::of_config(&config, args.locked || args.check);
+            let is_frozen = args.locked || args.check;
+            return Ok(Plan { is_frozen, ..Plan::of_config(&config, is_frozen)? });
         }
         if args.emit_proto.is_none() {
             return Err(no_config(&args.config.config));
@@ -76,6 +86,8 @@ impl Plan {
             groups: None,
             used: Vec::new(),
             is_offline: args.locked,
+            is_frozen: args.locked,
+            declared: BTreeSet::new(),
             folder,
             keeps_lock: false,
         })
@@ -106,9 +118,12 @@ impl Plan {
             None if offline => Source::Lock,
             None => Source::Broker,
         };
+        let names = config.queues().iter().filter_map(|table| table.name.as_ref());
         Ok(Plan {
             used: used_queues(config, &targets),
             is_offline: offline,
+            is_frozen: false,
+            declared: names.map(|name| name.get_ref().clone()).collect(),
             targets,
             source,
             groups: Some(config.groups()),
@@ -136,21 +151,18 @@ impl Plan {
         matches!(self.source, Source::Broker)
     }
 
+    /// Whether qwerq.toml asks for the queue by its name, or by a pattern other than `*`.
+    pub(super) fn names(&self, target: &Target, queue: &str) -> bool {
+        self.declared.contains(queue)
+            || target.subset.contains_key(queue)
+            || target.queues.iter().any(|pattern| pattern != "*" && matches(pattern, queue))
+    }
+
     /// The contracts and groups that the run works on.
     pub(super) fn contracts(&self, broker: &BrokerArgs) -> Result<Input, Failure> {
         let mut input = self.of_source(broker)?;
-        if let Some(groups) = &self.groups {
-            if matches!(self.source, Source::Lock) {
-                input.groups.of_config.clear();
-            }
-            for (queue, groups) in groups {
-                input
-                    .groups
-                    .of_config
-                    .entry(queue.clone())
-                    .or_default()
-                    .extend(groups.iter().cloned());
-            }
+        for (queue, groups) in self.groups.iter().flatten() {
+            input.groups.of_config.entry(queue.clone()).or_default().extend(groups.iter().cloned());
         }
         Ok(input)
     }
@@ -158,28 +170,81 @@ impl Plan {
     fn of_source(&self, broker: &BrokerArgs) -> Result<Input, Failure> {
         if matches!(self.source, Source::Lock) {
             let lock = self.lock()?;
-            return Ok(Input { before: lock.clone(), ..contracts::of_lock(&lock)? });
+            return Ok(Input { before: lock.clone(), ..self.of_lock(&lock)? });
         }
-        // A damaged lock knows no version numbers; what is written replaces it, and `--check` shows
-        // the difference.
-        let before =
-            if self.keeps_lock { Lock::of_earlier_run(&self.folder) } else { Lock::default() };
-        let contracts = match &self.source {
+
+        let mut earlier = match self.keeps_lock {
+            true => Recovery::read(&self.folder),
+            false => Recovery::empty(&self.folder),
+        };
+        let input = match &self.source {
             Source::Folder { dir, includes, queues } => {
                 let all_types = self.targets.iter().any(|target| target.queues.is_empty());
-                let mut input = contracts::of_folder(dir, includes, queues, all_types, &before)?;
-                let own: Vec<&str> = input.sources.keys().map(String::as_str).collect();
-                let broker = (!self.is_offline).then_some(broker);
-                Foreign::new(&self.used, &own).add_to(&mut input, &before, &self.targets, broker);
+                let lock = &earlier.lock;
+                let mut input =
+                    contracts::of_folder(dir, includes, queues, all_types, lock, self.is_frozen)?;
+                self.add_foreign(&mut input, &mut earlier, broker);
                 input
             }
-            Source::Broker | Source::Lock => broker::block_on(contracts::of_broker(
-                broker,
-                |queue| self.wants(queue),
-                &before.groups.of_broker,
-            ))?,
+            Source::Broker | Source::Lock => self.download(&mut earlier, broker)?,
         };
-        Ok(Input { before, ..contracts })
+        earlier.warn_of_outdated(&input.contracts);
+        Ok(Input { before: earlier.lock, ..input })
+    }
+
+    /// Loads a lock's contracts. qwerq.toml, if there is one, replaces the groups that came from it.
+    fn of_lock(&self, lock: &Lock) -> Result<Input, Failure> {
+        let mut input = contracts::of_lock(lock)?;
+        if self.groups.is_some() {
+            input.groups.of_config.clear();
+        }
+        Ok(input)
+    }
+
+    /// Adds other projects' contracts to the project's own.
+    fn add_foreign(&self, input: &mut Input, earlier: &mut Recovery<'_>, broker: &BrokerArgs) {
+        let own: Vec<&str> = input.sources.keys().map(String::as_str).collect();
+        let foreign = Foreign::new(&self.used, &own);
+        if !self.is_frozen {
+            earlier.complete(self.generated_queues().filter(|queue| foreign.contains(queue)));
+        }
+
+        let broker = (!self.is_offline).then_some(broker);
+        foreign.add_to(input, &earlier.lock, &self.targets, broker);
+
+        let lost = earlier.lost.iter().filter(|queue| foreign.contains(queue));
+        input.lost = lost.filter(|queue| !input.has_contract(queue)).cloned().collect();
+    }
+
+    /// Downloads all wanted contracts. Without a broker, it can still resolve a merge conflict.
+    fn download(&self, earlier: &mut Recovery<'_>, broker: &BrokerArgs) -> Result<Input, Failure> {
+        let known_groups = &earlier.lock.groups.of_broker;
+        let wants = |queue: &str| self.wants(queue);
+        let failure = match broker::block_on(contracts::of_broker(broker, wants, known_groups)) {
+            Ok(input) => return Ok(input),
+            Err(failure) => failure,
+        };
+        if !earlier.is_damaged || earlier.lock.contracts().is_empty() {
+            return Err(failure);
+        }
+
+        output::note(format!("note: repairing {LOCK} without the broker: {}", failure.sentence()));
+        earlier.complete(self.generated_queues());
+        let mut input = self.of_lock(&earlier.lock)?;
+        input.contracts.retain(|contract| wants(&contract.queue));
+        input.routers.retain(|queue, _| wants(queue));
+        input.groups.of_broker.retain(|queue, _| wants(queue));
+        input.lost = earlier.lost.iter().filter(|queue| wants(queue)).cloned().collect();
+        Ok(input)
+    }
+
+    /// Returns the queues that an output has a client for, and still wants.
+    fn generated_queues(&self) -> impl Iterator<Item = String> {
+        self.targets.iter().flat_map(|target| {
+            // Writing the output reports an unreadable manifest.
+            let members = KnownMembers::read(&target.out).unwrap_or_default();
+            members.names.into_keys().filter(move |queue| target.wants(queue))
+        })
     }
 
     /// The files besides qwerq.toml that the contracts are made from; `None`: they are a broker's.
@@ -188,6 +253,12 @@ impl Plan {
         let mut files = qwerq_codegen::folder::watched(dir, includes, queues);
         files.push(dir.join(CONFIG));
         Some(files)
+    }
+
+    /// Returns the folders that import paths are relative to. Empty without .proto files.
+    pub(super) fn import_dirs(&self) -> Vec<PathBuf> {
+        let Source::Folder { dir, queues, .. } = &self.source else { return Vec::new() };
+        qwerq_codegen::folder::import_dirs(dir, &[], queues)
     }
 
     /// Returns the project's own queues that keep no records.

@@ -7,6 +7,7 @@ use qwerq_codegen::routers::Routers;
 use qwerq_proto::wire;
 
 use super::emission::Emission;
+use super::folder_locks::FolderLocks;
 use super::plan::{self, Plan};
 use super::{ConfigArgs, ForceArgs, failure, repository, routers};
 use crate::broker::{self, BrokerArgs};
@@ -56,10 +57,14 @@ pub(super) fn run(args: &PushArgs) -> Result<(), Failure> {
     let registered = broker::block_on(push(args, candidates, &files, &jobs))?;
     if args.record {
         for contract in &mut contracts.contracts {
-            let number = registered.iter().find(|schema| schema.version.queue == contract.queue);
+            // A number promises that the broker lists this very fingerprint.
+            let number = registered.iter().find(|Schema { version, .. }| {
+                version.queue == contract.queue && version.fingerprint == contract.fingerprint[..]
+            });
             contract.version = number.map_or(contract.version, |schema| schema.version.version);
         }
-        Emission::compile(&plan, &contracts, false)?.write(Output::stdout())?;
+        let mut locks = FolderLocks::acquire(&plan);
+        Emission::compile(&plan, &contracts, false)?.write(&mut locks, Output::stdout())?;
     }
     Ok(())
 }

@@ -17,6 +17,7 @@ use qwerq_json::Finding;
 use qwerq_proto::wire::QueueOptions;
 
 use super::ConfigArgs;
+use super::contracts::sorted_fingerprint;
 use super::plan::{self, Plan};
 use super::routers::are_siblings;
 use crate::broker::{self, BrokerArgs};
@@ -32,6 +33,9 @@ const RETIRED_REFUSAL: &str = "; the lock's version is retired, so its messages 
 pub(super) struct VerifyArgs {
     #[command(flatten)]
     config: ConfigArgs,
+    /// Exit with 0 instead of 4 if the contracts differ but are compatible
+    #[arg(long)]
+    allow_compatible: bool,
     /// Print one JSON object per queue
     #[arg(long)]
     json: bool,
@@ -81,6 +85,16 @@ impl Checked {
         }
     }
 
+    fn same(active: &SchemaVersion) -> Checked {
+        let number = Some(active.version);
+        let what = format!("the same, version {}", active.version);
+        Checked {
+            locked: number,
+            active: number,
+            ..Checked::new(&active.queue, Standing::Same, what)
+        }
+    }
+
     fn json(&self) -> serde_json::Value {
         let (breaks, warnings) = Finding::breaks_and_warnings(self.findings.clone());
         serde_json::json!({
@@ -110,14 +124,15 @@ pub(super) fn run(args: &VerifyArgs) -> Result<(), Failure> {
     }
     output.flush()?;
     let Some(worst) = checked.iter().max_by_key(|one| one.standing) else { return Ok(()) };
-    let pushes = plan.is_schema_first() && !plan.fetches(&worst.queue, &lock);
+    let is_own = plan.is_schema_first() && !plan.fetches(&worst.queue, &lock);
     match worst.standing {
         Standing::Same => Ok(()),
+        Standing::Compatible if args.allow_compatible => Ok(()),
         Standing::Compatible => Err(Failure::differs(
             "the broker's contracts differ from qwerq.lock; they are compatible",
         )
-        .next_step(if pushes {
-            "register the local contracts with `qwer-q gen push`, or copy the broker's contracts \
+        .next_step(if is_own {
+            "register the local contracts with `qwer-q apply`, or copy the broker's contracts \
              into the repository"
         } else {
             "run `qwer-q gen`, and commit the result"
@@ -125,8 +140,8 @@ pub(super) fn run(args: &VerifyArgs) -> Result<(), Failure> {
         Standing::Breaking => Err(Failure::breaks(
             "the broker's contracts break the code generated from qwerq.lock",
         )
-        .next_step(if pushes {
-            "register the local contracts if `qwer-q gen push --check` accepts them; otherwise \
+        .next_step(if is_own {
+            "register the local contracts if `qwer-q apply --dry-run` accepts them; otherwise \
              copy the broker's contracts into the repository, regenerate the code, and deploy it"
         } else {
             "run `qwer-q gen`, correct what no longer compiles, and deploy it"
@@ -144,17 +159,11 @@ async fn check_all(args: &VerifyArgs, plan: &Plan, lock: &Lock) -> Result<Vec<Ch
         .map(|version| (version.queue.clone(), version))
         .collect();
     let mut checked = Vec::new();
-    for contract in locked {
+    for contract in locked.iter().filter(|contract| !is_skipped(plan, lock, &contract.queue)) {
         checked.push(match active.get(&contract.queue) {
             None => missing(&client, contract).await?,
             Some(version) if version.fingerprint == contract.fingerprint[..] => {
-                let number = Some(version.version);
-                let what = format!("the same, version {}", version.version);
-                Checked {
-                    locked: number,
-                    active: number,
-                    ..Checked::new(&contract.queue, Standing::Same, what)
-                }
+                Checked::same(version)
             }
             Some(version) => {
                 check(&client, contract, version, subset(plan, &contract.queue)).await?
@@ -176,6 +185,13 @@ async fn check_all(args: &VerifyArgs, plan: &Plan, lock: &Lock) -> Result<Vec<Ch
     }));
     client.close().await?;
     Ok(checked)
+}
+
+/// Returns whether every output that wants the queue left it out because of a conflict.
+fn is_skipped(plan: &Plan, lock: &Lock, queue: &str) -> bool {
+    let mut targets = plan.targets.iter().filter(|target| target.wants(queue)).peekable();
+    targets.peek().is_some()
+        && targets.all(|target| lock.skipped.contains(&(plan.name_of(target), queue.to_owned())))
 }
 
 /// Describes how the lock and the broker disagree about whether a queue is a job type.
@@ -249,7 +265,7 @@ async fn missing(client: &Client, contract: &ContractSource) -> Result<Checked, 
     })
 }
 
-/// Compares two contracts that are not the same.
+/// Compares two contracts that have different fingerprints.
 async fn check(
     client: &Client,
     locked: &ContractSource,
@@ -258,11 +274,7 @@ async fn check(
 ) -> Result<Checked, Failure> {
     let queue = &locked.queue;
     let refused = |error| broker::failure(error, Some(queue));
-    let registered = match client.schema_by_fingerprint(queue, &locked.fingerprint).await {
-        Ok(schema) => Some(schema.version),
-        Err(error) if error.code() == Some(ErrorCode::SchemaNotFound) => None,
-        Err(error) => return Err(refused(error)),
-    };
+    let registered = version_with(client, queue, &locked.fingerprint).await.map_err(refused)?;
     let schema = client.schema(queue, Some(active.version)).await.map_err(refused)?;
     let options = options(client, queue, Some(&schema)).await.map_err(refused)?;
     let refusal = match &registered {
@@ -270,7 +282,20 @@ async fn check(
         None if is_strict(&options) => STRICT_REFUSAL,
         _ => "",
     };
-    let number = registered.map(|version| version.version);
+    let mut number = registered.map(|version| version.version);
+
+    // The two may differ only in the order of the maps in their options.
+    if number.is_none()
+        && refusal.is_empty()
+        && let Some(sorted) = sorted_fingerprint(locked).filter(|it| *it != locked.fingerprint)
+    {
+        let equivalent = version_with(client, queue, &sorted).await.map_err(refused)?;
+        number = equivalent.map(|version| version.version);
+    }
+    if number == Some(active.version) {
+        return Ok(Checked::same(active));
+    }
+
     let rule = rule(options.compatibility.as_deref());
     let answer = Answer::of(&active.reply_type, &active.result_type);
     let theirs =
@@ -308,6 +333,18 @@ async fn check(
         active: Some(active.version),
         ..Checked::new(queue, standing, what)
     })
+}
+
+async fn version_with(
+    client: &Client,
+    queue: &str,
+    fingerprint: &[u8; 32],
+) -> Result<Option<SchemaVersion>, qwerq::Error> {
+    match client.schema_by_fingerprint(queue, fingerprint).await {
+        Ok(schema) => Ok(Some(schema.version)),
+        Err(error) if error.code() == Some(ErrorCode::SchemaNotFound) => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 fn findings(

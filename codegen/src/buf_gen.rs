@@ -1,0 +1,152 @@
+//! Reads the Go packages that buf's managed mode assigns, from `buf.gen.yaml` (v1 and v2).
+//!
+//! Managed mode sets `go_package` while buf generates code, so the .proto files do not show it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use yaml_rust2::{Yaml, YamlLoader};
+
+use crate::saved_text;
+
+/// The `go_package` rules of one `buf.gen.yaml`.
+#[derive(Debug)]
+pub struct ManagedGo {
+    /// The file that has the rules.
+    pub path: PathBuf,
+    /// Later rules override earlier ones.
+    rules: Vec<Rule>,
+    /// The files and folders that managed mode leaves alone. An empty path covers all.
+    disabled: Vec<String>,
+}
+
+#[derive(Debug)]
+struct Rule {
+    /// The import path of the file or folder that the rule applies to; empty for all.
+    path: String,
+    /// Whether the value is a `go_package_prefix` rather than a whole `go_package`.
+    is_prefix: bool,
+    value: String,
+}
+
+impl ManagedGo {
+    /// Reads the first template in `folder` that enables managed mode for Go: `buf.gen.yaml`, or a
+    /// variant such as `buf.gen.go.yaml`. Files that are not valid YAML are buf's to report.
+    #[must_use]
+    pub fn find(folder: &Path) -> Option<ManagedGo> {
+        let is_template = |name: &str| name.starts_with("buf.gen.") && name.ends_with(".yaml");
+        let entries = fs::read_dir(folder).ok()?.flatten();
+        let templates = entries.filter(|entry| is_template(&entry.file_name().to_string_lossy()));
+        let mut paths: Vec<PathBuf> = templates.map(|entry| entry.path()).collect();
+        paths.sort_by_key(|path| (path.as_os_str().len(), path.clone()));
+
+        paths.into_iter().find_map(|path| {
+            let text = saved_text::plain(&fs::read(&path).ok()?);
+            ManagedGo::parse(path, &text)
+        })
+    }
+
+    fn parse(path: PathBuf, text: &str) -> Option<ManagedGo> {
+        let documents = YamlLoader::load_from_str(text).ok()?;
+        let managed = &documents.first()?["managed"];
+        if managed["enabled"].as_bool() != Some(true) {
+            return None;
+        }
+
+        let mut rules = v1_rules(managed);
+        rules.extend(items(&managed["override"]).filter_map(v2_rule));
+        let disabled = items(&managed["disable"]).filter_map(disabled_path).collect();
+        (!rules.is_empty()).then_some(ManagedGo { path, rules, disabled })
+    }
+
+    /// Returns the key and value for an output's `files` table that map `file` to buf's package.
+    #[must_use]
+    pub fn mapping(&self, file: &str) -> Option<(String, String)> {
+        let covers = |path: &String| Path::new(file).starts_with(path);
+        if self.disabled.iter().any(covers) {
+            return None;
+        }
+        let rule = self.rules.iter().rev().find(|rule| covers(&rule.path))?;
+        if !rule.is_prefix {
+            return Some((file.to_owned(), rule.value.clone()));
+        }
+
+        // A prefix key stands for a whole tree, and its value is the root of the generated code.
+        let tree = match Path::new(file).parent().filter(|it| it.starts_with(&rule.path)) {
+            Some(_) if !rule.path.is_empty() => Some(rule.path.trim_end_matches('/')),
+            Some(_) => file.split_once('/').map(|(top, _)| top),
+            None => file.rsplit_once('/').map(|(folder, _)| folder),
+        };
+        let key = tree.map_or_else(|| file.to_owned(), |tree| format!("{tree}/"));
+        Some((key, rule.value.clone()))
+    }
+}
+
+fn v1_rules(managed: &Yaml) -> Vec<Rule> {
+    let rule = |path: &str, is_prefix, value: &Yaml| {
+        Some(Rule { path: path.to_owned(), is_prefix, value: value.as_str()?.to_owned() })
+    };
+    let default = rule("", true, &managed["go_package_prefix"]["default"]);
+    let by_file = managed["override"]["GO_PACKAGE"].as_hash().into_iter().flatten();
+    let by_file = by_file.filter_map(|(file, package)| rule(file.as_str()?, false, package));
+    default.into_iter().chain(by_file).collect()
+}
+
+/// Returns `None` for other options, and for rules that select a module.
+fn v2_rule(entry: &Yaml) -> Option<Rule> {
+    let is_prefix = match entry["file_option"].as_str()? {
+        "go_package_prefix" => true,
+        "go_package" => false,
+        _ => return None,
+    };
+    let path = entry["path"].as_str().unwrap_or_default().to_owned();
+    let value = entry["value"].as_str()?.to_owned();
+    entry["module"].is_badvalue().then_some(Rule { path, is_prefix, value })
+}
+
+/// Returns the path for which an entry of `disable` turns off the Go options.
+fn disabled_path(entry: &Yaml) -> Option<String> {
+    let is_go = entry["file_option"].as_str().is_none_or(|name| name.starts_with("go_package"));
+    let applies = is_go && entry["module"].is_badvalue() && entry["field_option"].is_badvalue();
+    applies.then(|| entry["path"].as_str().unwrap_or_default().to_owned())
+}
+
+fn items(list: &Yaml) -> impl Iterator<Item = &Yaml> {
+    list.as_vec().into_iter().flatten()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const V1: &str = "
+managed:
+  enabled: true
+  go_package_prefix: { default: a.com/gen }
+  override: { GO_PACKAGE: { shop/odd.proto: a.com/odd } }";
+
+    const V2: &str = "
+managed:
+  enabled: true
+  disable: [{ path: plain }, { module: buf.build/googleapis/googleapis }]
+  override:
+    - { file_option: go_package_prefix, value: a.com/gen }
+    - { file_option: java_package_prefix, value: com }
+    - { file_option: go_package_prefix, path: acme/money, value: a.com/money }";
+
+    #[test]
+    fn each_file_maps_to_the_package_of_its_last_rule() {
+        for (text, file, expected) in [
+            (V1, "shop/v1/order.proto", Some(("shop/", "a.com/gen"))),
+            (V1, "shop/odd.proto", Some(("shop/odd.proto", "a.com/odd"))),
+            (V2, "order.proto", Some(("order.proto", "a.com/gen"))),
+            (V2, "acme/money/v1/money.proto", Some(("acme/money/", "a.com/money"))),
+            (V2, "plain/note.proto", None),
+            (&V2.replace("true", "false"), "order.proto", None),
+        ] {
+            let mapping = ManagedGo::parse(PathBuf::new(), text).and_then(|it| it.mapping(file));
+            let mapping = mapping.as_ref().map(|(key, value)| (key.as_str(), value.as_str()));
+            assert_eq!(mapping, expected, "{file}");
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Makes concurrent runs of `gen` take turns, so that none reads or mixes half-written files.
+//!
+//! The locks are advisory locks on the folders themselves. They leave no file behind, and the
+//! operating system releases them if the process is killed.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File, TryLockError};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use super::plan::{Plan, place};
+use crate::output;
+
+/// The maximum wait for one folder. Whatever holds it for longer is not an ordinary run.
+const WAIT_MAX: Duration = Duration::from_secs(300);
+
+/// The wait after which the user is told about it.
+const SILENT_WAIT_MAX: Duration = Duration::from_secs(5);
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The locked folders of one run. Dropping the value releases them.
+#[derive(Default)]
+pub(super) struct FolderLocks {
+    held: BTreeMap<PathBuf, File>,
+}
+
+impl FolderLocks {
+    /// Locks the folder of qwerq.lock, and the output folders that exist.
+    pub(super) fn acquire(plan: &Plan) -> FolderLocks {
+        let outputs = plan.targets.iter().map(|target| &target.out);
+        let folders = outputs.chain(plan.keeps_lock.then_some(&plan.folder));
+        // All runs lock in the same order, so that two cannot wait for each other.
+        let mut folders: Vec<PathBuf> = folders.map(|folder| place(folder)).collect();
+        folders.sort();
+
+        let mut locks = FolderLocks::default();
+        folders.into_iter().for_each(|folder| locks.lock(folder));
+        locks
+    }
+
+    /// Creates and locks an output folder that did not exist when the run began.
+    pub(super) fn add_output(&mut self, out: &Path) {
+        // Writing the output reports why its folder cannot be created.
+        if fs::create_dir_all(out).is_ok() {
+            self.lock(place(out));
+        }
+    }
+
+    /// Leaves the folder unlocked if it is missing, or if its file system has no locks.
+    fn lock(&mut self, folder: PathBuf) {
+        if self.held.contains_key(&folder) || !folder.is_dir() {
+            return;
+        }
+        let Ok(file) = File::open(&folder) else { return };
+
+        let began = Instant::now();
+        let mut is_announced = false;
+        while let Err(TryLockError::WouldBlock) = file.try_lock() {
+            let shown = folder.display();
+            if began.elapsed() > WAIT_MAX {
+                output::note(format!("warning: {shown} is still locked; continuing anyway"));
+                break;
+            }
+            if began.elapsed() > SILENT_WAIT_MAX && !is_announced {
+                output::note(format!("note: waiting for another `qwer-q gen` in {shown}"));
+                is_announced = true;
+            }
+            std::thread::sleep(RETRY_INTERVAL);
+        }
+        self.held.insert(folder, file);
+    }
+}
