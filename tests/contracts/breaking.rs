@@ -248,7 +248,13 @@ fn a_repository_that_follows_a_broker_compares_its_lock() {
     );
     repository.commit();
     register_and_generate(&ORDER.replace("int32 qty", "string qty"));
-    let said = breaking(repository.path(), 1, &["--against", "HEAD", "--annotations", "github"]);
+    let args = ["--against", "HEAD", "--annotations", "github"];
+    contains_all(
+        &breaking(repository.path(), 0, &args),
+        &["orders: follows its owner's change of shop.v1.Order.qty\n"],
+    );
+    // An explicit rule applies to other projects' contracts too.
+    let said = breaking(repository.path(), 1, &[&args[..], &["--compatibility", "wire"]].concat());
     contains_all(
         &said,
         &[

@@ -175,9 +175,10 @@ fn of_revision(
     project: Project<'_>,
     now: &Source,
 ) -> Result<Base, Failure> {
-    let checkout = revision.check_out().map_err(|reason| {
-        Failure::failed(format!("cannot read {}", revision.shown())).excerpt(reason)
-    })?;
+    let checkout =
+        revision.check_out(inside.map_or(project.path(), Path::new)).map_err(|reason| {
+            Failure::failed(format!("cannot read {}", revision.shown())).excerpt(reason)
+        })?;
     let source = match inside {
         Some(path) => Some(source_at(&checkout.folder().join(path), project, now)?),
         None => same_place(&checkout, revision, project, now)?,

@@ -34,6 +34,8 @@ pub(super) enum Source {
 #[derive(Debug, Default)]
 pub(super) struct Snapshot {
     queues: Vec<ContractSource>,
+    /// Other projects' contracts, which the lock beside the .proto files has from the broker.
+    foreign: Vec<ContractSource>,
     /// The index of each contract's `[[queue]]` table. Empty for a lock.
     tables: Vec<usize>,
     /// All that a folder defines in which no queue is named.
@@ -109,8 +111,13 @@ impl Source {
                 }
                 let types = read.contracts.is_empty().then_some(read.types);
                 let includes = folder::import_dirs(dir, includes, queues);
+                let mut foreign = Lock::of_earlier_run(folder).contracts().to_vec();
+                foreign.retain(|locked| {
+                    locked.version > 0 && read.contracts.iter().all(|own| own.queue != locked.queue)
+                });
                 Ok(Some(Snapshot {
                     queues: read.contracts,
+                    foreign,
                     tables: read.tables,
                     types,
                     includes,
@@ -189,7 +196,7 @@ impl Snapshot {
         &self,
         base: &Snapshot,
     ) -> Vec<(String, Option<ContractSource>, Option<ContractSource>)> {
-        let (before, after) = match (&base.types, &self.types) {
+        let (mut before, after) = match (&base.types, &self.types) {
             (None, None) => (by_queue(&base.queues), by_queue(&self.queues)),
             (Some(types), None) => {
                 (Types::new(types).carried(&self.queues), by_queue(&self.queues))
@@ -199,6 +206,17 @@ impl Snapshot {
             }
             (Some(before), Some(after)) => (Types::new(before).all(), Types::new(after).all()),
         };
+
+        // A project that takes a queue over must stay compatible with the broker's contract.
+        let taken_over = base.foreign.iter().filter(|locked| after.contains_key(&locked.queue));
+        before.extend(taken_over.map(|locked| (locked.queue.clone(), locked.clone())));
+        // A baseline that is only a lock also lists the queues that are still another project's.
+        if base.tables.is_empty() {
+            before.retain(|queue, _| {
+                after.contains_key(queue) || self.foreign.iter().all(|it| it.queue != *queue)
+            });
+        }
+
         let mut names: Vec<&String> = before.keys().chain(after.keys()).collect();
         names.sort_unstable();
         names.dedup();

@@ -104,6 +104,8 @@ enum Standing {
     Breaking,
     /// It breaks the rule, but qwerq.toml approves that.
     Approved,
+    /// The queue's owner made an incompatible change, and the project has downloaded it.
+    Followed,
 }
 
 impl Standing {
@@ -115,6 +117,7 @@ impl Standing {
             Standing::Compatible => "compatible",
             Standing::Breaking => "breaking",
             Standing::Approved => "approved",
+            Standing::Followed => "followed",
         }
     }
 }
@@ -196,10 +199,18 @@ fn compare(args: &BreakingArgs) -> Result<(Snapshot, against::Base, Vec<Checked>
         ))
         .next_step("correct the name; `*` stands for any characters"));
     }
+
+    // A qwerq.toml without .proto files downloads all its contracts, so it cannot correct them.
+    let only_consumes = matches!(source, Source::Lock(_)) && args.config.is_file();
     let mut checked = Vec::new();
     for (queue, before, after) in queues {
         let rule = rule_of(&queue, &args.compatibility, now.rules.get(&queue).copied());
-        checked.push(check(queue, before.as_ref(), after.as_ref(), rule)?);
+        let is_requested = args.compatibility.iter().any(|it| matches(&it.pattern, &queue));
+        let mut one = check(queue, before.as_ref(), after.as_ref(), rule)?;
+        if only_consumes && !is_requested && one.standing == Standing::Breaking {
+            one.standing = Standing::Followed;
+        }
+        checked.push(one);
     }
     Ok((now, base, checked))
 }
@@ -291,6 +302,12 @@ fn print(checked: &[Checked], output: &mut Output) -> Result<(), Failure> {
             Standing::Approved => {
                 output.line(format!("{queue}: breaks the rule {rule}, which is approved"))?
             }
+            Standing::Followed => {
+                let breaks = one.findings.iter().filter(|finding| is_break(finding));
+                let paths: Vec<&str> = breaks.map(|finding| finding.path.as_str()).collect();
+                output
+                    .line(format!("{queue}: follows its owner's change of {}", paths.join(", ")))?;
+            }
         }
     }
     Ok(())
@@ -301,7 +318,7 @@ fn print(checked: &[Checked], output: &mut Output) -> Result<(), Failure> {
 fn by_finding(checked: &[Checked]) -> Vec<(&SchemaFinding, Vec<&str>)> {
     let mut found: Vec<(&SchemaFinding, Vec<&str>)> = Vec::new();
     let mut places: BTreeMap<_, usize> = BTreeMap::new();
-    for one in checked {
+    for one in checked.iter().filter(|one| one.standing != Standing::Followed) {
         for finding in &one.findings {
             let sides = (finding.breaks_new_readers, finding.breaks_old_readers);
             let key = (&finding.rule, &finding.path, &finding.before, &finding.after, sides);

@@ -1,15 +1,19 @@
 //! Resolves a git ref to a commit and extracts that commit's contract sources.
 //!
-//! Runs the `git` executable, which supports every kind of checkout. Nothing in the repository is
-//! changed.
+//! Nothing in the repository is changed.
 
+use std::collections::BTreeSet;
+use std::ffi::OsString;
 use std::fs::{self, File};
-use std::io::{Seek, Write};
+use std::io::{self, Seek, Write};
 use std::path::{Component, Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use qwerq_codegen::lock::LOCK;
 use tempfile::TempDir;
+
+use crate::commands::r#gen::git::{git, run};
+use crate::input::text;
 
 /// Digits of a commit's name that are shown.
 const SHOWN_DIGITS: usize = 10;
@@ -43,8 +47,26 @@ pub(super) struct Checkout {
     top: PathBuf,
     /// The extracted files, relative to the folder.
     files: Vec<PathBuf>,
+    /// The file names that the command line and the extracted configurations give as sources.
+    named: BTreeSet<OsString>,
     /// Submodules whose commit is not here.
     pub(super) missing: Vec<String>,
+}
+
+/// A file of a commit.
+struct Blob {
+    /// The folder of the repository or submodule that has the object.
+    repository: PathBuf,
+    object: String,
+    /// Relative to the top of the outermost repository.
+    path: PathBuf,
+}
+
+/// The files of a commit and its submodules.
+#[derive(Default)]
+struct Listing {
+    files: Vec<Blob>,
+    links: Vec<Blob>,
 }
 
 /// The root of the repository that a folder is in.
@@ -95,16 +117,39 @@ impl Revision {
         format!("{} ({})", self.name, self.commit.get(..SHOWN_DIGITS).unwrap_or(&self.commit))
     }
 
-    /// Takes out the files from which contracts are made.
+    /// Takes out the files from which contracts are made. `source` is a path from the command line,
+    /// which may be an image.
     ///
     /// # Errors
     /// Why that is not possible.
-    pub(super) fn check_out(&self) -> Result<Checkout, String> {
+    pub(super) fn check_out(&self, source: &Path) -> Result<Checkout, String> {
         let folder = TempDir::new()
             .map_err(|error| format!("cannot create a temporary directory: {error}"))?;
-        let mut checkout =
-            Checkout { folder, top: self.top.clone(), files: Vec::new(), missing: Vec::new() };
-        checkout.take(&self.top, &self.commit, Path::new(""))?;
+        let mut checkout = Checkout {
+            folder,
+            top: self.top.clone(),
+            files: Vec::new(),
+            named: source.file_name().map(OsString::from).into_iter().collect(),
+            missing: Vec::new(),
+        };
+
+        let mut listing = Listing::default();
+        checkout.list(&self.top, &self.commit, Path::new(""), &mut listing)?;
+        let (sources, mut images): (Vec<_>, Vec<_>) =
+            listing.files.into_iter().partition(|blob| is_source(&blob.path));
+        checkout.extract(&sources, Checkout::write_file)?;
+
+        // Other binary files can be huge, so an image is extracted only if something names it.
+        for (link, target) in listing.links.iter().zip(contents(&listing.links)?) {
+            if is_source(&link.path) || checkout.is_named(&link.path) {
+                checkout.note_name(&String::from_utf8_lossy(&target));
+            }
+        }
+        images.retain(|blob| checkout.is_named(&blob.path));
+        checkout.extract(&images, Checkout::write_file)?;
+
+        // Links come last, so that nothing is written through one.
+        checkout.extract(&listing.links, |_, path, target| link(target, path))?;
         Ok(checkout)
     }
 }
@@ -186,82 +231,122 @@ impl Checkout {
         of_name.filter(|file| !self.top.join(file).exists()).map(PathBuf::as_path).collect()
     }
 
-    /// Takes the files of a commit in the repository at `from`, which are below `to` here.
-    fn take(&mut self, from: &Path, commit: &str, to: &Path) -> Result<(), String> {
+    /// Lists the files of a commit in the repository at `from`, which are below `to` here.
+    fn list(
+        &mut self,
+        from: &Path,
+        commit: &str,
+        to: &Path,
+        listing: &mut Listing,
+    ) -> Result<(), String> {
         let listed = git(from, &["ls-tree", "-r", "-z", "--full-tree", commit])?;
-        let (mut files, mut links) = (Vec::new(), Vec::new());
         for entry in listed.split('\0') {
             let Some((about, path)) = entry.split_once('\t') else { continue };
-            let (path, mut about) = (Path::new(path), about.split(' '));
-            let (Some(mode), Some(_), Some(object)) = (about.next(), about.next(), about.next())
-            else {
-                continue;
-            };
+            let [mode, _, object] = about.split(' ').collect::<Vec<_>>()[..] else { continue };
+            let path = Path::new(path);
             if !path.components().all(|part| matches!(part, Component::Normal(_))) {
                 continue;
             }
+
+            let blob = Blob {
+                repository: from.to_owned(),
+                object: object.to_owned(),
+                path: to.join(path),
+            };
             match mode {
                 "160000" => {
-                    let below = to.join(path);
-                    if self.take(&from.join(path), object, &below).is_err() {
-                        self.missing.push(format!("{} at {object}", below.display()));
+                    if self.list(&from.join(path), object, &blob.path, listing).is_err() {
+                        self.missing.push(format!("{} at {object}", blob.path.display()));
                     }
                 }
-                "120000" => links.push((object.to_owned(), path.to_owned())),
-                _ if matters(path) => files.push((object.to_owned(), path.to_owned())),
-                _ => {}
+                "120000" => listing.links.push(blob),
+                _ => listing.files.push(blob),
             }
-        }
-        // Links last, so that nothing is written through one.
-        let count = files.len();
-        files.append(&mut links);
-        let contents = contents(from, &files)?;
-        for (at, ((_, path), bytes)) in files.iter().zip(contents).enumerate() {
-            let (relative, written) = (to.join(path), self.folder().join(to).join(path));
-            let parent = written.parent().expect("it is below the directory");
-            let done = fs::create_dir_all(parent).and_then(|()| {
-                if at < count { fs::write(&written, bytes) } else { link(&bytes, &written) }
-            });
-            done.map_err(|error| format!("{}: {error}", written.display()))?;
-            self.files.push(relative);
         }
         Ok(())
     }
+
+    /// Reads the blobs from git, and calls `write` with the path and content of each.
+    fn extract(
+        &mut self,
+        blobs: &[Blob],
+        write: impl Fn(&mut Checkout, &Path, &[u8]) -> io::Result<()>,
+    ) -> Result<(), String> {
+        for (blob, bytes) in blobs.iter().zip(contents(blobs)?) {
+            let path = self.folder().join(&blob.path);
+            let parent = path.parent().expect("it is below the directory");
+            let done = fs::create_dir_all(parent).and_then(|()| write(self, &path, &bytes));
+            done.map_err(|error| format!("{}: {error}", path.display()))?;
+            self.files.push(blob.path.clone());
+        }
+        Ok(())
+    }
+
+    /// Writes a file. If it is a configuration, this notes the names in its `from`.
+    fn write_file(&mut self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        fs::write(path, bytes)?;
+        if path.extension().is_some_and(|extension| extension == "toml") {
+            let table = text::file(path).ok().and_then(|text| text.parse::<toml::Table>().ok());
+            let entries = match table.as_ref().and_then(|table| table.get("from")) {
+                Some(toml::Value::Array(entries)) => entries.iter().collect(),
+                entry => Vec::from_iter(entry),
+            };
+            entries.iter().filter_map(|entry| entry.as_str()).for_each(|it| self.note_name(it));
+        }
+        Ok(())
+    }
+
+    fn note_name(&mut self, path: &str) {
+        self.named.extend(Path::new(path).file_name().map(OsString::from));
+    }
+
+    fn is_named(&self, path: &Path) -> bool {
+        path.file_name().is_some_and(|name| self.named.contains(name))
+    }
 }
 
-/// Returns whether the file is a contract source or configures one.
-fn matters(path: &Path) -> bool {
+/// Returns whether the file is always read as a contract source, or configures one.
+fn is_source(path: &Path) -> bool {
     // The Go files mark a `vendor` directory as one to skip.
     const NAMES: [&str; 6] =
         [LOCK, "buf.yaml", "buf.work.yaml", "buf.lock", "go.mod", "vendor/modules.txt"];
     let extension = path.extension().and_then(|extension| extension.to_str());
-    matches!(extension, Some("proto" | "binpb" | "bin" | "pb" | "desc" | "protoset" | "toml"))
+    matches!(extension, Some("proto" | "binpb" | "toml"))
         || NAMES.iter().any(|name| path.ends_with(name))
 }
 
 #[cfg(unix)]
-fn link(target: &[u8], at: &Path) -> std::io::Result<()> {
+fn link(target: &[u8], at: &Path) -> io::Result<()> {
     use std::os::unix::ffi::OsStrExt;
     std::os::unix::fs::symlink(std::ffi::OsStr::from_bytes(target), at)
 }
 
 /// A link is a file with the path in it, as git itself writes it where there are no links.
 #[cfg(not(unix))]
-fn link(target: &[u8], at: &Path) -> std::io::Result<()> {
+fn link(target: &[u8], at: &Path) -> io::Result<()> {
     fs::write(at, target)
 }
 
-/// The bytes of objects, in their order.
-fn contents(folder: &Path, objects: &[(String, PathBuf)]) -> Result<Vec<Vec<u8>>, String> {
-    let cannot = |error: std::io::Error| format!("cannot read files from git: {error}");
+/// The bytes of blobs, in their order.
+fn contents(blobs: &[Blob]) -> Result<Vec<Vec<u8>>, String> {
+    let mut contents = Vec::with_capacity(blobs.len());
+    for batch in blobs.chunk_by(|a, b| a.repository == b.repository) {
+        contents.extend(contents_in(&batch[0].repository, batch)?);
+    }
+    Ok(contents)
+}
+
+/// Like [`contents`], for blobs of the repository in `folder`.
+fn contents_in(folder: &Path, objects: &[Blob]) -> Result<Vec<Vec<u8>>, String> {
+    let cannot = |error: io::Error| format!("cannot read files from git: {error}");
     // A file and no pipe: git writes while it reads.
     let mut names: File = tempfile::tempfile().map_err(cannot)?;
-    let text: String = objects.iter().map(|(object, _)| format!("{object}\n")).collect();
+    let text: String = objects.iter().map(|blob| format!("{}\n", blob.object)).collect();
     names.write_all(text.as_bytes()).and_then(|()| names.rewind()).map_err(cannot)?;
     let output = run(folder, &["cat-file", "--batch"], Stdio::from(names))?;
     let mut rest = output.as_slice();
     let mut contents = Vec::with_capacity(objects.len());
-    for (object, path) in objects {
+    for Blob { object, path, .. } in objects {
         // `<object> blob <size>`, the bytes, a line end.
         let missing = || format!("git does not have the object {object} of {}", path.display());
         let end = rest.iter().position(|byte| *byte == b'\n').ok_or_else(missing)?;
@@ -273,26 +358,4 @@ fn contents(folder: &Path, objects: &[(String, PathBuf)]) -> Result<Vec<Vec<u8>>
         rest = rest.get(end + 2 + size..).unwrap_or_default();
     }
     Ok(contents)
-}
-
-/// Runs git and returns its output without the final newline, or its error message.
-fn git(folder: &Path, args: &[&str]) -> Result<String, String> {
-    let output = run(folder, args, Stdio::null())?;
-    Ok(String::from_utf8_lossy(&output).trim_end_matches(['\r', '\n']).to_owned())
-}
-
-fn run(folder: &Path, args: &[&str], stdin: Stdio) -> Result<Vec<u8>, String> {
-    let mut command = Command::new("git");
-    // In a hook git names its folder relative to where the hook runs.
-    command
-        .args(args)
-        .current_dir(folder)
-        .env_remove("GIT_DIR")
-        .env_remove("GIT_WORK_TREE")
-        .stdin(stdin);
-    let output = command.output().map_err(|error| format!("cannot run git: {error}"))?;
-    if output.status.success() {
-        return Ok(output.stdout);
-    }
-    Err(String::from_utf8_lossy(&output.stderr).trim().to_owned())
 }
