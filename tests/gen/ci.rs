@@ -14,9 +14,9 @@ use crate::support::repository::{Repository, git};
 const ORDER: &str = "syntax = \"proto3\";\npackage shop.v1;\nmessage Order {\n  string id = 1;\n  \
     string note = 2;\n}\n";
 
-/// The commands of the page's two jobs, each as a script: that of a pull request, and that after
-/// the merge.
-fn jobs() -> [String; 2] {
+/// The commands of the page's jobs, each as a script: that of a pull request, that after the merge,
+/// and that of a consumer.
+fn jobs() -> [String; 3] {
     let script = |workflow: &str| {
         let commands = workflow.lines().filter_map(|line| line.split_once("run: qwer-q "));
         commands.map(|(_, command)| format!("qwer-q {command}\n")).collect::<String>()
@@ -26,7 +26,7 @@ fn jobs() -> [String; 2] {
         .iter()
         .map(|block| script(&block.text))
         .collect();
-    jobs.try_into().expect("the page has two jobs")
+    jobs.try_into().expect("the page has three jobs")
 }
 
 /// A shell with the binary on its path, in a folder.
@@ -59,7 +59,7 @@ fn register(folder: &Path, broker: &Broker, proto: &str) {
 
 #[test]
 fn a_pull_request_is_checked_by_one_job_that_asks_no_broker() {
-    let [check, _] = &jobs();
+    let [check, ..] = &jobs();
     let repository =
         Repository::new(&[("qwerq.toml", RUST_FROM_PROTO), ("proto/order.proto", ORDER)]);
     let mut broker = Broker::start(&[]);
@@ -125,7 +125,7 @@ fn the_lock_is_compared_with_the_broker() {
 
 #[test]
 fn contracts_of_the_repository_are_registered_after_the_merge() {
-    let [_, apply] = &jobs();
+    let [_, apply, _] = &jobs();
     let folder = tempfile::tempdir().expect("a folder");
     let config = "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n";
     fs::write(folder.path().join("qwerq.toml"), config).expect("the file can be written");
@@ -141,11 +141,74 @@ fn contracts_of_the_repository_are_registered_after_the_merge() {
 }
 
 #[test]
-fn both_jobs_pin_and_cache_this_version() {
-    let pinned = concat!("GENERATOR_VERSION: ", env!("CARGO_PKG_VERSION"), "\n");
+fn all_jobs_pin_this_version() {
+    let pinned = concat!("uses: jonas/qwer-q@v", env!("CARGO_PKG_VERSION"), "\n");
     for job in Page::read("docs/guides/ci.md").code("yaml") {
-        contains_all(&job.text, &[pinned, "actions/cache", "--tag \"v$GENERATOR_VERSION\""]);
+        contains_all(&job.text, &[pinned]);
     }
+}
+
+#[test]
+fn a_consumers_job_fails_only_if_the_owner_breaks_its_code() {
+    let [.., consumer] = &jobs();
+    let protos = tempfile::tempdir().expect("a folder");
+    let broker = Broker::start(&[]);
+    register(protos.path(), &broker, ORDER);
+    let repository = Repository::new(&[("qwerq.toml", "[[output]]\nlang = 'rust'\nout = 'out'\n")]);
+    passes(repository.path(), &broker, "qwer-q gen");
+
+    register(protos.path(), &broker, &ORDER.replace("}", "  int32 count = 3;\n}"));
+    contains_all(&passes(repository.path(), &broker, consumer), &["compatible\n"]);
+
+    register(protos.path(), &broker, &ORDER.replace("string note", "int32 note"));
+    assert_eq!(shell(repository.path(), &broker, consumer).status.code(), Some(5));
+    passes(repository.path(), &broker, &format!("qwer-q gen\n{consumer}"));
+}
+
+#[test]
+fn a_queue_that_is_taken_over_is_checked_against_the_downloaded_contract() {
+    let protos = tempfile::tempdir().expect("a folder");
+    let broker = Broker::start(&[]);
+    register(protos.path(), &broker, ORDER);
+    let config = "[[queue]]\nname = 'own'\nmessage = 'Own'\n[[queue]]\nname = 'orders'\n";
+    let repository = Repository::new(&[
+        ("qwerq.toml", config),
+        ("own.proto", "syntax = 'proto3'; message Own {}"),
+    ]);
+    passes(repository.path(), &broker, "qwer-q gen");
+    repository.commit();
+
+    let check = "qwer-q gen\nqwer-q contract breaking --against HEAD";
+    repository.write("qwerq.toml", &format!("{config}message = 'shop.v1.Order'\n"));
+    repository.write("order.proto", ORDER);
+    contains_all(&passes(repository.path(), &broker, check), &["2 contracts: nothing breaks"]);
+
+    repository.edit("order.proto", "string note", "int32 note");
+    let refused = shell(repository.path(), &broker, check);
+    assert_eq!(refused.status.code(), Some(1));
+    contains_all(&stdout(&refused), &["break: shop.v1.Order.note:"]);
+}
+
+#[test]
+fn the_earlier_revision_loads_its_image_but_no_unrelated_binary_file() {
+    let repository = Repository::new(&[
+        ("qwerq.toml", RUST_FROM_PROTO),
+        ("proto/order.proto", ORDER),
+        ("model.bin", "weights"),
+    ]);
+    let broker = Broker::start(&[]);
+    passes(repository.path(), &broker, "qwer-q gen\nmv qwerq.descriptors.binpb image.bin");
+    passes(repository.path(), &broker, "rm qwerq.lock");
+    repository.edit("qwerq.toml", "\"proto\"", "\"image.bin\"");
+    repository.commit();
+
+    // As in a partial clone, Git lacks the object, so any attempt to read it fails.
+    let object = repository.git(&["rev-parse", "HEAD:model.bin"]);
+    let (folder, name) = object.trim().split_at(2);
+    fs::remove_file(repository.path().join(".git/objects").join(folder).join(name))
+        .expect("the object is not packed");
+    let printed = passes(repository.path(), &broker, "qwer-q contract breaking --against HEAD");
+    contains_all(&printed, &["1 contract: nothing breaks"]);
 }
 
 #[test]

@@ -9,6 +9,10 @@ mod buf_workspace;
 mod ci;
 // The generated code that this repository keeps.
 mod committed;
+// Several runs of `gen` at once.
+mod concurrent;
+// Downloaded contracts that contradict each other.
+mod conflicts;
 // `strict = true` in Go.
 mod go_strict;
 // `qwer-q dev`, and qwerq.toml in a parent folder.
@@ -23,14 +27,20 @@ mod inputs;
 mod groups;
 // What people complain of in code generators, a test for each.
 mod refusals;
+// Branches whose locks conflict, with and without a broker.
+mod merges;
 // Members keep their names, and files their line ends.
 mod names;
+// Maps in custom options, and versions and locks that have them in another order.
+mod option_order;
 // `outbox` and `with = ["validate"]`.
 mod outbox;
 // qwerq.toml, qwerq.lock, `--check`, `--watch`.
 mod project;
 // A new job type is rolled out while old workers run.
 mod router_rollout;
+// The setup action, action.yml, with a mock of the release downloads.
+mod setup_action;
 // Where the contracts come from that `schema register` takes.
 mod sources;
 // What generated consumers say that they read.
