@@ -411,7 +411,7 @@ mod tests {
         clients.consumed(SessionId(2), queue.id, "g", MadeFor::default(), 1_000);
         let told = |clients: &Clients, now| -> Vec<String> {
             let told = clients
-                .of(queue, &[], now)
+                .of(&Registry::new(), queue, &[], now)
                 .into_iter()
                 .map(|seen| seen.on_wire(&Clock::after(&state)));
             told.map(|c| {
