@@ -30,7 +30,12 @@ pub async fn read(
     }
     let peer = request.extensions().get::<Peer>().cloned();
     if let Some(peer) = &peer {
-        peer.reserve(length_of(request.headers())).await;
+        let length = length_of(request.headers());
+        // A chunked body may be tiny, so it is checked only after it has arrived.
+        if !request.headers().contains_key(header::TRANSFER_ENCODING) {
+            peer.check_headroom(length)?;
+        }
+        peer.reserve(length).await;
     }
     DefaultBodyLimit::max(BYTES_MAX).apply(&mut request);
     let body = Bytes::from_request(request, &()).await.map_err(unread)?;

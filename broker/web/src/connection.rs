@@ -109,6 +109,11 @@ impl Connection {
         *state = State { idle: Some(self.idle.enter(&self.close)), ..State::default() };
     }
 
+    /// Checks that the memory limit leaves enough to read a body of this length.
+    pub(crate) fn check_headroom(&self, body_bytes: u64) -> Result<(), wire::Error> {
+        self.budget.check_headroom(body_bytes)
+    }
+
     /// Waits for the memory for a body of this length. A small body needs no reservation.
     pub(crate) async fn reserve(&self, body_bytes: u64) {
         let memory = body_bytes.saturating_mul(MEMORY_PER_BYTE);

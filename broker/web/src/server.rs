@@ -88,6 +88,11 @@ impl Peer {
         Socket::new(Arc::clone(&self.stream), Arc::clone(&self.state))
     }
 
+    /// Checks that the memory limit leaves enough to read a body of this length.
+    pub(crate) fn check_headroom(&self, body_bytes: u64) -> Result<(), wire::Error> {
+        self.state.check_headroom(body_bytes)
+    }
+
     /// Waits for the memory that a body of so many bytes takes.
     pub(crate) async fn reserve(&self, body_bytes: u64) {
         self.state.reserve(body_bytes).await;

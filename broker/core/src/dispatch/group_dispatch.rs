@@ -63,10 +63,11 @@ pub(crate) struct GroupDispatch {
     pub(crate) leased: SeqMap<u64>,
     /// Messages whose claimable leases were restored. The cursor skips them even after a release.
     pub(crate) restored: BTreeSet<Seq>,
-    /// Messages that wait for their retry, and until when.
-    pub(crate) backing_off: FxHashMap<Seq, Millis>,
+    /// Messages that wait for their retry, and until when. There may be millions, and a hash table
+    /// that doubles would need more memory at once than the limit leaves.
+    pub(crate) backing_off: BTreeMap<Seq, Millis>,
     /// The named lanes of the messages whose delivery has ended. Such a lane remembers its turn.
-    tried: FxHashMap<Seq, Slot>,
+    tried: BTreeMap<Seq, Slot>,
     /// The connection that last failed or snoozed each message, or kept it waiting.
     pub(crate) avoided: BTreeMap<Seq, SessionId>,
     /// How often each message was recalled in its current attempt from a slot that looked free.
@@ -272,11 +273,10 @@ impl GroupDispatch {
         self.leaving.retain(|seq| *seq >= to);
         self.batches.forget_below(to);
         self.filter.iter_mut().for_each(|filter| filter.forget_below(to));
-        let mut void: Vec<_> = self.backing_off.extract_if(|seq, _| *seq < to).collect();
-        void.sort_unstable();
-        let mut tried: Vec<_> = self.tried.extract_if(|seq, _| *seq < to).collect();
-        tried.sort_unstable();
-        tried.into_iter().for_each(|(_, lane)| self.lanes.unpin(lane));
+        let void: Vec<_> = self.backing_off.extract_if(..to, |_, _| true).collect();
+        for (_, lane) in self.tried.extract_if(..to, |_, _| true) {
+            self.lanes.unpin(lane);
+        }
         self.keys.mark_stale_below(to);
         self.release_stale_keys(group, RELEASED_AT_ONCE);
         void

@@ -114,6 +114,8 @@ struct Cache {
     /// Consecutive, up to `last`.
     entries: VecDeque<Entry>,
     bytes: usize,
+    /// What a leader keeps for its followers: [`LOG_CACHE_BYTES_MAX`], or less if memory is short.
+    bytes_max: usize,
     last: Option<LogId>,
     /// What is below this index has been applied.
     applied: u64,
@@ -173,15 +175,15 @@ impl Cache {
         }
     }
 
-    /// Evicts entries that are applied and synced. A leader keeps up to [`LOG_CACHE_BYTES_MAX`] of
-    /// them for its followers.
+    /// Evicts entries that are applied and synced. A leader keeps up to `bytes_max` of them
+    /// for its followers.
     fn trim(&mut self, synced: u64) {
         let below = self.applied.min(synced);
         let leads = self
             .hard_state
             .vote
             .is_some_and(|vote| vote.leader_id.voted_for == Some(self.hard_state.node_id));
-        let bytes_max = if leads { LOG_CACHE_BYTES_MAX } else { 0 };
+        let bytes_max = if leads { self.bytes_max } else { 0 };
         while self.bytes > bytes_max
             && let Some(entry) = self.entries.pop_front_if(|entry| entry.log_id.index < below)
         {
@@ -223,7 +225,14 @@ impl<F: Files> Log<F> {
         let (jobs, inbox) = channel();
         let reader = journal.reader();
         let node_id = hard_state.node_id;
-        let cache = Cache { entries: VecDeque::new(), bytes: 0, last, applied, hard_state };
+        let cache = Cache {
+            entries: VecDeque::new(),
+            bytes: 0,
+            bytes_max: LOG_CACHE_BYTES_MAX,
+            last,
+            applied,
+            hard_state,
+        };
         let shared = Arc::new(Shared {
             node_id,
             cache: Mutex::new(cache),
@@ -341,6 +350,11 @@ impl<F: Files> Log<F> {
     /// Whether the node has lost its vote, and may not follow any leader yet.
     pub(crate) fn has_no_promises(&self) -> bool {
         self.shared.cache().hard_state.healing.is_some_and(|healing| healing.has_no_promises)
+    }
+
+    /// Limits the memory of the entries that a leader keeps, from the next write on.
+    pub(crate) fn limit_cache(&self, bytes: usize) {
+        self.shared.cache().bytes_max = bytes.min(LOG_CACHE_BYTES_MAX);
     }
 
     /// What the journal takes on the disk.

@@ -495,6 +495,11 @@ impl Log {
         }
     }
 
+    /// Frees the buffer that was kept for a later batch. It may be as large as a segment.
+    pub(in crate::shard) fn free_spare(&mut self) {
+        self.spare = Vec::new();
+    }
+
     /// Lets a later batch use this memory.
     pub(super) fn reuse(&mut self, buffer: Vec<u8>) {
         self.spare = buffer;

@@ -30,12 +30,12 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(250);
 /// How long after a refusal `status` still reports it.
 const REFUSING_FOR: Duration = Duration::from_secs(60);
 
-/// The changes that wait for a checkpoint may take this fraction of the headroom. A checkpoint
-/// copies them twice while the next ones accumulate.
-const UNSAVED_DIVISOR: u64 = 8;
+/// Each cache, and the changes that wait for a checkpoint, may take this fraction of the headroom.
+/// A checkpoint copies those changes twice while the next ones accumulate.
+const SHARE_DIVISOR: u64 = 8;
 
 /// They may always take this much, so that checkpoints do not follow every batch.
-const UNSAVED_BYTES_MIN: u64 = 1 << 20;
+const SHARE_BYTES_MIN: u64 = 1 << 20;
 
 /// Between two measurements, publishes may write this fraction of the ample memory to the journal.
 const CREDIT_DIVISOR: u64 = 8;
@@ -144,11 +144,10 @@ impl Shard {
         let level = account.level();
         let headroom = account.headroom();
 
-        self.parts.metrics.headroom.set(headroom);
-        self.checkpoints.limit_memory((headroom / UNSAVED_DIVISOR).max(UNSAVED_BYTES_MIN));
         self.leader.dispatch.set_lookahead(account.lookahead());
         self.memory.credit = tight_bytes.saturating_sub(account.used()) / CREDIT_DIVISOR;
         self.memory.measured_at = runtime::now();
+        self.share_headroom(headroom);
 
         // All outboxes share one pool, so any of them knows whether it is full.
         let outbox = || self.sessions.iter().next().map(|(_, session)| &session.outbox);
@@ -163,6 +162,19 @@ impl Shard {
         }
     }
 
+    /// Sizes buffers and caches by the memory that is left.
+    fn share_headroom(&mut self, headroom: u64) {
+        let share = (headroom / SHARE_DIVISOR).max(SHARE_BYTES_MIN);
+        let cache_bytes = usize::try_from(share).unwrap_or(usize::MAX);
+
+        self.parts.metrics.headroom.set(headroom);
+        self.checkpoints.limit_memory(share);
+        self.payloads.limit_tail(cache_bytes);
+        if let Some(in_cluster) = &self.in_cluster {
+            in_cluster.link.log.limit_cache(cache_bytes);
+        }
+    }
+
     /// Frees memory that is no longer needed, so that it causes no refusal. Returns `false` if that
     /// was done too recently.
     fn release_memory(&mut self) -> bool {
@@ -171,6 +183,7 @@ impl Shard {
             // A refused publish writes no entry, so nothing else may evict the expired keys.
             self.state.evict_keys(self.clock.now());
         }
+        self.log.free_spare();
         memory::trim();
         self.memory.releases.end(began);
         true

@@ -118,6 +118,11 @@ impl Payloads {
         JournalPayloads(self.journal.clone())
     }
 
+    /// Limits the memory of the last batches.
+    pub(in crate::shard) fn limit_tail(&mut self, bytes: usize) {
+        self.tail.limit(bytes);
+    }
+
     /// Bytes of the last batches in memory.
     pub(in crate::shard) fn tail_bytes(&self) -> u64 {
         self.tail.bytes() as u64

@@ -19,6 +19,8 @@ const COPIED_BYTES_MAX: usize = 512 << 10;
 pub(super) struct Tail {
     batches: VecDeque<(Position, Bytes)>,
     bytes: usize,
+    /// How much less than [`BYTES_MAX`] it keeps, because memory is short.
+    forgone_bytes: usize,
     /// The batch that had the last message. The next one is mostly in it, too.
     last_read: usize,
 }
@@ -33,13 +35,18 @@ impl Tail {
         };
         self.bytes += kept.len();
         self.batches.push_back((position, kept));
-        while self.bytes > BYTES_MAX
+        while self.bytes > BYTES_MAX - self.forgone_bytes
             && let Some((_, old)) = self.batches.pop_front()
         {
             self.bytes -= old.len();
             free = free.or(Some(old));
         }
         free?.try_into_mut().ok().map(Vec::from)
+    }
+
+    /// Limits the bytes that it keeps, from the next batch on.
+    pub(super) fn limit(&mut self, bytes: usize) {
+        self.forgone_bytes = BYTES_MAX.saturating_sub(bytes);
     }
 
     pub(super) fn get(&mut self, location: Location) -> Option<&[u8]> {
@@ -92,6 +99,16 @@ mod tests {
         let free = tail.push(appended(1, buffer)).expect("the buffer");
         assert_eq!(free.capacity(), 4 << 20);
         assert_eq!(tail.get(start_of(1)), Some(&b"ab"[..]));
+    }
+
+    #[test]
+    fn a_lower_limit_evicts_the_oldest_batches() {
+        let mut tail = Tail::default();
+        tail.push(appended(1, vec![1; 1 << 20]));
+        tail.limit(1 << 20);
+        tail.push(appended(2, vec![2; 1 << 20]));
+        assert_eq!(tail.bytes(), 1 << 20);
+        assert_eq!(tail.get(start_of(2)), Some(&[2, 2][..]));
     }
 
     #[test]
