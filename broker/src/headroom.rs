@@ -8,6 +8,13 @@ use qwerq_proto::{ErrorCode, wire};
 /// Requests that need no more than this are always read, so that acks and commands keep working.
 const UNCHECKED_BYTES: u64 = 2 << 20;
 
+/// Requests, each cache, and the changes that wait for a checkpoint may each take this fraction of
+/// the headroom. That leaves room for the copies that some of them need.
+const SHARE_DIVISOR: u64 = 8;
+
+/// They may always take this much, so that the broker keeps a useful pace.
+const SHARE_BYTES_MIN: u64 = 1 << 20;
+
 /// The bytes that are left below the memory limit, for tasks that must check before they allocate.
 /// It is `u64::MAX` if there is no limit.
 #[derive(Debug)]
@@ -24,8 +31,13 @@ impl Headroom {
         self.0.store(bytes, Ordering::Relaxed);
     }
 
-    pub(crate) fn get(&self) -> u64 {
+    fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
+    }
+
+    /// Returns the bytes that each kind of buffer or cache may take.
+    pub(crate) fn share(&self) -> u64 {
+        (self.get() / SHARE_DIVISOR).max(SHARE_BYTES_MIN)
     }
 
     /// Checks that the broker can afford to allocate `bytes` for one request.

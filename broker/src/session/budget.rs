@@ -29,7 +29,6 @@ pub struct Budget {
     pub(crate) at_shard: Arc<Pool>,
     /// Answers and deliveries that were not read yet.
     pub(crate) answers: Arc<Pool>,
-    headroom: Arc<Headroom>,
 }
 
 impl Budget {
@@ -42,13 +41,14 @@ impl Budget {
             requests: pool(bytes / 2),
             at_shard: pool(AT_SHARD_BYTES),
             answers: pool(bytes / 4),
-            headroom: Arc::default(),
         }
     }
 
-    /// Makes the budget respect the memory limit of the process.
+    /// Makes the budget for requests shrink as the process nears its memory limit. Otherwise a
+    /// publisher that keeps retrying would take the memory that other queues still may use.
     pub(crate) fn within(self, headroom: Arc<Headroom>) -> Budget {
-        Budget { headroom, ..self }
+        let requests = Pool { limit: self.requests.limit, headroom, ..Pool::new(0) };
+        Budget { requests: Arc::new(requests), ..self }
     }
 
     /// Checks that the memory limit leaves `bytes` for one request. The pools cannot ensure that,
@@ -57,7 +57,7 @@ impl Budget {
     /// # Errors
     /// `storage-full`, if the broker is too close to its limit.
     pub fn check_headroom(&self, bytes: u64) -> Result<(), wire::Error> {
-        self.headroom.check(bytes)
+        self.requests.headroom.check(bytes)
     }
 
     /// Takes memory for a request. It waits in line until there is enough.
@@ -90,6 +90,8 @@ impl Budget {
 #[derive(Debug)]
 pub(crate) struct Pool {
     limit: i64,
+    /// A reservation must also fit into a share of this.
+    headroom: Arc<Headroom>,
     used: AtomicI64,
     /// The FIFO queue of waiters. The first one waits for `room`.
     line: Mutex<()>,
@@ -102,6 +104,7 @@ impl Pool {
     fn new(limit: u64) -> Pool {
         Pool {
             limit: signed(limit),
+            headroom: Arc::default(),
             used: AtomicI64::new(0),
             line: Mutex::new(()),
             wanted: AtomicBool::new(false),
@@ -123,8 +126,9 @@ impl Pool {
     }
 
     fn try_take(&self, bytes: u64) -> bool {
+        let limit = self.limit.min(signed(self.headroom.share()));
         let taken = |used: i64| {
-            (used <= 0 || used.saturating_add(signed(bytes)) <= self.limit)
+            (used <= 0 || used.saturating_add(signed(bytes)) <= limit)
                 .then(|| used.saturating_add(signed(bytes)))
         };
         self.used.fetch_update(Ordering::SeqCst, Ordering::SeqCst, taken).is_ok()
@@ -262,6 +266,19 @@ mod tests {
         assert!(pool.is_full());
         drop(room);
         assert!(!pool.is_full() && now(pin!(pool.take(1))).is_some());
+    }
+
+    #[test]
+    fn requests_wait_earlier_near_the_memory_limit() {
+        let headroom = Arc::new(Headroom::default());
+        let budget = Budget::new(32 << 20).within(Arc::clone(&headroom));
+        let first = now(pin!(budget.take_for_request(4 << 20))).expect("there is room");
+        assert!(now(pin!(budget.take_for_request(4 << 20))).is_some());
+
+        headroom.set(40 << 20);
+        assert!(now(pin!(budget.take_for_request(4 << 20))).is_none());
+        drop(first);
+        assert!(now(pin!(budget.take_for_request(4 << 20))).is_some());
     }
 
     #[test]

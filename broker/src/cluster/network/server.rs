@@ -41,9 +41,6 @@ use crate::limits::{NODE_FRAME_BYTES_MAX, SEGMENT_BYTES, SNAPSHOT_CHUNK_TIMEOUT}
 use crate::quantity;
 use crate::store::{Applied, Shortage, StoreError, Write};
 
-/// Entries that wait for the shard may take this fraction of the memory that is left.
-const UNAPPLIED_DIVISOR: u64 = 8;
-
 pub(crate) struct Server<F: Files> {
     pub(crate) identity: Arc<Identity>,
     pub(crate) raft: openraft::Raft<Raft>,
@@ -219,8 +216,7 @@ impl<F: Files> Server<F> {
                 }
                 if has_entries {
                     // A node that catches up must not receive faster than its memory allows.
-                    let headroom = self.identity.metrics.headroom.get();
-                    self.queue.until_below(headroom / UNAPPLIED_DIVISOR).await;
+                    self.queue.until_below(self.identity.metrics.headroom.share()).await;
                 }
                 let is_heartbeat = rpc::is_heartbeat(&request);
                 let disk = is_heartbeat.then(|| self.identity.metrics.disk.report());

@@ -30,13 +30,6 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(250);
 /// How long after a refusal `status` still reports it.
 const REFUSING_FOR: Duration = Duration::from_secs(60);
 
-/// Each cache, and the changes that wait for a checkpoint, may take this fraction of the headroom.
-/// A checkpoint copies those changes twice while the next ones accumulate.
-const SHARE_DIVISOR: u64 = 8;
-
-/// They may always take this much, so that checkpoints do not follow every batch.
-const SHARE_BYTES_MIN: u64 = 1 << 20;
-
 /// Between two measurements, publishes may write this fraction of the ample memory to the journal.
 const CREDIT_DIVISOR: u64 = 8;
 
@@ -164,10 +157,10 @@ impl Shard {
 
     /// Sizes buffers and caches by the memory that is left.
     fn share_headroom(&mut self, headroom: u64) {
-        let share = (headroom / SHARE_DIVISOR).max(SHARE_BYTES_MIN);
+        self.parts.metrics.headroom.set(headroom);
+        let share = self.parts.metrics.headroom.share();
         let cache_bytes = usize::try_from(share).unwrap_or(usize::MAX);
 
-        self.parts.metrics.headroom.set(headroom);
         self.checkpoints.limit_memory(share);
         self.payloads.limit_tail(cache_bytes);
         if let Some(in_cluster) = &self.in_cluster {
