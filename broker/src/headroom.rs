@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use qwerq_proto::{ErrorCode, wire};
 
+use crate::limits::MEMORY_CEILING_PERCENT;
+
 /// Requests that need no more than this are always read, so that acks and commands keep working.
 const UNCHECKED_BYTES: u64 = 2 << 20;
 
@@ -15,37 +17,40 @@ const SHARE_DIVISOR: u64 = 8;
 /// They may always take this much, so that the broker keeps a useful pace.
 const SHARE_BYTES_MIN: u64 = 1 << 20;
 
-/// The bytes that are left below the memory limit, for tasks that must check before they allocate.
-/// It is `u64::MAX` if there is no limit.
+/// The memory that is left, for tasks that must check before they allocate. Without a limit, both
+/// numbers are `u64::MAX`.
 #[derive(Debug)]
-pub(crate) struct Headroom(AtomicU64);
+pub(crate) struct Headroom {
+    below_limit: AtomicU64,
+    /// The bytes below the ceiling for publishes.
+    below_ceiling: AtomicU64,
+}
 
 impl Default for Headroom {
     fn default() -> Headroom {
-        Headroom(AtomicU64::new(u64::MAX))
+        Headroom { below_limit: AtomicU64::new(u64::MAX), below_ceiling: AtomicU64::new(u64::MAX) }
     }
 }
 
 impl Headroom {
-    pub(crate) fn set(&self, bytes: u64) {
-        self.0.store(bytes, Ordering::Relaxed);
-    }
-
-    fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+    /// Records a measurement.
+    pub(crate) fn set(&self, used: u64, limit: u64) {
+        let ceiling = limit / 100 * MEMORY_CEILING_PERCENT;
+        self.below_limit.store(limit.saturating_sub(used), Ordering::Relaxed);
+        self.below_ceiling.store(ceiling.saturating_sub(used), Ordering::Relaxed);
     }
 
     /// Returns the bytes that each kind of buffer or cache may take.
     pub(crate) fn share(&self) -> u64 {
-        (self.get() / SHARE_DIVISOR).max(SHARE_BYTES_MIN)
+        (self.below_limit.load(Ordering::Relaxed) / SHARE_DIVISOR).max(SHARE_BYTES_MIN)
     }
 
     /// Checks that the broker can afford to allocate `bytes` for one request.
     ///
     /// # Errors
-    /// `storage-full`, if that would take more than half of the headroom.
+    /// `storage-full`, if that would take the broker above its ceiling.
     pub(crate) fn check(&self, bytes: u64) -> Result<(), wire::Error> {
-        if bytes <= UNCHECKED_BYTES || bytes <= self.get() / 2 {
+        if bytes <= UNCHECKED_BYTES || bytes <= self.below_ceiling.load(Ordering::Relaxed) {
             return Ok(());
         }
         let text = "the broker is too close to its memory limit for a request of this size; try \

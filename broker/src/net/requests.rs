@@ -404,7 +404,8 @@ async fn publish(
     let mut place = incoming.client.enter_window(bytes).map_err(Refused::Request)?;
     // Before it is decoded: many small items take more memory than their bytes.
     let memory = bytes + items as u64 * ITEM_MEMORY_BYTES + headers as u64 * ENTRY_MEMORY_BYTES;
-    shared.budget.check_headroom(memory - bytes).map_err(Refused::Request)?;
+    // The results and the reply take about as much again as the decoded items.
+    shared.budget.check_headroom(2 * (memory - bytes)).map_err(Refused::Request)?;
     match room {
         Some(room) => place.keep(room, memory),
         None => place.take_room(&shared.budget.requests, memory).await,

@@ -275,7 +275,7 @@ mod tests {
         let first = now(pin!(budget.take_for_request(4 << 20))).expect("there is room");
         assert!(now(pin!(budget.take_for_request(4 << 20))).is_some());
 
-        headroom.set(40 << 20);
+        headroom.set(216 << 20, 256 << 20);
         assert!(now(pin!(budget.take_for_request(4 << 20))).is_none());
         drop(first);
         assert!(now(pin!(budget.take_for_request(4 << 20))).is_some());

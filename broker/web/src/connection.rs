@@ -131,6 +131,7 @@ impl Connection {
         entries_memory: u64,
     ) -> Result<(), wire::Error> {
         self.shrink_to(body_bytes.saturating_mul(MEMORY_PER_BYTE));
+        // Parsing or storing the body copies it.
         self.budget.check_headroom(body_bytes + entries_memory)?;
 
         let room = self.lock().request.take_if(|_| entries_memory > ALLOWANCE_BYTES);

@@ -6,6 +6,7 @@ mod load;
 use qwerq_proto::{Opcode, wire};
 
 use crate::support::broker::Broker;
+use crate::support::memory::anonymous_bytes;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
 
@@ -110,6 +111,23 @@ fn a_full_broker_restarts_and_accepts_publishes_again_after_a_purge() {
 
     let (refilled, _) = fill(&mut client, stored);
     assert!(refilled - stored > stored / 2, "{stored} before the purge, {refilled} in all");
+}
+
+#[test]
+fn replacements_with_new_idempotency_keys_are_refused_at_the_limit() {
+    let (broker, _, _) = full_broker();
+    let mut client = Raw::hello(broker.address);
+    let mut keys = 0;
+    until("the new keys are refused", || {
+        let items = (0..200).map(|number| wire::PublishItem {
+            idempotency_key: format!("new-{:0250}", keys + number),
+            ..reminder(number)
+        });
+        let results = publish(&mut client, "reminders", items.collect());
+        keys += 200;
+        results[0].error.is_some()
+    });
+    assert!(anonymous_bytes(broker.pid()).is_some_and(|bytes| bytes < LIMIT));
 }
 
 #[test]

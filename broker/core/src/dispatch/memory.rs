@@ -21,15 +21,18 @@ const KEY_BYTES: u64 = 88;
 /// The memory of a message that waits for its retry.
 const RETRY_BYTES: u64 = 128;
 
+/// The memory of a lease.
+const LEASE_BYTES: u64 = 200;
+
 impl GroupDispatch {
-    /// Whether the cursor must stop because the group tracks as many messages as memory allows.
+    /// Whether the cursor must stop because the tracked messages take all the memory that they may.
     #[inline]
     pub(crate) fn is_at_lookahead(&self) -> bool {
-        self.step.lookahead.is_some_and(|lookahead| self.tracked() >= lookahead)
-    }
-
-    fn tracked(&self) -> u64 {
-        self.waiting() + (self.backing_off.len() + self.leased.len()) as u64
+        self.step.lookahead.is_some_and(|bytes| {
+            // A group without messages may still have lanes, which remember their rates.
+            let has_messages = self.waiting() > 0 || self.backing_off.len() + self.leased.len() > 0;
+            has_messages && self.memory_bytes() + self.leased.len() as u64 * LEASE_BYTES >= bytes
+        })
     }
 
     fn waiting(&self) -> u64 {
@@ -46,10 +49,11 @@ impl GroupDispatch {
 }
 
 impl Dispatch {
-    /// Sets how many messages each group may track, from the next step on. `None` is no limit.
-    pub fn set_lookahead(&mut self, messages: Option<u64>) {
-        let before = std::mem::replace(&mut self.steps.lookahead, messages);
-        if before.is_some_and(|before| messages.is_none_or(|after| after > before)) {
+    /// Sets how many bytes the tracked messages of each group may take, from the next step on.
+    /// `None` is no limit.
+    pub fn set_lookahead(&mut self, bytes: Option<u64>) {
+        let before = std::mem::replace(&mut self.steps.lookahead, bytes);
+        if before.is_some_and(|before| bytes.is_none_or(|after| after > before)) {
             self.steps.resume(self.listed.iter().copied());
         }
     }

@@ -9,7 +9,7 @@
 //! | `adaptive` | the newest consumer's prefetch is adaptive |
 //! | `roomy 1` | the consumer of connection 1 may hold 100 messages |
 //! | `disk a b`, `disk` | the payloads of a and b are not ready; all are |
-//! | `lookahead 2`, `lookahead none` | memory is short, so a group tracks two messages at most; it is free again |
+//! | `lookahead 1`, `lookahead none` | memory is short, so a group stops once its tracked messages take 1 byte; it is free again |
 //! | `steps 2` | a step looks at two messages |
 //! | `blocked`, `mark` | shows the number of blocked keys; shows `mark` |
 //!
@@ -358,8 +358,9 @@ pub(crate) fn check_with(options: QueueOptions, steps: &str, seen: &str) {
 
 #[test]
 fn a_group_at_its_lookahead_continues_as_messages_are_settled() {
-    check("lookahead 2; publish a b c d^9; lease 30s; mark; ack a; ack b", "a; b; mark; c; d");
-    check("lookahead 2; publish a/k b/k c; lease 30s; mark; ack a", "a; mark; b; c");
+    check("lookahead 1; publish a b c^9; lease 30s; mark; ack a; ack b", "a; mark; b; c");
+    check("lookahead 1; publish a/k b/k c; lease 30s; mark; ack a; ack b", "a; mark; b; c");
+    check("lookahead 1000; publish a/k b/k c/k d/k e; lease 30s", "a; e");
     check("lookahead 1; publish a b; lease 30s; nack a 5s; mark; +5s; ack a", "a; mark; a #2; b");
 }
 
@@ -370,8 +371,9 @@ fn a_group_at_its_lookahead_continues_when_memory_is_free_again() {
 
 #[test]
 fn a_message_keeps_its_lane_when_expired_ones_make_room_in_the_lookahead() {
+    // The lookahead ends after one lane with two messages.
     check(
-        "lookahead 2; stop A; stop B; publish a:A~5s b:A~5s c:B d:C; lease 30s; +5s; mark; \
+        "lookahead 300; stop A; stop B; publish a:A~5s b:A~5s c:B d:C; lease 30s; +5s; mark; \
          resume A; +1s",
         "mark; d",
     );

@@ -30,11 +30,14 @@ const DELIVERY_COPIES: u64 = 3;
 /// The levels leave about this fraction of the limit free for deliveries.
 const DELIVERY_DIVISOR: u64 = 10;
 
-/// At [`Level::Short`], a group may track one message for this many bytes of the limit.
-const LOOKAHEAD_DIVISOR: u64 = 2_048;
+/// At [`Level::Short`], each group may use this fraction of the limit to track messages.
+const SHORT_LOOKAHEAD_DIVISOR: u64 = 16;
 
-/// The messages that a group may track at [`Level::Full`].
-const LOOKAHEAD_MIN: u64 = 1_024;
+/// The same at [`Level::Full`]. It is enough for a small queue to be served as usual.
+const FULL_LOOKAHEAD_DIVISOR: u64 = 256;
+
+/// The same above the ceiling, which many groups can reach together.
+const LAST_LOOKAHEAD_DIVISOR: u64 = 4_096;
 
 /// How close the broker is to its memory limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -148,12 +151,14 @@ impl Account {
         queue_bytes <= *quota + slack
     }
 
-    /// Returns how many messages each group may track for delivery. `None` is no limit.
+    /// Returns the bytes that each group may use to track messages for delivery. `None` is no
+    /// limit.
     pub(super) fn lookahead(&self) -> Option<u64> {
         match self.level() {
             Level::Ample | Level::Tight | Level::Low => None,
-            Level::Short => Some(self.limit / LOOKAHEAD_DIVISOR),
-            Level::Full => Some(LOOKAHEAD_MIN),
+            Level::Short => Some(self.limit / SHORT_LOOKAHEAD_DIVISOR),
+            Level::Full if self.can_afford(0) => Some(self.limit / FULL_LOOKAHEAD_DIVISOR),
+            Level::Full => Some(self.limit / LAST_LOOKAHEAD_DIVISOR),
         }
     }
 }

@@ -59,7 +59,7 @@ impl Memory {
 
 impl Shard {
     /// Decides whether a publish of `batch_bytes` may add messages; see
-    /// [`Memory::check_new_message`]. Duplicates and replacements need no memory, and pass anyway.
+    /// [`Memory::check_new_message`]. Duplicates and most replacements need none, and pass anyway.
     #[inline]
     pub(in crate::shard) fn reserve_memory(
         &mut self,
@@ -93,8 +93,9 @@ impl Shard {
         }
         self.measure_memory();
 
+        // Replacements are written even if the publish is refused.
+        self.memory.uncommitted += batch_bytes;
         if self.has_memory_for(queue, &command.publish.items, batch_bytes) {
-            self.memory.uncommitted += batch_bytes;
             self.memory.credit = self.memory.credit.saturating_sub(batch_bytes);
         } else {
             let error = self.explain_refusal(command);
@@ -167,9 +168,12 @@ impl Shard {
 
 /// Whether a stored message takes only a few bytes of memory.
 fn is_plain(item: &PublishItem) -> bool {
+    !adds_to_replaced(item) && item.delay_key.is_empty() && item.unique_key.is_empty()
+}
+
+/// Whether a message needs more memory even if it replaces another under its delay key.
+pub(in crate::shard) fn adds_to_replaced(item: &PublishItem) -> bool {
     let key = &item.idempotency_key;
-    (key.is_empty() || RetryKey::parse(key).is_some())
-        && item.delay_key.is_empty()
-        && item.unique_key.is_empty()
-        && item.parts.is_none()
+    let has_own_key = !key.is_empty() && RetryKey::parse(key).is_none();
+    has_own_key || item.parts.is_some() || item.part.is_some()
 }

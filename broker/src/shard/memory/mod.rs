@@ -20,6 +20,7 @@ use crate::runtime;
 use crate::system::memory::{self, Retention};
 use account::{Account, Level};
 use admission::Refusal;
+pub(super) use admission::adds_to_replaced;
 
 /// How often a busy shard measures. A measurement takes a few microseconds.
 const BUSY_INTERVAL: Duration = Duration::from_millis(2);
@@ -102,8 +103,11 @@ impl Memory {
     pub(super) fn stats(&self) -> MemoryStats {
         let is_recent = |at| runtime::since(at) < REFUSING_FOR;
         let is_short = self.account.as_ref().is_some_and(|it| it.level() > Level::Ample);
+        let message_bytes = self.survey.largest_message_bytes;
+        let reserve = self.account.as_ref().map_or(0, |it| it.reserve_for(message_bytes));
+
         MemoryStats {
-            used_bytes: memory::anonymous_bytes().unwrap_or(0),
+            used_bytes: memory::anonymous_bytes().unwrap_or(0) + reserve,
             limit_bytes: self.account.as_ref().map(Account::limit),
             is_refusing: is_short && self.refused_at.is_some_and(is_recent),
         }
@@ -135,12 +139,13 @@ impl Shard {
         let Some(account) = &mut self.memory.account else { return };
         account.set_used(used + account.reserve_for(self.memory.survey.largest_message_bytes));
         let level = account.level();
-        let headroom = account.headroom();
+        let used = account.used();
+        let limit = account.limit();
 
         self.leader.dispatch.set_lookahead(account.lookahead());
-        self.memory.credit = tight_bytes.saturating_sub(account.used()) / CREDIT_DIVISOR;
+        self.memory.credit = tight_bytes.saturating_sub(used) / CREDIT_DIVISOR;
         self.memory.measured_at = runtime::now();
-        self.share_headroom(headroom);
+        self.share_headroom(used, limit);
 
         // All outboxes share one pool, so any of them knows whether it is full.
         let outbox = || self.sessions.iter().next().map(|(_, session)| &session.outbox);
@@ -156,8 +161,8 @@ impl Shard {
     }
 
     /// Sizes buffers and caches by the memory that is left.
-    fn share_headroom(&mut self, headroom: u64) {
-        self.parts.metrics.headroom.set(headroom);
+    fn share_headroom(&mut self, used: u64, limit: u64) {
+        self.parts.metrics.headroom.set(used, limit);
         let share = self.parts.metrics.headroom.share();
         let cache_bytes = usize::try_from(share).unwrap_or(usize::MAX);
 

@@ -33,6 +33,7 @@ use super::connections::reply::{self, ItemReply, PublishReply, Reply};
 use super::context::RequestContext;
 use super::find_field::{FindField, hashes_in};
 use super::lookup::queue_not_found;
+use super::memory::adds_to_replaced;
 use super::{Fault, Shard};
 use crate::clock::Clock;
 use crate::dead_letter::Cause;
@@ -388,7 +389,7 @@ impl Shard {
         }
         let replaced = queue.holder_of(pending, now, &item.delay_key);
         let plain = match queue.admit_in_place_of(pending, now, &message, replaced) {
-            Ok(Admission::New) if replaced.is_none() => {
+            Ok(Admission::New) if replaced.is_none() || adds_to_replaced(item) => {
                 self.memory.check_new_message().map(|()| Admission::New)
             }
             other => other.map_err(|rejection| self.view().refused(queue, now, &rejection)),

@@ -1,7 +1,7 @@
 //! Options and schedules as keys of qwerq.toml, for the plan of `apply` and the file of `export`.
 //! `commands/apply/wanted.rs` reads them.
 
-use qwerq_proto::queue_option::{AUTO_COUNT, Value as OptionValue, ValueKind, given};
+use qwerq_proto::queue_option::{Value as OptionValue, ValueKind, given};
 use qwerq_proto::{PRIORITY_DEFAULT, duration, wire};
 use qwerq_sqs::declared::Declared;
 use toml::Value;
@@ -32,7 +32,7 @@ pub fn of_options(options: &wire::QueueOptions, longest_wait_ms: u64) -> Keys {
                 .into(),
             }
         }
-        (ValueKind::CountOrAuto, OptionValue::Number(AUTO_COUNT)) => kind.written(value).into(),
+        // `auto` stays a number, which scripts and older releases can read.
         (
             ValueKind::Count | ValueKind::CountOrNone | ValueKind::CountOrAuto,
             OptionValue::Number(count @ 1..),

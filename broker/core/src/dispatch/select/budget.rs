@@ -11,7 +11,7 @@ pub(crate) struct Interrupted;
 pub(crate) struct StepBudget {
     pub(crate) number: u64,
     pub(crate) looks: u64,
-    /// The most messages that the group may track; see `dispatch/memory.rs`.
+    /// The bytes that the group's tracked messages may take; see `dispatch/memory.rs`.
     pub(crate) lookahead: Option<u64>,
     /// The end of the queue when the group was interrupted.
     pub(crate) interrupted_at: Option<Seq>,

@@ -60,8 +60,8 @@ impl Scenario {
                 self.on_disk = names.iter().map(|name| (*name).to_owned()).collect();
                 self.dispatch.payloads_ready(QUEUE);
             }
-            ["lookahead", messages] => {
-                self.dispatch.set_lookahead(messages.parse().ok());
+            ["lookahead", bytes] => {
+                self.dispatch.set_lookahead(bytes.parse().ok());
                 self.dispatch.next_step();
             }
             ["steps", looks] => self.dispatch.set_step(looks.parse().expect("a number")),
