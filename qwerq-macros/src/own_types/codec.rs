@@ -9,7 +9,7 @@ use proc_macro2::{Literal, TokenStream};
 use quote::{format_ident, quote};
 
 use super::Item;
-use super::layout::{Layout, Part, hide_if};
+use super::layout::{Part, hide_if};
 use super::value::Value;
 use crate::accessors;
 use crate::inference;
@@ -54,14 +54,11 @@ impl<'a> Codec<'a> {
         self.select(slot).map(|select| quote!(#select::view))
     }
 
-    /// The container of a member's wire type. A `required` field is optional there, so that its
-    /// absence is noticed.
+    /// The container that this codec encodes for a member. A `required` field is optional in
+    /// `__Wire`, so that its absence is noticed.
     pub(super) fn wrapper(&self, slot: &Slot<'_>) -> Wrapper {
         match slot.field() {
-            Some(field)
-                if field.cardinality == Cardinality::Required
-                    && self.item.layout == Layout::Own =>
-            {
+            Some(field) if field.cardinality == Cardinality::Required && self.is_wire => {
                 Wrapper::Option
             }
             Some(field) => inference::wrapper(slot.member, field),

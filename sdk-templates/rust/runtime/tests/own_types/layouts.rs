@@ -224,3 +224,18 @@ fn a_field_may_name_its_struct_as_self() {
     let outer = Sample { an_int64: model::Cents { value: 0 }, inner: Some(inner.into()) };
     assert_eq!(outer.encode_payload().unwrap(), b"\xfa\x01\x02\x20\x01");
 }
+
+#[test]
+fn a_required_field_is_not_defaulted_if_only_the_compiler_knows_that_the_struct_converts() {
+    #[derive(Debug, qwerq::Field)]
+    struct RecordId(String);
+
+    #[qwerq::queue("ledger.legacy", subset, schema = "tests/ledger")]
+    #[derive(Debug)]
+    struct Record {
+        id: RecordId,
+    }
+
+    let error = Record::decode_payload(qwerq::Bytes::new()).unwrap_err();
+    assert!(error.to_string().ends_with("field `id`: the field is missing"), "{error}");
+}
