@@ -104,6 +104,15 @@ pub(super) enum ScheduleKey {
     Ttl(u64),
 }
 
+impl Group {
+    /// Whether it has more than a name. The resets that `--prune` adds do not count.
+    pub(super) fn has_settings(&self) -> bool {
+        self.from.is_some()
+            || self.filter.as_ref().is_some_and(|filter| !filter.value.is_empty())
+            || self.options.iter().any(|(_, given)| given.value.is_some())
+    }
+}
+
 impl Queue {
     /// Where an option stands, by its name in the table.
     pub(super) fn place_of(&self, name: &str) -> Option<&Place> {

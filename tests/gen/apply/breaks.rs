@@ -61,7 +61,10 @@ fn an_approval_lets_one_fingerprint_pass_both_checks() {
 
     // The approval of a stale checkout does not undo a later break.
     apply(&broker, &other, &["--force", "orders"]);
-    ends(1, &broker, &approved, &["apply"]);
+    contains_all(&ends(1, &broker, &approved, &["apply"]), &["a stale checkout of version 2"]);
+    let revert = ends(1, &broker, &main, &["apply"]);
+    apply(&broker, &orders("", approval(&revert), TOTAL), &[]);
+
     let short = orders("", "approve_break = ['abc']", text);
     contains_all(&ends(2, &broker, &short, &["apply"]), &["`abc` is not a fingerprint"]);
 }

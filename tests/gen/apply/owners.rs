@@ -58,7 +58,8 @@ fn a_consumer_prunes_only_its_own_groups() {
     assert!(!apply(&broker, &consumer, &[]).contains('?'));
 
     consumer.edit("qwerq.toml", ", max_in_flight = 3", "");
-    contains_all(&apply(&broker, &consumer, &["--prune"]), &["-   max_in_flight", "made 1 change"]);
+    let said = apply(&broker, &consumer, &["--prune"]);
+    contains_all(&said, &["-   max_in_flight", "warning: --prune leaves", "made 1 change"]);
     consumer.write("qwerq.lock", "<<<<<<< HEAD\n");
     apply(&broker, &consumer, &["--prune"]);
     ends(0, &broker, &owner, &["apply", "--dry-run"]);
@@ -157,6 +158,30 @@ fn a_router_of_the_same_name_is_refused_or_warned_of() {
     contains_all(&said, &["warning: media.Jobs replaces mail.Jobs", "router jobs, which `mail`"]);
     apply(&broker, &media, &["--take-over", "jobs"]);
     assert_eq!(info(&broker, "jobs.cleanup")["owner"], "media");
+}
+
+#[test]
+fn a_second_service_in_one_router_is_warned_of() {
+    let broker = Broker::start(&[]);
+    apply(&broker, &router("owner = 'mail'", "mail", "Send"), &[]);
+    let media = router("owner = 'media'", "media", "Resize");
+    media.edit("jobs.proto", "Cleanup", "Crop");
+
+    contains_all(&apply(&broker, &media, &[]), &["router jobs also has job types of mail.Jobs"]);
+}
+
+#[test]
+fn merely_naming_a_queue_or_a_declared_group_claims_neither() {
+    let broker = Broker::start(&[]);
+    apply(&broker, &Project::new("owner = 'web'\n[[queue]]\nname = 'orders'\n"), &[]);
+    let keys = "mode = 'stream'\ngroups = 'declared'\ngroup = [{ name = 'billing' }]";
+    let owner = orders("owner = 'shop'", keys);
+    apply(&broker, &owner, &[]);
+
+    let consumer = Project::new(&format!("owner = 'billing'\n{CONSUMER}"));
+    apply(&broker, &consumer, &[]);
+    apply(&broker, &owner, &["--prune"]);
+    ends(0, &broker, &consumer, &["apply", "--dry-run"]);
 }
 
 #[test]

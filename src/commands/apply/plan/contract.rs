@@ -267,8 +267,11 @@ impl Planner<'_> {
         }
 
         // A stale checkout still has the approval of its own time, which must not force a rollback.
-        let is_rollback = self.plan.rolls_back.is_some();
-        self.plan.is_break_approved = self.wanted.is_break_approved() && !is_rollback;
+        let may_be_stale = match self.plan.rolls_back {
+            Some((_, older)) => self.needed_approval(run, &versions, older).await?,
+            None => false,
+        };
+        self.plan.is_break_approved = self.wanted.is_break_approved() && !may_be_stale;
         self.is_forced |= self.plan.is_break_approved;
         if self.plan.is_break_approved && change.findings.iter().any(is_break) {
             change.notes.push("the file approves this break".to_owned());
@@ -291,8 +294,13 @@ impl Planner<'_> {
                 "follow the `instead` suggestion, or use `--force {queue}` if no remaining client \
                  is affected"
             );
-            if let Some(line) = self.wanted.approval_line().filter(|_| !is_rollback) {
+            if let Some(line) = self.wanted.approval_line().filter(|_| !may_be_stale) {
                 help.push_str(&format!("; `{line}` in the queue's table does the same"));
+            } else if self.wanted.is_break_approved() {
+                help.push_str(&format!(
+                    "; `approve_break` does not count, because a stale checkout of version \
+                     {number} has the same line"
+                ));
             }
             self.plan.mistakes.note(
                 &place,
@@ -306,6 +314,28 @@ impl Planner<'_> {
         );
         self.plan.changes.push(change);
         Ok(())
+    }
+
+    /// Whether the file's contract, which is the stored version `number`, broke the version before
+    /// it. In doubt, it did.
+    async fn needed_approval(
+        &self,
+        run: &Run<'_>,
+        versions: &[SchemaVersion],
+        number: u32,
+    ) -> Result<bool, qwerq::Error> {
+        let earlier = versions.iter().map(|it| it.version).filter(|version| *version < number);
+        let Some(previous) = earlier.max() else { return Ok(false) };
+        let stored = run.broker.get(&self.wanted.name, previous).await?;
+        let (Some(new), Ok(base)) = (&self.contract, run.compiled.of_broker(&stored)) else {
+            return Ok(true);
+        };
+
+        let Ok(verdict) = Verdict::check(&new.candidate(0), &[base.candidate(previous)], &[])
+        else {
+            return Ok(true);
+        };
+        Ok(verdict.findings(&[previous], self.options.compatibility).iter().any(is_break))
     }
 
     /// Registers the contract as a dry run. Returns `None` if no broker gives a verdict.

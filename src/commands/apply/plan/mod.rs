@@ -291,9 +291,13 @@ impl Run<'_> {
         planner.plan_contract(self).await?;
         planner.protect_readers(self, broker).await?;
         planner.warn_of_leftover_rule();
+        if self.prunes {
+            planner.warn_of_spared_settings(broker.defaults.as_ref());
+        }
         planner.plan_options(given);
         planner.plan_sqs(broker.defaults.is_some());
         planner.plan_router(broker.defaults.is_some());
+        planner.warn_of_shared_router(broker);
         planner.plan_groups();
         if let Some(client) = self.broker.client() {
             planner.count_losses(client).await;

@@ -6,12 +6,14 @@
 use qwerq::Client;
 use qwerq_codegen::config::matches;
 use qwerq_codegen::diagnostic::Place;
+use qwerq_core::options::Groups;
 use qwerq_proto::controls::named;
 use qwerq_proto::{ErrorCode, excerpt, router, wire};
 use toml::Value;
 
 use super::{Change, Difference, Kind, Planner};
 use crate::broker::setup::Setup;
+use crate::commands::apply::mistakes::Mistakes;
 use crate::commands::apply::steps::{Phase, Step};
 use crate::commands::apply::wanted::{self, Extent};
 use crate::failure::Failure;
@@ -44,16 +46,20 @@ pub(super) fn is_guest(wanted: &wanted::Queue, found: Option<&Setup>, is_taken_o
     match wanted.extent {
         Extent::Queue => false,
         Extent::Groups => {
-            let owner = found.map_or("", |found| &found.info.owner);
-            // A table with nothing but a name declares a queue, unless it refers to a contract, or
-            // to a queue that has an owner, such as a shared dead letter queue.
+            // A table with nothing but a name is how a publisher refers to another team's queue, so
+            // it claims the queue only on request.
             let has_contract = found.is_some_and(|found| found.info.contract.is_some());
-            let is_reference =
-                has_contract || !wanted.groups.is_empty() || !owner.is_empty() && !is_taken_over;
-            is_reference && wanted.owner.as_deref().unwrap_or_default() != owner
+            let claims_queue = is_taken_over && wanted.groups.is_empty() && !has_contract;
+            !claims_queue && !has_same_owner(wanted, found)
         }
         Extent::Foreign => true,
     }
+}
+
+/// Whether the file and the queue have the same owner, or both have none.
+pub(super) fn has_same_owner(wanted: &wanted::Queue, found: Option<&Setup>) -> bool {
+    let stored = found.map_or("", |found| found.info.owner.as_str());
+    wanted.owner.as_deref().unwrap_or_default() == stored
 }
 
 /// Whether `stored` names an owner, and it is not the file's.
@@ -75,6 +81,8 @@ struct Subject<'a> {
     place: &'a Place,
     /// Its owner now, which is empty if it has none. `None`: it does not exist yet.
     owner: Option<&'a str>,
+    /// The file lists the group for its consumers, who may claim it.
+    is_only_listed: bool,
 }
 
 impl Subject<'_> {
@@ -92,11 +100,15 @@ impl Planner<'_> {
         let wanted = self.wanted;
         let found = self.found;
         let queue = Subject {
+            is_only_listed: false,
             group: None,
             place: &wanted.place,
             owner: found.map(|found| found.info.owner.as_str()),
         };
+        // With `groups = "declared"`, the queue's owner lists the groups of its consumers too.
+        let lists_consumers = !self.is_guest && self.options.groups == Groups::Declared;
         let groups = wanted.groups.iter().map(|group| Subject {
+            is_only_listed: lists_consumers && !group.has_settings(),
             group: Some(&group.name),
             place: &group.place,
             owner: found
@@ -108,7 +120,7 @@ impl Planner<'_> {
         let new_owner = wanted.owner.as_deref().unwrap_or_default();
         for subject in subjects {
             let owner = subject.owner.unwrap_or_default();
-            if owner == new_owner {
+            if owner == new_owner || owner.is_empty() && subject.is_only_listed {
                 continue;
             }
             if !owner.is_empty() && !self.is_taken_over {
@@ -130,9 +142,13 @@ impl Planner<'_> {
         let handle = router.unwrap_or(queue);
 
         match &self.wanted.owner {
-            // A queue's owner may list the groups of its consumers, for `groups = "declared"`.
+            // Naming a group changes nothing, and lets `gen` know of it.
             Some(_) if subject.group.is_some() && !is_changed => {}
             Some(ours) => {
+                if subject.group.is_none() {
+                    // The advice for other mistakes, such as deleting the queue, would mislead.
+                    self.plan.mistakes = Mistakes::default();
+                }
                 let name = named(queue, group, None);
                 self.plan.mistakes.note(
                     subject.place,

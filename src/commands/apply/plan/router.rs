@@ -6,6 +6,7 @@ use qwerq_proto::{excerpt, wire};
 use toml::Value;
 
 use super::{Difference, Plan, Planner};
+use crate::broker::setup::Found;
 use crate::commands::apply::steps::{Phase, Step};
 
 /// The key of qwerq.toml under which a plan shows the label.
@@ -44,11 +45,37 @@ impl Planner<'_> {
         }
     }
 
-    /// Warns that the router gets another service. Without owners, a service that has moved to
-    /// another package looks like another team's service of the same name.
+    /// Warns that a new job type joins a router that has job types of another service.
+    pub(super) fn warn_of_shared_router(&mut self, broker: &Found) {
+        let wanted = self.wanted;
+        let is_new = self.found.is_none_or(|found| !found.labels.contains_key(LABEL));
+        let (Some(service), Some((router, _))) = (&wanted.router, split(&wanted.name)) else {
+            return;
+        };
+        if !is_new || self.is_taken_over {
+            return;
+        }
+
+        let other = broker
+            .queues
+            .iter()
+            .filter(|(name, _)| split(name).is_some_and(|(prefix, _)| prefix == router))
+            .filter_map(|(_, sibling)| sibling.labels.get(LABEL))
+            .find(|label| *label != service);
+        if let Some(other) = other {
+            let text = format!(
+                "router {router} also has job types of {}; if that is another team's service, give \
+                 the router of {service} its own `name`",
+                excerpt(other)
+            );
+            self.warn(&wanted.place, text);
+        }
+    }
+
+    /// Warns that the router gets another service. A service that has moved to another package
+    /// looks like another team's service of the same name.
     fn warn_of_replaced_service(&mut self, place: &Place, before: &str, service: &str) {
-        let owner = self.found.map(|found| found.info.owner.as_str());
-        if self.is_taken_over || owner == self.wanted.owner.as_deref() {
+        if self.is_taken_over {
             return;
         }
         let Some((router, _)) = split(&self.wanted.name) else { return };

@@ -12,9 +12,9 @@ use qwerq_proto::{change_effect, wire};
 use qwerq_sqs::declared::Declared;
 use toml::Value;
 
-use super::Kind;
 use super::options::{on_wire, overlay};
-use super::owners::is_another_owner;
+use super::owners::{has_same_owner, is_another_owner};
+use super::{Kind, Planner};
 use crate::broker::setup::{Group, HOLDING_GROUP, Setup};
 use crate::commands::apply::wanted::{self, Given, GivenOption, ScheduleKey};
 use crate::output::keys;
@@ -97,6 +97,28 @@ pub(super) fn find(
         }
     }
     stay
+}
+
+impl Planner<'_> {
+    /// Warns if `--prune` spares the settings of a queue that may be the file's own after all.
+    pub(super) fn warn_of_spared_settings(&mut self, defaults: Option<&wire::QueueOptions>) {
+        let wanted = self.wanted;
+        let Some(found) = self.found else { return };
+        if !self.is_guest || !has_same_owner(wanted, Some(found)) {
+            return;
+        }
+
+        let has_options = !options(&mut wanted.clone(), found, defaults, false).is_empty();
+        let has_schedules = found.schedules.values().any(|schedule| !schedule.is_from_code);
+        if has_options || has_schedules {
+            let text = format!(
+                "--prune leaves the options and schedules of {} alone, because the lock has its \
+                 contract from the broker; if the queue is yours, set `mode` in its table",
+                wanted.name
+            );
+            self.warn(&wanted.place, text);
+        }
+    }
 }
 
 /// The options that `all` has and the file does not name, each with its fields of `all`.

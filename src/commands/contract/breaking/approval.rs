@@ -31,5 +31,9 @@ pub(super) fn approve(
             ));
         }
     }
+    if hints.len() > 1 {
+        hints
+            .push("a table that needs several takes a list: approve_break = [..., ...]".to_owned());
+    }
     Ok(hints)
 }
