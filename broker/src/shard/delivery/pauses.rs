@@ -15,7 +15,8 @@ const TURN_INTERVAL: Duration = Duration::from_millis(PAUSE_MIN_MS / 2);
 /// The last time at which the shard is known to have run.
 #[derive(Default)]
 pub(in crate::shard) struct PauseDetector {
-    ran_at: Millis,
+    /// `None` before the first turn as the leader, which may already have restored leases.
+    ran_at: Option<Millis>,
     /// Whether there were leases at the end of the last turn. An idle shard may wait for long.
     is_armed: bool,
 }
@@ -30,12 +31,15 @@ impl Shard {
     /// for the end of a lease.
     #[inline]
     pub(in crate::shard) fn detect_pause(&mut self, now: Millis) {
-        let ran_at = std::mem::replace(&mut self.leader.pauses.ran_at, now);
+        let Some(ran_at) = self.leader.pauses.ran_at.replace(now) else { return };
         let paused_ms = now.saturating_sub(ran_at);
 
         // The demo's clock skips ahead on purpose.
         if self.leader.pauses.is_armed && paused_ms > PAUSE_MIN_MS && past::behind().is_zero() {
-            tracing::info!(paused_ms, "the broker was paused; workers get time to renew leases");
+            tracing::info!(
+                paused_ms,
+                "the broker was paused or blocked; leases get a grace period"
+            );
             self.leader.dispatch.paused(ran_at, now);
         }
     }
@@ -120,6 +124,19 @@ mod tests {
         let mut stepped = Stepped::start(data.path());
         pause_during_a_job(&mut stepped, false).await;
         run_for(&mut stepped, LEASE_MS / 2);
+        assert_eq!(stored_and_failed(&stepped), (1, 1));
+    }
+
+    #[tokio::test]
+    async fn the_first_turn_of_a_new_leader_is_no_pause() {
+        let data = tempfile::tempdir().unwrap();
+        let mut stepped = Stepped::start(data.path());
+        pause_during_a_job(&mut stepped, false).await;
+
+        // The turn in which a follower becomes the leader runs only the last stage of the timers.
+        stepped.shard.leader.pauses = PauseDetector::default();
+        stepped.shard.arm_pause_detector();
+        run_for(&mut stepped, 500);
         assert_eq!(stored_and_failed(&stepped), (1, 1));
     }
 
