@@ -263,6 +263,13 @@ fn a_repository_that_follows_a_broker_compares_its_lock() {
             "::error file=qwerq.lock,line=",
         ],
     );
+    // A project that sets the queue's options owns it.
+    repository.edit(
+        "qwerq.toml",
+        "[[output]]",
+        "[[queue]]\nname = 'orders'\nmax_deliveries = 3\n[[output]]",
+    );
+    contains_all(&breaking(repository.path(), 1, &args), &["break: shop.v1.Order.qty"]);
     // The lock alone will do, and so will another one.
     fs::remove_file(repository.path().join("qwerq.toml")).expect("it is there");
     fs::create_dir(repository.path().join("old")).expect("the folder can be made");

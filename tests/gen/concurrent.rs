@@ -1,8 +1,12 @@
 //! Concurrent runs of `gen` on one output, as a monorepo's parallel build tasks start them.
 
+use std::process::Command;
 use std::thread;
 
+use crate::support::broker::binary;
+use crate::support::child::Finish;
 use crate::support::project::{NOBODY, Project};
+use crate::support::tool;
 
 const RUNS: usize = 6;
 
@@ -37,4 +41,17 @@ fn concurrent_runs_succeed_and_leave_the_output_of_one_of_them() {
         let generated = files.iter().filter(|(path, _)| path.contains("/out/m"));
         assert_eq!(generated.count(), 10, "no file of another run is left");
     }
+}
+
+#[test]
+fn a_run_does_not_wait_for_the_lock_of_its_parent() {
+    if !tool::are_installed(&["flock"]) {
+        return;
+    }
+    let project = Project::new("[[queue]]\nname = 'orders'\nmessage = 'Order'\n");
+    project.write("order.proto", "syntax = 'proto3'; message Order {}");
+
+    let mut command = Command::new("flock");
+    let ran = command.args([".", binary(), "gen"]).current_dir(project.folder.path()).finish();
+    assert!(ran.status.success() && ran.stderr.is_empty(), "{ran:?}");
 }

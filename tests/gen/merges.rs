@@ -195,6 +195,27 @@ fn a_contract_that_cannot_be_recovered_fails_the_run_and_changes_nothing() {
 }
 
 #[test]
+fn taking_our_side_of_everything_keeps_the_incoming_client() {
+    let mut teams = Teams::new(true);
+    teams.merge_refunds();
+    teams.git(&["checkout", "HEAD", "--", LOCK, DESCRIPTORS, "out"]);
+
+    teams.service.ends(0, NOBODY, &[]);
+    contains_all(&teams.service.read("out/clients.rs"), &["fn refunds"]);
+}
+
+#[test]
+fn deleting_the_lock_drops_a_contract_that_the_broker_has_deleted() {
+    let teams = Teams::new(true);
+    let address = teams.broker.broker();
+    teams.owner.run_in(".", 0, &["contract", "delete", "orders", "--broker", &address]);
+    teams.resolve(Resolution::Delete);
+
+    contains_all(&teams.service.ends(0, &address, &[]), &["out loses the client of orders"]);
+    assert!(!teams.locked().contains_key("orders"));
+}
+
+#[test]
 fn a_queue_that_never_had_a_contract_gets_a_warning_without_a_broker() {
     let teams = Teams::new(true);
     teams.service.ok(&teams.broker.broker(), &[]);

@@ -168,7 +168,10 @@ fn a_lock_in_another_order_stays_valid_until_gen_sorts_it() {
     // A strict queue refuses a fingerprint that it never stored. Other queues accept it.
     let broker = Broker::start(&[]);
     project.run_in(".", 0, &["apply", "--broker", &broker.broker()]);
-    contains_all(&project.ends(5, &broker.broker(), &["verify"]), &["the queue is strict"]);
+    contains_all(
+        &project.ends(5, &broker.broker(), &["verify"]),
+        &["the queue is strict", "run `qwer-q gen`"],
+    );
     done(&broker, &["queue", "update", "orders", "--schema-mode", "permissive"]);
     project.ends(0, &broker.broker(), &["verify"]);
 

@@ -124,9 +124,7 @@ impl Emission {
                 }
                 output::note(untyped(target));
             }
-            if plan.asks_broker() || is_locked {
-                warn_of_removed(plan, target, contracts, &settings.known);
-            }
+            warn_of_removed(plan, target, contracts, &settings.known);
             // Several outputs can produce the same warning for one schema.
             generated.warnings.0.retain(|warning| said.insert(warning.to_string()));
             warn(&generated.warnings);
@@ -425,9 +423,9 @@ fn warn_of_removed(plan: &Plan, target: &Target, contracts: &Input, known: &Know
         return;
     }
 
-    let why = match plan.asks_broker() {
-        true => "the broker has no contract that the token may read",
-        false => "qwerq.lock has no contract",
+    let why = match plan.is_offline {
+        true => "qwerq.lock has no contract",
+        false => "the broker has no contract that the token may read",
     };
     let out = target.out.display();
     output::note(format!("warning: {out} loses the client of {}: {why}", removed.join(", ")));

@@ -49,7 +49,7 @@ impl FolderLocks {
 
     /// Leaves the folder unlocked if it is missing, or if its file system has no locks.
     fn lock(&mut self, folder: PathBuf) {
-        if self.held.contains_key(&folder) || !folder.is_dir() {
+        if self.held.contains_key(&folder) || !folder.is_dir() || is_inherited(&folder) {
             return;
         }
         let Ok(file) = File::open(&folder) else { return };
@@ -70,4 +70,11 @@ impl FolderLocks {
         }
         self.held.insert(folder, file);
     }
+}
+
+/// Returns whether the parent process passed the open folder on, as `flock . qwer-q gen` does.
+/// Waiting for that lock would be waiting for ourselves.
+fn is_inherited(folder: &Path) -> bool {
+    let mut descriptors = fs::read_dir("/dev/fd").into_iter().flatten().flatten();
+    descriptors.any(|entry| fs::read_link(entry.path()).is_ok_and(|target| target == folder))
 }

@@ -13,6 +13,16 @@ use super::target::Target;
 use crate::broker::{self, BrokerArgs};
 use crate::output;
 
+/// The outcome of asking the broker for the foreign contracts.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Download {
+    /// The run is offline.
+    Skipped,
+    Done,
+    /// Contains the reason.
+    Failed(String),
+}
+
 /// Selects the queues that a project uses but does not own.
 #[derive(Debug)]
 pub(super) struct Foreign {
@@ -26,45 +36,44 @@ impl Foreign {
         Foreign { patterns: used.iter().filter(is_foreign).cloned().collect() }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.patterns.is_empty()
+    }
+
     pub(super) fn contains(&self, queue: &str) -> bool {
         self.patterns.iter().any(|pattern| matches(pattern, queue))
     }
 
-    /// Adds the foreign contracts and their groups to `input`. Uses only the lock if `broker` is
-    /// `None`.
+    /// Adds the broker's foreign contracts and their groups to `input`.
+    pub(super) fn download(&self, input: &mut Input, lock: &Lock, broker: &BrokerArgs) -> Download {
+        let wants = |queue: &str| self.contains(queue);
+        let download = contracts::of_broker(broker, wants, &lock.groups.of_broker);
+        let fetched = match broker::block_on(download) {
+            Ok(fetched) => fetched,
+            Err(failure) => return Download::Failed(failure.sentence()),
+        };
+
+        input.contracts.extend(fetched.contracts);
+        input.registered_at_ms = fetched.registered_at_ms;
+        input.routers.extend(fetched.routers);
+        // Only the groups of locked contracts can be restored offline.
+        let mut groups = fetched.groups.of_broker;
+        groups.retain(|queue, _| input.has_contract(queue));
+        input.groups.of_broker = groups;
+        Download::Done
+    }
+
+    /// Adds the lock's foreign contracts that `input` still lacks, and their groups.
     ///
     /// Reports the queues that are left without a contract. It stays silent if the broker confirms
     /// that a queue is untyped, unless an output's `queues` setting names it.
-    pub(super) fn add_to(
+    pub(super) fn add_locked(
         &self,
         input: &mut Input,
         lock: &Lock,
         targets: &[Target],
-        broker: Option<&BrokerArgs>,
+        download: &Download,
     ) {
-        if self.patterns.is_empty() {
-            return;
-        }
-        let fetch = |broker| {
-            let wants = |queue: &str| self.contains(queue);
-            broker::block_on(contracts::of_broker(broker, wants, &lock.groups.of_broker))
-        };
-        let mut has_answer = false;
-        let why_missing = broker.map(|broker| match fetch(broker) {
-            Ok(fetched) => {
-                has_answer = true;
-                input.contracts.extend(fetched.contracts);
-                input.registered_at_ms = fetched.registered_at_ms;
-                input.routers.extend(fetched.routers);
-                input.groups.of_broker = fetched.groups.of_broker;
-                // Only the groups of locked contracts can be restored offline.
-                let is_typed = |queue: &String| input.contracts.iter().any(|it| it.queue == *queue);
-                input.groups.of_broker.retain(|queue, _| is_typed(queue));
-                "the broker has none that the token may read".to_owned()
-            }
-            Err(failure) => failure.sentence(),
-        });
-
         let mut kept = Vec::new();
         // Version 0 is a former contract of the project itself.
         for locked in lock.contracts().iter().filter(|locked| locked.version > 0) {
@@ -79,14 +88,18 @@ impl Foreign {
             }
         }
 
-        let Some(why) = why_missing else { return };
+        let why = match download {
+            Download::Skipped => return,
+            Download::Done => "the broker has none that the token may read",
+            Download::Failed(why) => why.as_str(),
+        };
         if !kept.is_empty() {
             output::note(format!("note: using the locked contract of {}: {why}", kept.join(", ")));
         }
         let is_missing =
             |pattern: &&str| !input.contracts.iter().any(|known| matches(pattern, &known.queue));
         let is_expected = |pattern: &&String| {
-            !has_answer
+            *download != Download::Done
                 || lock.contract(pattern).is_some()
                 || targets.iter().any(|target| target.queues.contains(pattern))
         };

@@ -10,7 +10,7 @@ use qwerq_codegen::members::KnownMembers;
 use qwerq_codegen::routers::Routers;
 
 use super::contracts::{self, Input};
-use super::foreign::Foreign;
+use super::foreign::{Download, Foreign};
 use super::recovery::Recovery;
 use super::target::Target;
 use super::{RunArgs, failure};
@@ -29,7 +29,7 @@ pub(super) struct Plan {
     /// The queue names and patterns whose contracts may belong to another project.
     used: Vec<String>,
     /// Whether those contracts come from the lock instead of the broker.
-    is_offline: bool,
+    pub(super) is_offline: bool,
     /// Whether the run must reproduce the lock, as with `--locked` and `--check`.
     is_frozen: bool,
     /// The names of the `[[queue]]` tables.
@@ -205,12 +205,20 @@ impl Plan {
     fn add_foreign(&self, input: &mut Input, earlier: &mut Recovery<'_>, broker: &BrokerArgs) {
         let own: Vec<&str> = input.sources.keys().map(String::as_str).collect();
         let foreign = Foreign::new(&self.used, &own);
-        if !self.is_frozen {
-            earlier.complete(self.generated_queues().filter(|queue| foreign.contains(queue)));
+        if foreign.is_empty() {
+            return;
         }
 
-        let broker = (!self.is_offline).then_some(broker);
-        foreign.add_to(input, &earlier.lock, &self.targets, broker);
+        let download = match self.is_offline {
+            true => Download::Skipped,
+            false => foreign.download(input, &earlier.lock, broker),
+        };
+        // If the broker has answered, deleting the lock must give a fresh one.
+        if download != Download::Done && !self.is_frozen {
+            earlier.adopt_incoming(|queue| foreign.contains(queue));
+            earlier.complete(self.generated_queues().filter(|queue| foreign.contains(queue)));
+        }
+        foreign.add_locked(input, &earlier.lock, &self.targets, &download);
 
         let lost = earlier.lost.iter().filter(|queue| foreign.contains(queue));
         input.lost = lost.filter(|queue| !input.has_contract(queue)).cloned().collect();

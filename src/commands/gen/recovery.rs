@@ -31,6 +31,9 @@ const REVISIONS: [&str; 9] = [
     "refs/stash",
 ];
 
+/// Where Git has the incoming side of a merge that is in progress.
+const INCOMING: [&str; 3] = [":3", "MERGE_HEAD", "CHERRY_PICK_HEAD"];
+
 /// The lock of the previous run, as far as it can be recovered.
 pub(super) struct Recovery<'a> {
     folder: &'a Path,
@@ -74,6 +77,20 @@ impl<'a> Recovery<'a> {
         for queue in queues {
             if self.lock.contract(&queue).is_none() && !self.adopt_newest(&queue) {
                 self.lost.insert(queue);
+            }
+        }
+    }
+
+    /// Adds the wanted contracts that only the incoming side of a merge has. They are missing if
+    /// someone took our side of both the lock and the generated code.
+    pub(super) fn adopt_incoming(&mut self, is_wanted: impl Fn(&str) -> bool) {
+        let folder = self.folder;
+        let Some(incoming) = INCOMING.iter().find_map(|revision| lock_at(folder, revision)) else {
+            return;
+        };
+        for ContractSource { queue, .. } in incoming.contracts() {
+            if is_wanted(queue) && self.lock.contract(queue).is_none() {
+                copy_contract(&incoming, &mut self.lock, queue);
             }
         }
     }
@@ -130,31 +147,39 @@ impl<'a> Recovery<'a> {
         Some(ContractSource { version: listed.version.unwrap_or(found.version), ..found.clone() })
     }
 
-    /// Takes the queue's newest contract from Git, with its groups and router. Returns whether
-    /// there is one.
+    /// Takes the queue's newest contract from Git. Returns whether there is one.
     fn adopt_newest(&mut self, queue: &str) -> bool {
         let versions = self.history().iter().filter_map(|lock| Some((lock.contract(queue)?, lock)));
         let newest = versions.min_by_key(|(contract, _)| Reverse(contract.version));
-        let Some((contract, lock)) = newest else { return false };
+        let Some(source) = newest.map(|(_, lock)| lock.clone()) else { return false };
 
-        let contract = contract.clone();
-        let groups = lock.groups.of_broker.get(queue).cloned();
-        let service = lock.routers.get(queue).cloned();
-        self.lock.insert(contract);
-        self.lock.groups.of_broker.extend(groups.map(|groups| (queue.to_owned(), groups)));
-        self.lock.routers.extend(service.map(|service| (queue.to_owned(), service)));
+        copy_contract(&source, &mut self.lock, queue);
         true
     }
 
     fn history(&self) -> &[Lock] {
-        let lock_at = |revision: &&str| {
-            // With `--filters`, a file in Git LFS yields its content instead of its pointer.
-            let file = |name: &str| {
-                let object = format!("{revision}:./{name}");
-                git::run(self.folder, &["cat-file", "--filters", &object], Stdio::null()).ok()
-            };
-            Lock::parse(&file(LOCK)?, file(DESCRIPTORS).as_deref()).ok()
-        };
-        self.history.get_or_init(|| REVISIONS.iter().filter_map(lock_at).collect())
+        let load = || REVISIONS.iter().filter_map(|it| lock_at(self.folder, it)).collect();
+        self.history.get_or_init(load)
     }
+}
+
+/// Reads the lock that `folder` has in a Git revision. Returns `None` unless it is intact.
+fn lock_at(folder: &Path, revision: &str) -> Option<Lock> {
+    // With `--filters`, a file in Git LFS yields its content instead of its pointer.
+    let file = |name: &str| {
+        let object = format!("{revision}:./{name}");
+        git::run(folder, &["cat-file", "--filters", &object], Stdio::null()).ok()
+    };
+    Lock::parse(&file(LOCK)?, file(DESCRIPTORS).as_deref()).ok()
+}
+
+/// Copies a queue's contract, with its groups and router.
+fn copy_contract(from: &Lock, to: &mut Lock, queue: &str) {
+    let Some(contract) = from.contract(queue) else { return };
+    let groups = from.groups.of_broker.get(queue).cloned();
+    let service = from.routers.get(queue).cloned();
+
+    to.insert(contract.clone());
+    to.groups.of_broker.extend(groups.map(|groups| (queue.to_owned(), groups)));
+    to.routers.extend(service.map(|service| (queue.to_owned(), service)));
 }

@@ -27,6 +27,8 @@ use crate::output::Output;
 
 /// Why the broker refuses the code's messages even if the contracts are compatible.
 const STRICT_REFUSAL: &str = "; the queue is strict, so it refuses this code's messages";
+const UNSORTED_REFUSAL: &str = "; the queue is strict, and refuses the random fingerprint that an \
+    earlier release computed for this contract: run `qwer-q gen`, and deploy the result";
 const RETIRED_REFUSAL: &str = "; the lock's version is retired, so its messages are refused";
 
 #[derive(Debug, Args)]
@@ -277,7 +279,7 @@ async fn check(
     let registered = version_with(client, queue, &locked.fingerprint).await.map_err(refused)?;
     let schema = client.schema(queue, Some(active.version)).await.map_err(refused)?;
     let options = options(client, queue, Some(&schema)).await.map_err(refused)?;
-    let refusal = match &registered {
+    let mut refusal = match &registered {
         Some(version) if version.retired => RETIRED_REFUSAL,
         None if is_strict(&options) => STRICT_REFUSAL,
         _ => "",
@@ -286,11 +288,14 @@ async fn check(
 
     // The two may differ only in the order of the maps in their options.
     if number.is_none()
-        && refusal.is_empty()
         && let Some(sorted) = sorted_fingerprint(locked).filter(|it| *it != locked.fingerprint)
     {
         let equivalent = version_with(client, queue, &sorted).await.map_err(refused)?;
-        number = equivalent.map(|version| version.version);
+        if refusal.is_empty() {
+            number = equivalent.map(|version| version.version);
+        } else if equivalent.is_some() {
+            refusal = UNSORTED_REFUSAL;
+        }
     }
     if number == Some(active.version) {
         return Ok(Checked::same(active));

@@ -143,7 +143,7 @@ fn rule_of(config: &Config, table: usize) -> Result<Option<Compatibility>, Diagn
     })
 }
 
-fn config(path: &Path) -> Result<Option<Config>, Failure> {
+pub(super) fn config(path: &Path) -> Result<Option<Config>, Failure> {
     Config::of(path, text::file(path)).map_err(|found| wrong(path, &found))
 }
 

@@ -17,7 +17,7 @@ use std::str::FromStr;
 use clap::Args;
 use qwerq::SchemaFinding;
 use qwerq_broker::quantity::counted;
-use qwerq_codegen::config::{CONFIG, matches};
+use qwerq_codegen::config::{CONFIG, Config, matches};
 use qwerq_codegen::contract::ContractSource;
 use qwerq_codegen::diagnostic::Diagnostics;
 use qwerq_codegen::lock::LOCK;
@@ -172,8 +172,8 @@ pub(super) async fn run(args: &BreakingArgs) -> Result<(), Failure> {
     ));
     let failure = base.doubt.into_iter().chain(hints).fold(failure, Failure::context);
     Err(failure.next_step(
-        "follow the `instead` suggestion; if nobody uses the old version any more, register the \
-         contract with --force",
+        "follow the `instead` suggestion; if nobody uses the old version any more, approve the \
+         break with `approve_break` in qwerq.toml",
     ))
 }
 
@@ -200,19 +200,32 @@ fn compare(args: &BreakingArgs) -> Result<(Snapshot, against::Base, Vec<Checked>
         .next_step("correct the name; `*` stands for any characters"));
     }
 
-    // A qwerq.toml without .proto files downloads all its contracts, so it cannot correct them.
-    let only_consumes = matches!(source, Source::Lock(_)) && args.config.is_file();
+    // A qwerq.toml without .proto files downloads all its contracts, so it cannot correct those
+    // of other projects.
+    let downloader = match source {
+        Source::Lock(_) => contracts::config(&args.config)?,
+        Source::Files { .. } => None,
+    };
     let mut checked = Vec::new();
     for (queue, before, after) in queues {
         let rule = rule_of(&queue, &args.compatibility, now.rules.get(&queue).copied());
         let is_requested = args.compatibility.iter().any(|it| matches(&it.pattern, &queue));
+        let is_foreign = downloader.as_ref().is_some_and(|config| !configures(config, &queue));
         let mut one = check(queue, before.as_ref(), after.as_ref(), rule)?;
-        if only_consumes && !is_requested && one.standing == Standing::Breaking {
+        if is_foreign && !is_requested && one.standing == Standing::Breaking {
             one.standing = Standing::Followed;
         }
         checked.push(one);
     }
     Ok((now, base, checked))
+}
+
+/// Returns whether the file gives the queue options or schedules, as only its owner does.
+fn configures(config: &Config, queue: &str) -> bool {
+    config.queues().iter().any(|table| {
+        let is_named = table.name.as_ref().is_some_and(|name| name.get_ref() == queue);
+        is_named && !(table.options.is_empty() && table.schedules.is_empty())
+    })
 }
 
 /// Runs the validation of `apply` against the earlier revision.
