@@ -87,6 +87,7 @@ pub(crate) const AREAS: &[Area] = &[
             "calls",
             "clock",
             "dead_letter",
+            "headroom",
             "limits",
             "net",
             "policies",
