@@ -250,7 +250,7 @@ fn the_ci_of_the_shop_tests_its_services_without_a_broker_and_applies_its_queues
         .filter_map(|line| line.trim_start_matches([' ', '-']).strip_prefix("run: "));
     let broker = Broker::start(&[]);
     let mut said = String::new();
-    for step in steps.filter(|step| !step.starts_with("cargo install ")) {
+    for step in steps {
         let address = if step == "qwer-q apply" { broker.broker() } else { NOBODY.to_owned() };
         said += &succeeds(shell(&project, step).env("QWERQ_BROKER", address));
     }

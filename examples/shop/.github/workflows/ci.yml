@@ -11,7 +11,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 2
-      - run: cargo install --locked --git https://github.com/jonas/qwer-q qwer-q
+      - uses: jonas/qwer-q@v0.1.3 # until that release exists, name a commit
       - run: qwer-q gen --locked
       - run: ./run.sh test
       - if: github.event_name == 'pull_request'
