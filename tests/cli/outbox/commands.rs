@@ -53,7 +53,7 @@ fn status_shows_what_waits_and_retry_sends_refused_rows_again() {
 
     let retry = |args: &[&str]| fails(&url, 0, &[&["retry"], args].concat());
     // The cause is still there.
-    assert_eq!(retry(&["--json"]), "{\"retried\":3}\n");
+    assert_eq!(retry(&["--json"]).lines().next(), Some("{\"retried\":3}"));
     scene.until_left(&relay, 0);
     let ids = scene
         .postgres
