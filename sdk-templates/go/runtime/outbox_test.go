@@ -92,10 +92,10 @@ func TestRowCountsTellATestDoubleFromAFailedInsert(t *testing.T) {
 		counts  []int64
 		want    string
 	}{
-		{"a double", true, []int64{0}, ""},
+		{"a double", true, []int64{0, 0}, ""},
 		{"a transaction that has written", true, []int64{1}, ""},
-		{"a new transaction", true, []int64{2, 1}, ""},
-		{"a pool", true, []int64{2, 2}, "would commit the message by itself"},
+		{"a new transaction", true, []int64{0, 1, 1}, ""},
+		{"a pool", true, []int64{0, 1, 0}, "would commit the message by itself"},
 		{"a double of a known transaction", false, []int64{0, 0}, ""},
 		{"a trigger that drops the row", false, []int64{0, 1}, "inserted 0 of 1 rows"},
 	} {

@@ -24,11 +24,8 @@ const outboxInTransaction = "case when pg_current_xact_id_if_assigned() is not n
 const outboxWasSkipped = "pg_current_xact_id_if_assigned() is null " +
 	"or current_setting('qwerq.skipped', true) = cast($1 as text)"
 
-// outboxReporting wraps a conditional insert. It returns a row for each inserted message or, if
-// there is none, one row more than there are messages. So only a test double reports no rows.
-const outboxReporting = "with inserted as (%s returning 1) select 1 from inserted union all " +
-	"select 0 from generate_series(0, json_array_length(cast(cast($1 as text) as json))) " +
-	"where not exists (select from inserted)"
+// outboxProbe always returns a row, which tells a real driver's count of zero from a test double's.
+const outboxProbe = "select length(cast($1 as text))"
 
 // unknownRowCount stands for a result without a row count.
 const unknownRowCount = -1
@@ -96,7 +93,7 @@ func (tx Transaction) insert(ctx context.Context, parameter string, count int64)
 	var inserted int64
 	var err error
 	if tx.needsCheck {
-		inserted, err = tx.execChecked(ctx, parameter, count)
+		inserted, err = tx.execChecked(ctx, parameter)
 	} else {
 		inserted, err = tx.execPlain(ctx, parameter)
 	}
@@ -115,33 +112,34 @@ func (tx Transaction) execPlain(ctx context.Context, parameter string) (int64, e
 		return inserted, err
 	}
 
-	// A server returns a row for this statement. A test double reports none, or does not expect it.
-	// If a real transaction fails here, its commit fails too.
-	if selected, _ := tx.exec(ctx, "select length(cast($1 as text))", parameter); selected > 0 {
+	// A test double may not expect the probe. If a real transaction fails here, its commit fails too.
+	if selected, _ := tx.exec(ctx, outboxProbe, parameter); selected > 0 {
 		return 0, nil
 	}
 	return unknownRowCount, ctx.Err()
 }
 
-// execChecked inserts count rows on the condition that a transaction is open.
-func (tx Transaction) execChecked(ctx context.Context, parameter string, count int64) (int64, error) {
+// execChecked runs the insert on the condition that a transaction is open.
+func (tx Transaction) execChecked(ctx context.Context, parameter string) (int64, error) {
 	insertIf := func(condition string) (int64, error) {
 		const order = "order by n"
 		where := "where (select " + condition + ") "
-		insert := strings.TrimSuffix(outboxStatement(), order) + where + order
-		return tx.exec(ctx, fmt.Sprintf(outboxReporting, insert), parameter)
+		return tx.exec(ctx, strings.TrimSuffix(outboxStatement(), order)+where+order, parameter)
 	}
-	for range 2 {
+	for attempt := range 2 {
 		inserted, err := insertIf(outboxInTransaction)
 		if inserted == unknownRowCount {
 			// A wrapper hides the result, so nothing can be verified. The rows must still be inserted.
 			_, err = insertIf(outboxWasSkipped)
 		}
-		if inserted == 0 {
-			return unknownRowCount, err
-		}
-		if err != nil || inserted != count+1 {
+		if err != nil || inserted != 0 {
 			return inserted, err
+		}
+
+		if attempt == 0 {
+			if selected, err := tx.exec(ctx, outboxProbe, parameter); err != nil || selected == 0 {
+				return unknownRowCount, err
+			}
 		}
 	}
 	return 0, autocommitError("a pool or a connection without a transaction")

@@ -27,11 +27,14 @@ const SECOND_ATTEMPT = `case when strpos(${DEFERRED}, ${KEY}) > 0
 /** Holds unless the first attempt has inserted the rows, even in autocommit mode. */
 const UNVERIFIED_ATTEMPT = `${SECOND_ATTEMPT} or pg_current_xact_id_if_assigned() is null`;
 
+/** Always returns a row, which tells a real driver's empty result from a test double's. */
+const PROBE = "select 1 as inserted where cast($1 as text) is not null";
+
 /** Inserts the `count` rows in `parameter`. Rejects if the driver reports fewer, or autocommits. */
 export async function insertRows(driver: Driver, parameter: string, count: number): Promise<void> {
   const statement = INSERT.replace("qwerq_outbox", tableName);
   const inserted = driver.needsCheck
-    ? await insertChecked(driver, statement, parameter, count)
+    ? await insertChecked(driver, statement, parameter)
     : insertedRows(await driver.execute(statement, parameter));
   if (inserted !== undefined && inserted < count) {
     throw invalid(
@@ -46,21 +49,28 @@ async function insertChecked(
   driver: Driver,
   statement: string,
   parameter: string,
-  count: number,
 ): Promise<number | undefined> {
-  const insertIf = async (condition: string): Promise<number | undefined> =>
-    returnedRows(await driver.execute(reporting(statement, condition), parameter));
-  const noneInserted = count + 1;
+  const insertIf = async (condition: string): Promise<unknown> => {
+    const ending = `where (select ${condition}) order by n returning 1 as inserted`;
+    const conditional = statement.replace(/order by n$/, () => ending);
+    return driver.execute(conditional, parameter);
+  };
 
   // Both statements are queued at once, so that the caller's next statement cannot come between.
   const assigned = Promise.resolve(driver.assignId?.());
-  const [first] = await Promise.all([insertIf(driver.isOpen ? "true" : FIRST_ATTEMPT), assigned]);
-  if (first === 0) {
-    // Only a test double returns no row.
-    return undefined;
+  const [result] = await Promise.all([insertIf(driver.isOpen ? "true" : FIRST_ATTEMPT), assigned]);
+  let first = rowCount(result) ?? returnedRows(result);
+
+  if (first === 0 && !namesCommand(result)) {
+    const probed = probedRows(await driver.execute(PROBE, parameter));
+    if (probed === 0) {
+      // Only a test double returns no row.
+      return undefined;
+    }
+    first = probed === undefined ? undefined : 0;
   }
-  if (driver.isOpen) {
-    return first === noneInserted ? 0 : first;
+  if (driver.isOpen || (first !== undefined && first > 0)) {
+    return first;
   }
   if (first === undefined) {
     // The driver hides the result, so nothing can be verified. The rows must still be inserted.
@@ -68,21 +78,15 @@ async function insertChecked(
     return undefined;
   }
 
-  const inserted = first === noneInserted ? await insertIf(SECOND_ATTEMPT) : first;
-  const commitsAlone = inserted === noneInserted;
-  refuseIf(commitsAlone, "a pool or a client without a transaction", "the transaction itself");
+  const second = await insertIf(SECOND_ATTEMPT);
+  const inserted = rowCount(second) ?? returnedRows(second);
+  refuseIf(inserted === 0, "a pool or a client without a transaction", "the transaction itself");
   return inserted;
 }
 
-/**
- * Makes the insert conditional. The result has a row for each inserted message or, if there is
- * none, one row more than there are messages. So it is never empty, and its row count is enough.
- */
-function reporting(statement: string, condition: string): string {
-  const insert = statement.replace(/order by n$/, () => `where (select ${condition}) order by n`);
-  return `with added as (${insert} returning 1) select 1 as inserted from added union all
-    select 0 from generate_series(0, json_array_length(cast(cast($1 as text) as json)))
-    where not exists (select from added)`;
+/** Whether the result names its SQL command, as those of pg and postgres.js do. */
+function namesCommand(result: unknown): boolean {
+  return Boolean((result as { command?: unknown } | null | undefined)?.command);
 }
 
 /** Reads the row count from a result of pg or postgres.js. */
@@ -95,20 +99,24 @@ function rowCount(result: unknown): number | undefined {
 /** Reads the row count of a plain insert. An empty result without a command is a test double's. */
 function insertedRows(result: unknown): number | undefined {
   const count = rowCount(result);
-  return count === 0 && !(result as { command?: unknown }).command ? undefined : count;
+  return count === 0 && !namesCommand(result) ? undefined : count;
 }
 
-/** Counts the rows that a `reporting` statement has returned. */
+/** Counts the rows that `PROBE` has returned. */
+function probedRows(result: unknown): number | undefined {
+  // A wrapper may count only changed rows, and report 0 for a query. So 0 alone proves nothing.
+  const count = rowCount(result);
+  return count === undefined || count === 0 ? returnedRows(result) : count;
+}
+
+/** Counts the returned rows, for libraries that report no row count. */
 function returnedRows(result: unknown): number | undefined {
   // Sequelize returns the rows together with metadata.
   const [head] = Array.isArray(result) ? (result as unknown[]) : [];
   const rows = Array.isArray(head) ? head : ((result as { rows?: unknown } | null)?.rows ?? result);
   const isReturned = (row: unknown): boolean =>
     typeof row === "object" && row !== null && "inserted" in row;
-  const returned = Array.isArray(rows) && rows.every(isReturned) ? rows.length : undefined;
-  // A wrapper may count only changed rows, and report 0 for this query. So 0 alone proves nothing.
-  const count = rowCount(result);
-  return count === undefined || count === 0 ? returned : count;
+  return Array.isArray(rows) && rows.every(isReturned) ? rows.length : undefined;
 }
 
 /** Qualifies the table with the schema in `QWERQ_DATABASE_SCHEMA`, if that is set. */

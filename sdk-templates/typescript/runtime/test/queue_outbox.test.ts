@@ -63,10 +63,10 @@ test("prismas_transaction_is_taken_and_its_client_is_not", async () => {
   assert.equal(heard.length, 1);
 });
 
-test("a_test_double_with_an_empty_answer_gets_one_statement", async () => {
-  for (const answer of [[], { rows: [] }, { rows: [], rowCount: 0 }, { rowCount: 1 }, [[], 0]]) {
+test("a_test_double_gets_one_insert_whatever_it_answers", async () => {
+  for (const answer of [[], { rows: [] }, { rows: [], rowCount: 0 }, { rowCount: 1 }, { rowCount: 2 }, [[], 0]]) {
     let statements = 0;
-    const query = async (): Promise<unknown> => ((statements += 1), answer);
+    const query = async (statement: string): Promise<unknown> => ((statements += Number(statement.startsWith("insert into qwerq_outbox"))), answer);
     for (const double of [{ query }, { unsafe: query }, query]) {
       await outbox.publish(double, {});
     }
@@ -76,7 +76,7 @@ test("a_test_double_with_an_empty_answer_gets_one_statement", async () => {
 
 test("a_driver_that_inserts_nothing_is_refused", async () => {
   await assert.rejects(outbox.publish(async () => ({ command: "INSERT", rowCount: 0 }), {}), /inserted 0 of 1 rows/);
-  await assert.rejects(outbox.publish({ query: async () => [{ inserted: 0 }, { inserted: 0 }] }, {}), /without a transaction/);
+  await assert.rejects(outbox.publish({ query: async (statement: string) => (statement.startsWith("select") ? [{ inserted: 1 }] : []) }, {}), /without a transaction/);
 });
 
 test("what_is_no_transaction_is_refused_with_advice", async () => {
