@@ -29,6 +29,12 @@ impl Queue {
             + attempts as u64 * ATTEMPT_BYTES
     }
 
+    /// Returns the additional memory that the delayed messages need while they fall due, in bytes.
+    #[must_use]
+    pub fn due_memory_bytes(&self) -> u64 {
+        self.dedup.due_bytes()
+    }
+
     /// Returns an upper bound for the size of the queue's largest message, in bytes.
     #[must_use]
     pub fn largest_message_bytes(&self) -> u64 {

@@ -35,7 +35,7 @@ impl GroupsOf {
 /// The memory of the process, compared with its limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct MemoryStats {
-    /// Anonymous memory and the reserve for delivering large messages, in bytes. 0 if the system
+    /// Anonymous memory and the reserve for large and delayed messages, in bytes. 0 if the system
     /// does not report it.
     pub used_bytes: u64,
     /// The limit, in bytes.

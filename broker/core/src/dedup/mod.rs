@@ -116,6 +116,12 @@ impl Dedup {
         }
     }
 
+    /// Returns the memory for the new slots that the keys of delayed messages take when those fall
+    /// due. An old slot is freed only with its whole block.
+    pub(crate) fn due_bytes(&self) -> u64 {
+        self.delayed.len() as u64 * SLOT_BYTES
+    }
+
     /// Whether the unexpired keys and `more` others reach the limit `max`.
     pub(crate) fn is_full(&self, now: Millis, more: u64, max: u64) -> bool {
         let known = self.index.len() as u64 + more;

@@ -60,6 +60,15 @@ struct Survey {
     /// The queue that holds the most memory, and how much.
     largest_queue: Option<(QueueId, u64)>,
     largest_message_bytes: u64,
+    /// The memory that delayed messages need when they fall due.
+    due_bytes: u64,
+}
+
+impl Survey {
+    /// Returns the memory that stored messages will need later, which counts as used already.
+    fn reserve(&self, account: &Account) -> u64 {
+        account.reserve_for(self.largest_message_bytes) + self.due_bytes
+    }
 }
 
 impl Memory {
@@ -103,8 +112,7 @@ impl Memory {
     pub(super) fn stats(&self) -> MemoryStats {
         let is_recent = |at| runtime::since(at) < REFUSING_FOR;
         let is_short = self.account.as_ref().is_some_and(|it| it.level() > Level::Ample);
-        let message_bytes = self.survey.largest_message_bytes;
-        let reserve = self.account.as_ref().map_or(0, |it| it.reserve_for(message_bytes));
+        let reserve = self.account.as_ref().map_or(0, |account| self.survey.reserve(account));
 
         MemoryStats {
             used_bytes: memory::anonymous_bytes().unwrap_or(0) + reserve,
@@ -129,7 +137,9 @@ impl Shard {
         let reserve_max = account.reserve_for(MESSAGE_BYTES_MAX.into());
 
         let mut used = memory::anonymous_bytes().unwrap_or(account.used());
-        if used + reserve_max >= tight_bytes {
+        // Below half of the limit, only a very large message can need a reserve that matters.
+        let may_matter = used >= account.limit() / 2 || used + reserve_max >= tight_bytes;
+        if may_matter || self.memory.survey.reserve(account) > 0 {
             self.survey_queues();
         }
         if used >= tight_bytes && self.release_memory() {
@@ -137,7 +147,8 @@ impl Shard {
         }
 
         let Some(account) = &mut self.memory.account else { return };
-        account.set_used(used + account.reserve_for(self.memory.survey.largest_message_bytes));
+        let reserve = self.memory.survey.reserve(account);
+        account.set_used(used + reserve);
         let level = account.level();
         let used = account.used();
         let limit = account.limit();
@@ -196,6 +207,7 @@ impl Shard {
         self.memory.survey = Survey {
             largest_queue: sizes.max_by_key(|(_, bytes)| *bytes),
             largest_message_bytes: messages.max().unwrap_or(0),
+            due_bytes: self.state.queues().map(Queue::due_memory_bytes).sum(),
         };
         self.memory.surveys.end(began);
     }
