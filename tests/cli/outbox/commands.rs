@@ -51,9 +51,13 @@ fn status_shows_what_waits_and_retry_sends_refused_rows_again() {
         json!([0, null, 3, "a"])
     );
 
-    let retry = |args: &[&str]| fails(&url, 0, &[&["retry"], args].concat());
+    let retry = |args: &[&str]| {
+        let output = scene.run(&[&["retry"], args].concat());
+        assert!(output.status.success(), "{}", stderr(&output));
+        stdout(&output)
+    };
     // The cause is still there.
-    assert_eq!(retry(&["--json"]).lines().next(), Some("{\"retried\":3}"));
+    assert_eq!(retry(&["--json"]), "{\"retried\":3}\n");
     scene.until_left(&relay, 0);
     let ids = scene
         .postgres
