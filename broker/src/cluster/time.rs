@@ -22,9 +22,13 @@ use super::raft::moment::Moment;
 use super::raft::types::Runtime;
 use crate::clock::{STEP_MS, StartTime, difference, millis, wall_clock};
 use crate::files::Files;
+use crate::limits::LEADER_HEARTBEAT;
 
 /// How often a node checks whether its saved offset is still right.
 const SAVE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A leader whose last heartbeat is older than this may be gone.
+const HEARD_WITHIN: Duration = LEADER_HEARTBEAT.saturating_mul(2);
 
 /// A peer's report is ignored after this long. It outlasts an election on slow disks.
 const REPORT_LIFETIME: Duration = Duration::from_secs(60);
@@ -66,6 +70,8 @@ struct Reading {
     term: u64,
     time_ms: Millis,
     at: Moment,
+    /// Whether this node was that leader.
+    is_own: bool,
 }
 
 /// One node's knowledge of the cluster's time, and of its peers' clocks.
@@ -121,7 +127,7 @@ impl ClusterTime {
 
     /// Makes `now` the cluster's time, because this node starts to serve in `term`.
     pub(crate) fn lead(&self, term: u64, now: Millis) {
-        self.lock().reading = Some(Reading { term, time_ms: now, at: Moment::now() });
+        self.lock().reading = Some(Reading { term, time_ms: now, at: Moment::now(), is_own: true });
     }
 
     /// Returns the time at which this node would continue as the leader.
@@ -155,6 +161,10 @@ impl ClusterTime {
     pub(crate) async fn keep_saved<F: Files>(&self, log: &Log<F>, lease: &Lease) {
         loop {
             Runtime::sleep(SAVE_INTERVAL).await;
+            // On a slow disk, a save during an election would delay this node's vote.
+            if !self.lock().has_leader(Moment::now()) {
+                continue;
+            }
             let Some(offset) = self.report().measured_offset() else { continue };
 
             // A lone voter has no peer to correct it, so it restarts like a single broker.
@@ -172,6 +182,11 @@ impl ClusterTime {
 }
 
 impl Inner {
+    /// Whether this node has led last, or has just received a heartbeat.
+    fn has_leader(&self, now: Moment) -> bool {
+        self.reading.is_some_and(|reading| reading.is_own || now.since(reading.at) < HEARD_WITHIN)
+    }
+
     fn report(&self, now: Moment, wall_ms: Millis) -> ClockReport {
         let measured = self.reading.map(|reading| Estimate {
             term: reading.term,
@@ -206,7 +221,7 @@ impl Inner {
             }
             _ => {}
         }
-        self.reading = Some(Reading { term: leader.term, time_ms, at: now });
+        self.reading = Some(Reading { term: leader.term, time_ms, at: now, is_own: false });
     }
 }
 
