@@ -52,6 +52,7 @@ fn matches(
         has_outline(ty, &quote_spanned!(ty.span()=> <#ty as ::qwerq::#of>), expected, expectation);
     let before = format!("{expectation}; `{}` is ", code(ty));
     quote_spanned! {ty.span()=>
+        #[allow(clippy::manual_assert)]
         const _: () = {
             const NAME: &str = <#ty as ::qwerq::#of>::NAME;
             const PARTS: &[&str] = &[#before, NAME];
@@ -74,7 +75,7 @@ pub(crate) fn has_outline(
 ) -> TokenStream {
     let before = format!("{expectation}; `{}` was built from another version: ", code(ty));
     quote_spanned! {ty.span()=>
-        #[allow(long_running_const_eval)]
+        #[allow(long_running_const_eval, clippy::manual_assert)]
         const _: () = {
             const FOUND: ::qwerq::__private::Comparison = ::qwerq::__private::compare(#implementation::OUTLINE, #expected);
             const PARTS: &[&str] = &FOUND.explanation(#before);

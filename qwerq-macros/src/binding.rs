@@ -86,6 +86,7 @@ pub(crate) fn returns_results(output: &Type, scope: Scope<'_>, result_type: &str
         const PARTS: &[&str] = &[#before, NAME];
         const TEXT: &[u8] = &::qwerq::__private::joined::<{ ::qwerq::__private::length(PARTS) }>(PARTS);
         const RETURNS: bool = ::qwerq::__private::is_same(NAME, #result_type) || ::qwerq::__private::is_same(NAME, "");
+        #[allow(clippy::manual_assert)]
         const _: () = {
             if !RETURNS && !::qwerq::__private::is_same(NAME, "google.protobuf.Empty") {
                 ::core::panic!("{}", ::qwerq::__private::text(TEXT));
