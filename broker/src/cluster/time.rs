@@ -161,11 +161,13 @@ impl ClusterTime {
     pub(crate) async fn keep_saved<F: Files>(&self, log: &Log<F>, lease: &Lease) {
         loop {
             Runtime::sleep(SAVE_INTERVAL).await;
-            // On a slow disk, a save during an election would delay this node's vote.
-            if !self.lock().has_leader(Moment::now()) {
+            let Some(offset) = self.report().measured_offset() else { continue };
+
+            // On a slow disk, a save would delay an election, or the new leader's first commit.
+            let voted_in = log.hard_state().vote.map_or(0, |vote| vote.leader_id().term);
+            if offset.term < voted_in || !self.lock().has_leader(Moment::now()) {
                 continue;
             }
-            let Some(offset) = self.report().measured_offset() else { continue };
 
             // A lone voter has no peer to correct it, so it restarts like a single broker.
             let wanted = lease.has_others().then_some(offset);
