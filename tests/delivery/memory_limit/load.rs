@@ -8,9 +8,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use prost::Message as _;
 use qwerq_proto::{Opcode, wire};
 
-use super::{publish, refusal};
+use super::refusal;
 use crate::support::broker::Broker;
 use crate::support::memory::anonymous_bytes;
 use crate::support::patience::until;
@@ -77,23 +78,36 @@ impl Load {
     }
 
     /// Publishes until the broker keeps refusing. Large messages take no memory once they are
-    /// stored, so they end at a count instead.
+    /// stored, and delayed ones free theirs when they fall due, so a count ends the load too.
     fn fill(&mut self, address: SocketAddr) {
         let mut client = Raw::hello(address);
-        let end = if self.kind == Kind::Large { self.stored + 150 } else { u64::MAX };
+        let end = self.stored + if self.kind == Kind::Large { 150 } else { 800_000 };
         let mut refusals = 0;
         while refusals < REFUSALS_MAX && self.stored < end {
-            let items = (self.stored..self.stored + self.batch).map(|it| self.item(it)).collect();
-            let results = publish(&mut client, &self.queue, items);
-            let refused = results[0].error.as_ref().map(|error| error.name.as_str());
-            assert!(results.iter().all(|result| result.error.is_some() == refused.is_some()));
-
-            match refused {
+            match self.publish_batch(&mut client) {
                 None => self.stored += self.batch,
-                Some("storage-full") => refusals += 1,
-                Some(other) => panic!("{} is refused with {other}", self.queue),
+                Some(error) if error.name == "storage-full" => refusals += 1,
+                Some(error) => panic!("{} is refused: {error:?}", self.queue),
             }
         }
+    }
+
+    /// Publishes the next batch, and returns the error if it was refused.
+    fn publish_batch(&mut self, client: &mut Raw) -> Option<wire::Error> {
+        let items = (self.stored..self.stored + self.batch).map(|it| self.item(it)).collect();
+        let request = wire::Publish { queue: self.queue.clone(), items, ..Default::default() };
+        client.send(Opcode::Publish, None, &request);
+
+        // A large request is refused as a whole, before its messages are decoded.
+        let frame = client.next().expect("the connection is open");
+        if frame.opcode == Opcode::Error as u8 {
+            return Some(wire::Error::decode(frame.payload).expect("an error"));
+        }
+
+        let mut results = wire::PublishAck::decode(frame.payload).expect("an ack").results;
+        let is_refused = results[0].error.is_some();
+        assert!(results.iter().all(|result| result.error.is_some() == is_refused));
+        results.swap_remove(0).error
     }
 
     /// Consumes until every stored message has arrived.
