@@ -70,10 +70,10 @@ fn a_repeat_stores_only_failed_and_missing_parts_after_a_restart_and_in_a_full_q
 
 #[test]
 fn a_set_waits_for_a_failed_part_that_is_published_again() {
-    for second_try in ["a", "x"] {
+    for (waiting, second_try) in [(opening(2, ""), "a"), (opening(2, ""), "x"), (strict(2), "x")] {
         let mut broker = Broker::start(&[]);
         let mut raw = Raw::hello(broker.address);
-        let id = open(&mut raw, strict(2));
+        let id = open(&mut raw, waiting);
         publish(&mut raw, "pages", rows("ab", &id));
         run(&broker, "consume pages -n 1 --reject broken");
 
@@ -88,6 +88,17 @@ fn a_set_waits_for_a_failed_part_that_is_published_again() {
         run(&broker, "consume pages -n 1");
         assert_eq!(tally(&mut Raw::hello(broker.address)), "2 2 0 0");
     }
+}
+
+#[test]
+fn a_set_that_requires_success_skips_an_unchanged_failed_part() {
+    let broker = Broker::start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    let id = open(&mut raw, strict(2));
+    publish(&mut raw, "pages", rows("a", &id));
+    run(&broker, "consume pages -n 1 --reject broken");
+
+    assert_eq!(outcomes(&publish(&mut raw, "pages", rows("ab", &id))), ["duplicate", "new"]);
 }
 
 #[test]

@@ -22,6 +22,8 @@ pub struct KnownPart {
     pub seq: Option<Seq>,
     queue: QueueId,
     status: PartStatus,
+    /// Whether its set requires success. Such a set skips an unchanged repeat of a failed part.
+    requires_success: bool,
 }
 
 /// What to do with a part whose index was published before.
@@ -80,6 +82,7 @@ impl KnownPart {
             PartStatus::Failed | PartStatus::Lost if is_copy => PartVerdict::Store,
             PartStatus::Queued if is_copy && queue != self.queue => PartVerdict::Store,
             _ if digest != self.identity.digest => PartVerdict::Changed,
+            PartStatus::Failed if self.requires_success => PartVerdict::Skip,
             PartStatus::Failed | PartStatus::Lost => PartVerdict::Store,
             PartStatus::Queued | PartStatus::Acknowledged => PartVerdict::Skip,
         }
@@ -109,11 +112,18 @@ impl Queue {
         set: &Set,
         index: u32,
     ) -> Option<KnownPart> {
+        let requires_success = set.requires_success;
         for batch in pending.of(self.id).rev() {
             if let Some(&(queue, identity)) =
                 batch.delay_keys.parts.get(delay_key).and_then(|parts| parts.by_index.get(&index))
             {
-                return Some(KnownPart { identity, seq: None, queue, status: PartStatus::Queued });
+                return Some(KnownPart {
+                    identity,
+                    seq: None,
+                    queue,
+                    status: PartStatus::Queued,
+                    requires_success,
+                });
             }
             if batch.delay_keys.has(delay_key) {
                 // This batch opens the set, so older parts belong to another one.
@@ -123,7 +133,13 @@ impl Queue {
         let (member, status) =
             state.member(self, self.delayed.holder(delay_key, now)?, set, index)?;
         let seq = (member.place.due == 0).then_some(member.place.number);
-        Some(KnownPart { identity: member.identity, seq, queue: member.queue, status })
+        Some(KnownPart {
+            identity: member.identity,
+            seq,
+            queue: member.queue,
+            status,
+            requires_success,
+        })
     }
 
     /// Returns an index under which `set` has the content with this digest.

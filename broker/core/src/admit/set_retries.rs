@@ -174,13 +174,17 @@ impl SetRetries {
         };
         let parts = (0..set.tally().count).filter_map(|index| {
             let (member, status) = state.member(queue, waiting, &set, index)?;
-            matches!(status, PartStatus::Queued | PartStatus::Acknowledged)
-                .then_some((index, member.identity))
+            let is_skipped = match status {
+                PartStatus::Queued | PartStatus::Acknowledged => true,
+                PartStatus::Failed => set.requires_success,
+                PartStatus::Lost => false,
+            };
+            is_skipped.then_some((index, member.identity))
         });
         retry.closed = Some((set.id, parts.collect()));
     }
 
-    /// Looks up a queued or acknowledged part of the set `id`, whose message fell due during a
+    /// Looks up a part that a retry skips in the set `id`, whose message fell due during that
     /// retry.
     #[must_use]
     pub fn closed_part(

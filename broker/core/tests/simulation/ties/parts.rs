@@ -49,7 +49,12 @@ impl World {
         };
         assert_eq!(
             verdict,
-            expected_verdict(&waiting, index, digest, is_kept),
+            expected_verdict(
+                &waiting,
+                index,
+                digest,
+                is_kept || self.keeps_failure(&waiting, index)
+            ),
             "a repeat stores only what has changed, has failed or is lost"
         );
         self.check_index_of_content(&waiting, &set, digest);
@@ -109,6 +114,12 @@ impl World {
         let is_queued = self.is_queued(waiting, index);
         let is_ambiguous = is_queued && has_ended(false) && copies.count() > 1;
         (!is_ambiguous).then_some(is_queued)
+    }
+
+    /// Whether the part has failed in a set that requires success.
+    fn keeps_failure(&self, waiting: &Waiting, index: u32) -> bool {
+        let applied = self.durable.waiting.iter().find(|message| message.name == waiting.name);
+        waiting.requires_success && applied.is_some_and(|set| set.endings.contains(&(index, false)))
     }
 
     fn check_index_of_content(&self, waiting: &Waiting, set: &Set, digest: u64) {
