@@ -31,8 +31,9 @@ pub enum LostDelays {
 /// What a delayed message has lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum DelayLoss {
+    /// The time at which the message should be delivered.
     DueTime,
-    /// It is, or may be, the final step of a fan-in.
+    /// The set of parts that the message waits for, if it is the final step of a fan-in.
     Set,
 }
 

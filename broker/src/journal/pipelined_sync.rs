@@ -86,7 +86,8 @@ mod tests {
                 positions.push(appended.position(offset));
             }
 
-            // A checkpoint leaves a large message in the deleted segment.
+            // A checkpoint keeps segments that hold large messages. Such a segment must stay
+            // readable although its file was deleted.
             journal.recycle_through(journal.last().index, &BTreeSet::from([positions[0].segment]));
             assert_eq!(journal.reader().read(positions[0], PAYLOAD.len()).unwrap(), PAYLOAD);
         }

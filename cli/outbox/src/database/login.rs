@@ -123,7 +123,7 @@ impl<'a> Login<'a> {
         Ok(if encrypted.as_ref().is_err_and(may_depend_on_tls) { plain } else { encrypted })
     }
 
-    /// Implements `sslmode=prefer`.
+    /// Tries TLS first and falls back to plain text with a warning, for `sslmode=prefer`.
     async fn tls_first(&mut self) -> Result<Attempt, Problem> {
         let error = match self.attempt_tls(SslMode::Prefer).await? {
             Ok(mut session) if !session.encryption.has_started() => {

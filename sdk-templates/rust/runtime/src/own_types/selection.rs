@@ -8,7 +8,8 @@ use prost::encoding::{DecodeContext, WireType};
 use super::encoded::{Encoded, Merged};
 use crate::field::FieldError;
 
-/// Whether a type has its own field types, as a type.
+/// A type-level boolean for `where` clauses. It is true if a message holds the application's own
+/// field types, and so must be converted before prost can encode it.
 #[derive(Debug)]
 pub struct Converts<const YES: bool>;
 
