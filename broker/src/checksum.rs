@@ -19,7 +19,8 @@ const JOINED_BYTES_MAX: usize = 4 << 10;
 /// highest bit stands for 1.
 static POWERS: [u32; JOINED_BYTES_MAX + 1] = {
     let mut powers = [1 << 31; JOINED_BYTES_MAX + 1];
-    let (mut bit, mut power) = (1, 1_u32 << 31);
+    let mut bit = 1;
+    let mut power = 1_u32 << 31;
     while bit <= JOINED_BYTES_MAX * 8 {
         power = if power & 1 == 1 { power >> 1 ^ POLYNOMIAL } else { power >> 1 };
         if bit % 8 == 0 {
@@ -43,7 +44,8 @@ fn product(left: u32, right: u32) -> u32 {
     // An integer product of every fourth bit leaves room for its carries, which are masked away.
     const BITS: u64 = 0x1111_1111_1111_1111;
     let parts = |value: u32| [0, 1, 2, 3].map(|at| u64::from(value) & BITS << at);
-    let (left, right) = (parts(left), parts(right));
+    let left = parts(left);
+    let right = parts(right);
     let column = |at: usize| {
         (0..4).fold(0, |sum, one| sum ^ (left[one] * right[(at + 4 - one) % 4])) & BITS << at
     };
@@ -134,7 +136,8 @@ mod tests {
         let data: Vec<u8> = (0..300_u32).map(|at| (at * 31).to_le_bytes()[0]).collect();
         let stored = crc32c::crc32c(&data);
         for bit in 0..data.len() * 8 {
-            let (byte, mask) = (bit / 8, 1 << (bit % 8));
+            let byte = bit / 8;
+            let mask = 1 << (bit % 8);
             let mut damaged = data.clone();
             damaged[byte] ^= mask;
             assert_eq!(

@@ -168,15 +168,18 @@ mod tests {
     #[test]
     fn a_step_of_the_wall_clock_changes_what_users_see_and_nothing_else() {
         let mut clock = Clock::starting(0, &[], 10 * HOUR);
-        let (first, later) = (10 * HOUR + 10, 10 * HOUR + 15);
+        let first = 10 * HOUR + 10;
+        let later = 10 * HOUR + 15;
         assert_eq!(clock.follow(first, first + 2), None, "that is what two looks take");
         assert_eq!((clock.wall_at(first), clock.when(first + 50)), (first, first + 50));
+
         let ahead = HOUR.cast_signed();
         assert_eq!(clock.follow(later, later + HOUR), Some(ahead));
         assert_eq!((clock.wall_at(first), clock.wall_at(later)), (first, later + HOUR));
         assert_eq!(clock.when(later + HOUR + 2_000), later + 2_000);
         let next = Clock::starting(later, &[(later, ahead)], later + HOUR + 7);
         assert_eq!(next.base, later + 7, "the next run goes on with the same distance");
+
         // What was shown is found again; what never was is where the clock was set.
         for clock in [clock, next] {
             assert_eq!(
@@ -188,7 +191,8 @@ mod tests {
 
     #[test]
     fn a_clock_that_is_set_back_hides_nothing() {
-        let (set, now) = (10 * HOUR, 10 * HOUR + 500);
+        let set = 10 * HOUR;
+        let now = 10 * HOUR + 500;
         let clock = Clock::starting(now, &[(set, -HOUR.cast_signed())], now - HOUR + 5);
         assert_eq!(
             (clock.base, clock.since(9 * HOUR + 1), clock.since(set - 1)),

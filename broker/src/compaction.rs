@@ -81,6 +81,7 @@ pub fn compact(
     if has_nothing(&data_dir.join("store").join(FILE)) {
         return Err(CompactionError::NoData(data_dir.to_owned()));
     }
+
     let bytes_before = disk_bytes(data_dir);
     let store = Store::open(&data_dir.join("store"), StoreOptions::default())?;
     let is_node = cluster::has_node_files(data_dir) || AppliedState::of(&store)?.is_some();
@@ -127,7 +128,9 @@ fn take_over_journal(
     store: &Store,
     needs: &mut Vec<Need>,
 ) -> Result<Option<(Journal<DiskFiles>, Format)>, CompactionError> {
-    let (mut state, mut locations, mut is_log) = (load(store)?, Locations::default(), false);
+    let mut state = load(store)?;
+    let mut locations = Locations::default();
+    let mut is_log = false;
     let journal = open_journal(data_dir, store, &mut |record| {
         is_log |= record.kind >= CLUSTER_KINDS;
         if is_log { Ok(()) } else { replay(&mut state, &mut locations, &record) }
@@ -135,6 +138,7 @@ fn take_over_journal(
     if is_log {
         return Ok(None);
     }
+
     let now = logical_now(&state);
     state.forget_ended_pauses(now);
     while state.evict_keys(now) {}

@@ -68,6 +68,7 @@ impl Cause<'_> {
         if let Some(seq) = self.seq {
             put(SOURCE_SEQ, &seq.to_string());
         }
+
         if let Some(group) = self.group {
             put(GROUP, group);
         }

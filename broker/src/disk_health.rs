@@ -255,6 +255,7 @@ fn log_change(data_dir: &Path, before: &DiskReport, now: &DiskReport) {
         tracing::error!(%data_dir, "THE DISK IS STALLED: a write has not finished in \
             {STALLED_TICKS} s. The broker is not ready until it does");
     }
+
     if now.is_slow && !before.is_slow {
         let sync_ms = now.sync.unwrap_or_default().as_millis();
         tracing::warn!(%data_dir, sync_ms, "the disk is slow");
@@ -266,6 +267,7 @@ fn log_change(data_dir: &Path, before: &DiskReport, now: &DiskReport) {
             publishes. Unless other nodes have the data, run `qwer-q backup` before you stop it"
         );
     }
+
     if now.is_healthy() && !before.is_healthy() {
         tracing::info!(%data_dir, "the disk is healthy again");
     }
@@ -331,7 +333,8 @@ mod tests {
     #[test]
     fn a_file_is_lost_while_it_is_missing_or_replaced() {
         let folder = tempfile::tempdir().unwrap();
-        let (path, aside) = (folder.path().join("data"), folder.path().join("aside"));
+        let path = folder.path().join("data");
+        let aside = folder.path().join("aside");
         let health = DiskHealth::default();
         let is_lost = || {
             health.check_files();

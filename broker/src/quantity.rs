@@ -39,7 +39,9 @@ pub fn bytes(number: u64) -> String {
 /// A length of time in its largest whole unit: `36 min`.
 #[must_use]
 pub fn age(ms: u64) -> String {
-    let (seconds, minutes, hours) = (ms / 1_000, ms / 60_000, ms / 3_600_000);
+    let seconds = ms / 1_000;
+    let minutes = ms / 60_000;
+    let hours = ms / 3_600_000;
     match (seconds, minutes, hours) {
         (_, 0, _) => format!("{seconds} s"),
         (_, _, 0) => format!("{minutes} min"),

@@ -122,6 +122,7 @@ pub fn merged(
             options.on_full = OnFull::DropOldest;
         }
     }
+
     if let Some(text) = &given.schema_mode {
         options.schema_mode = Some(text.parse::<SchemaMode>().map_err(word)?);
     }
@@ -135,12 +136,14 @@ pub fn merged(
                 ))
             })?;
     }
+
     if let Some(path) = &given.lane_by {
         options.lane_by = read_path("lane_by", path)?;
     }
     if let Some(path) = &given.find_by {
         options.find_by = read_path("find_by", path)?;
     }
+
     if given.dead_letter_queue.is_some() {
         options.dead_letter_queue = queue_option::dead_letter_queue(given)
             .map_or(Ok(String::new()), read_dead_letter_queue)?;
@@ -152,6 +155,7 @@ pub fn merged(
             *rate = read_rate(text)?;
         }
     }
+
     if options.visibility_timeout_ms == 0 || options.max_deliveries == 0 {
         return Err(ErrorCode::InvalidArgument
             .with("visibility_timeout and max_deliveries must be at least 1"));
@@ -162,6 +166,7 @@ pub fn merged(
              limit a stream's groups with max_in_flight and rate",
         ));
     }
+
     if options.mode == Mode::Stream && options.keep_finished_ms != 0 {
         let text = "a stream keeps its messages after an ack, so keep_finished does not apply; \
             set the retention with max_age";
@@ -286,6 +291,7 @@ mod tests {
                 "{} is lost on its way to the core",
                 option.name
             );
+
             let back = options_on_wire(&merged, SchemaMode::Permissive);
             let value = |options| {
                 in_table(options)

@@ -60,6 +60,7 @@ fn imports_run_one_way() {
     let mut files = Vec::new();
     rust_files(&src, &mut files);
     assert!(files.len() > 100, "only {} sources under {}", files.len(), src.display());
+
     let mut upwards = Vec::new();
     for path in files {
         let file =
@@ -70,6 +71,7 @@ fn imports_run_one_way() {
                 .extend(root.upwards(&file, &fs::read_to_string(&path).expect("a source is text")));
         }
     }
+
     assert!(
         upwards.is_empty(),
         "imports that do not run downwards:\n  {}\nthe order is: {}",
@@ -392,11 +394,13 @@ impl<'a> Reader<'a> {
                 break;
             }
         }
+
         let mut name = path.last().copied().unwrap_or_default();
         if let (Some((_, "as")), Some((_, other))) = (self.peek(0), self.peek(1)) {
             name = other;
             self.at += 2;
         }
+
         if let Some(path) = self.absolute(&path) {
             self.found.push(Import { line, path, name: name.to_owned() });
         }
@@ -431,7 +435,8 @@ fn is_word(token: &str) -> bool {
 /// lifetimes.
 fn tokens(text: &str) -> Vec<(usize, &str)> {
     let mut found = Vec::new();
-    let (mut rest, mut line) = (text, 1);
+    let mut rest = text;
+    let mut line = 1;
     while let Some(first) = rest.chars().next() {
         let (length, is_code) = match first {
             '/' if rest.starts_with("//") => (rest.find('\n').unwrap_or(rest.len()), false),
@@ -460,7 +465,8 @@ fn tokens(text: &str) -> Vec<(usize, &str)> {
 
 /// Length of a comment, which may hold others.
 fn comment(text: &str) -> usize {
-    let (mut depth, mut at) = (0, 0);
+    let mut depth = 0;
+    let mut at = 0;
     while at < text.len() {
         match &text.as_bytes()[at..] {
             [b'/', b'*', ..] => (depth, at) = (depth + 1, at + 2),

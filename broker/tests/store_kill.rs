@@ -45,7 +45,8 @@ fn kill_and_look() {
     println!("store_kill: {KILLS} kills, QWERQ_TEST_SEED={seed}");
     let mut random = StdRng::seed_from_u64(seed);
     let dir = tempfile::tempdir().expect("the temporary directory is writable");
-    let (mut reached, mut between) = (0, 0);
+    let mut reached = 0;
+    let mut between = 0;
     for kill in 0..KILLS {
         let writer = Command::new(std::env::current_exe().expect("this program has a path"));
         let reported = run_and_kill(writer, dir.path(), &mut random);
@@ -64,6 +65,7 @@ fn kill_and_look() {
         between += u32::from(applied != expected);
         reached = applied;
     }
+
     println!(
         "store_kill: {reached} checkpoints survived; {between} times one was durable but not \
          reported yet"
@@ -90,6 +92,7 @@ fn run_and_kill(mut writer: Command, dir: &Path, random: &mut StdRng) -> Option<
     for _ in 0..random.random_range(0..5) {
         last = Some(number(reports.next().expect("the writer goes on until it is killed")));
     }
+
     // A moment of no particular length: the kill shall hit anything from opening to committing.
     std::thread::sleep(Duration::from_micros(random.random_range(0..20_000)));
     writer.kill().expect("it is ours");
@@ -147,6 +150,7 @@ fn checkpoint(round: u64, segment: &mut Segment) -> Checkpoint {
         let first = MessageKey { queue, space: MessageKey::LIVE, number: added(round).start };
         checkpoint.messages.push(MessageRange { first, locations: locations.collect() });
     }
+
     let mut remove = |numbers| {
         checkpoint.removed.push(RemovedRange { queue: 1, space: MessageKey::LIVE, numbers })
     };
@@ -155,12 +159,14 @@ fn checkpoint(round: u64, segment: &mut Segment) -> Checkpoint {
             .filter(|number| !lasts(*number))
             .for_each(|number| remove(number..number + 1));
     }
+
     if let Some(before) = round.checked_sub(5) {
         remove(0..added(before).end);
     }
     if let Some(dropped) = dropped_by(round) {
         checkpoint.dropped_queues.push(dropped);
     }
+
     let put = |key: String, value: String| RowChange::Put { key: key.into(), value: value.into() };
     checkpoint.rows.push(RowChange::DeletePrefix { prefix: "of round ".into() });
     checkpoint.rows.push(put("round".to_owned(), round.to_string()));
@@ -237,6 +243,7 @@ fn contents_after(round: u64) -> Contents {
             contents.messages.remove(&dropped);
         }
     }
+
     let first = round.checked_sub(5).map_or(0, |before| added(before).end).max(ADDED);
     let whole = round.checked_sub(2).map_or(0, |before| added(before).end);
     let lasting = (first..added(round).end).filter(|number| *number >= whole || lasts(*number));

@@ -54,7 +54,8 @@ impl FilePaths {
     pub(crate) fn for_files(&self, keys: BTreeSet<FileKey>) -> FilePaths {
         let (known, new): (Vec<_>, Vec<_>) =
             keys.into_iter().partition(|key| self.0.contains_key(key));
-        let (mut paths, mut taken) = (BTreeMap::new(), HashSet::new());
+        let mut paths = BTreeMap::new();
+        let mut taken = HashSet::new();
         for key in known.into_iter().chain(new) {
             let mut numbers = self.0.get(&key).copied().into_iter().chain(1..);
             // Paths must be unique on case-insensitive file systems too.

@@ -51,11 +51,13 @@ pub(crate) fn constants<'g>(
             with a letter or a digit",
         ));
     }
+
     let queues: BTreeSet<&String> =
         groups.keys().chain(contracts.iter().map(|contract| &contract.queue)).collect();
     let alike_queues = colliding_keys(queues);
     let of_queue = |(queue, groups): (&'g String, &'g BTreeSet<String>)| {
-        let (alike_groups, what) = (colliding_keys(groups), format!("a group of queue {queue}"));
+        let alike_groups = colliding_keys(groups);
+        let what = format!("a group of queue {queue}");
         let groups =
             groups.iter().map(|group| named(group, &alike_groups, &what, diagnostics)).collect();
         QueueGroups { queue: named(queue, &alike_queues, "a queue", diagnostics), groups }

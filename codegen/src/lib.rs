@@ -137,6 +137,7 @@ pub fn generate_with(request: &Request, settings: &Settings) -> Result<Output, D
     else {
         return Err(diagnostics);
     };
+
     for contract in &mut schema.contracts {
         contract.reads = subset.get(&contract.queue).cloned();
         contract.checks_rules = schema.settings.validates
@@ -145,6 +146,7 @@ pub fn generate_with(request: &Request, settings: &Settings) -> Result<Output, D
                 .iter()
                 .any(|source| source.queue == contract.queue && source.has_value_rules());
     }
+
     let reserved = match &request.language {
         Language::Go(_) => lower::go::RESERVED,
         Language::Python(_) => lower::python::RESERVED,
@@ -158,6 +160,7 @@ pub fn generate_with(request: &Request, settings: &Settings) -> Result<Output, D
     if diagnostics.has_errors() {
         return Err(diagnostics);
     }
+
     schema.has_client |= !clients.groups.is_empty();
     let request = &*reconciled;
     let mut registered = Registered::default();

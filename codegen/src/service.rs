@@ -52,6 +52,7 @@ impl ServiceQueues {
                 ))
                 .help("choose another prefix"));
             }
+
             let rpc = RpcQueue {
                 queue: queue.clone(),
                 message_type: method.input.clone(),
@@ -65,6 +66,7 @@ impl ServiceQueues {
                 .help("rename one of them"));
             }
         }
+
         let streaming: Vec<String> =
             streaming.into_iter().map(|method| method.name.clone()).collect();
         match (rpcs.is_empty(), streaming.is_empty()) {

@@ -77,8 +77,8 @@ fn rules_add_no_code_unless_a_file_extends_them() {
     let predefined = r#"edition = "2023"; package own; import "buf/validate/validate.proto";
         extend buf.validate.StringRules { bool sku = 1801 [(buf.validate.predefined).cel = { id: "sku", expression: "this != ''" }]; }
         message M { string id = 1 [(buf.validate.field).string.(sku) = true]; }"#;
-    let (plain, extending) =
-        (folder(&[("old", OLD), ("new", NEW)]), folder(&[("own", predefined)]));
+    let plain = folder(&[("old", OLD), ("new", NEW)]);
+    let extending = folder(&[("own", predefined)]);
     for language in languages() {
         let has_rules = |folder: &Path| {
             emitted(&request_in(language.clone(), folder))

@@ -18,6 +18,7 @@ fn outcome(files: &[(&str, &str)]) -> String {
         fs::create_dir_all(path.parent().expect("a parent")).expect("mkdir");
         fs::write(path, text).expect("write");
     }
+
     let relative = |text: String| {
         text.replace(&format!("{}/", dir.path().display()), "").replace(&shown(dir.path()), "DIR")
     };
@@ -235,6 +236,7 @@ fn types_that_no_queue_carries_may_grow_and_may_not_contradict_each_other() {
         warnings.contains("paid.proto has an older version of shop.Money than refunded.proto"),
         "{warnings}"
     );
+
     let error = read("string cents = 1;").expect_err("it contradicts").to_string();
     assert!(
         error.contains(
@@ -250,7 +252,8 @@ fn of_two_texts_of_a_file_one_must_hold_all_of_the_other() {
     let text = |a: &str, b: &str| {
         format!("syntax = \"proto3\"; package shop.v1; message A {{ {a} }} message B {{ {b} }}")
     };
-    let (short, long) = ("string id = 1;", "string id = 1; string note = 2;");
+    let short = "string id = 1;";
+    let long = "string id = 1; string note = 2;";
     let read = |there: &str, built: &str| {
         let image = image(built);
         folder::read(
@@ -326,16 +329,19 @@ fn a_reply_may_be_anywhere_and_a_service_is_a_queue_for_each_rpc() {
         files(&[question, answer, desk], &queue("shop.Answer")),
         names(&["desk.ask", "answer.proto", "question.proto", "desk.proto"])
     );
+
     let empty = "google.protobuf.Empty";
     assert_eq!(
         files(&[question], &queue(empty)),
         names(&["desk.ask", "google/protobuf/empty.proto", "question.proto"])
     );
+
     let service = "[[queue]]\nservice = \"shop.Desk\"\n";
     assert_eq!(
         files(&[question, answer, desk], service),
         names(&["desk.ask", "answer.proto", "question.proto", "desk.proto"])
     );
+
     let folder = folder::read(
         written(&[question, answer, desk, ("qwerq.toml", service.as_bytes())]).path(),
         &[],
@@ -393,6 +399,7 @@ fn a_contract_is_the_same_beside_a_file_that_keeps_the_others_from_being_compile
     };
     let (together, texts, warnings) = contract(&[]);
     assert_eq!((texts.len(), warnings), (2, 0));
+
     let broken: &[u8] = b"mesage Draft {}";
     let again: &[u8] =
         b"syntax = \"proto3\";\npackage shop.v1;\nmessage Money { int64 cents = 1; }\n";

@@ -45,6 +45,7 @@ fn a_project_says_where_a_file_goes_and_which_are_somebody_elses() {
         .filter(|path| path.ends_with(".pb.go"))
         .collect();
     assert_eq!(files, ["money/money.pb.go", "shop/v1/order.pb.go"]);
+
     let order = &output
         .files
         .iter()
@@ -90,6 +91,7 @@ fn the_golden_tree_is_current() {
         fs::write(own.join("warnings.txt"), format!("{}\n", output.warnings))
             .expect("the golden folder is writable");
     }
+
     let stale: Vec<String> =
         output.check(&own.join("out")).expect("readable").iter().map(ToString::to_string).collect();
     assert!(stale.is_empty(), "run `cargo xtask bless` and read the diff:\n{}", stale.join("\n"));
@@ -165,6 +167,7 @@ fn names_that_cannot_be_parted_are_an_error_that_names_both() {
         refused.contains("clash.proto:8:1: value p.A.Kind.B and message p.A_B are both A_B in Go"),
         "{refused}"
     );
+
     let module = Language::Go(GoOptions::of("no path"));
     let refused = generate(&crate::support::request_in(module, dir.path()))
         .expect_err("no import path")

@@ -10,13 +10,15 @@ use crate::support::{cases, emit};
 fn golden_trees_are_current() {
     for case in cases() {
         let output = emit(&case.join("in"));
-        let (out, warnings) = (case.join("out"), case.join("warnings.txt"));
+        let out = case.join("out");
+        let warnings = case.join("warnings.txt");
         let said = format!("{}\n", output.warnings)
             .replace(&format!("{}/", case.join("in").display()), "");
         if std::env::var_os("QWERQ_BLESS").is_some() {
             output.write(&out).expect("the golden folder is writable");
             fs::write(&warnings, &said).expect("the golden folder is writable");
         }
+
         let stale: Vec<String> =
             output.check(&out).expect("readable").iter().map(ToString::to_string).collect();
         assert!(
@@ -41,6 +43,7 @@ fn rustfmt_leaves_the_output_as_it_is() {
             fs::write(path, file.text.replace("#![cfg_attr(rustfmt, rustfmt_skip)]\n", ""))
                 .expect("write");
         }
+
         let checked = Command::new("rustfmt")
             .args(["--edition", "2024", "--check"])
             .arg(dir.path().join("mod.rs"))

@@ -115,6 +115,7 @@ fn no_descriptor_bytes_make_gen_panic() {
     let mut population = seeds();
     let seeds = population.len();
     assert!(seeds > 8, "only {seeds} descriptor sets");
+
     let mut rng = Rng::new(seed);
     // Libraries panic inside of our seat belt; what gets out is reported below, with the place.
     let places = std::sync::Arc::new(std::sync::Mutex::new(String::new()));
@@ -126,7 +127,8 @@ fn no_descriptor_bytes_make_gen_panic() {
     let mut failures: BTreeMap<String, (String, Vec<u8>)> = BTreeMap::new();
     let mut accepted = 0_u64;
     for _ in 0..mutants {
-        let (from, donor) = (rng.below(population.len()), rng.below(population.len()));
+        let from = rng.below(population.len());
+        let donor = rng.below(population.len());
         let mutant = mutate::mutate(&mut rng, &population[from], &population[donor]);
         match panic::catch_unwind(|| generated(&file, &mutant)) {
             Ok(false) => {}
@@ -145,6 +147,7 @@ fn no_descriptor_bytes_make_gen_panic() {
             }
         }
     }
+
     drop(panic::take_hook());
     let shown: Vec<String> = failures
         .iter()
@@ -156,6 +159,7 @@ fn no_descriptor_bytes_make_gen_panic() {
         failures.len(),
         shown.join("\n")
     );
+
     println!("{mutants} mutants of {seeds} descriptor sets: {accepted} gave output");
     assert!(
         accepted > mutants / 50,

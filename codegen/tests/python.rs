@@ -15,13 +15,15 @@ fn golden_trees_are_current() {
     for case in cases() {
         let mut output = emit(&case.join("in"));
         output.files.retain(|file| !file.path.starts_with("qwerq"));
-        let (out, warnings) = (case.join("python"), case.join("python-warnings.txt"));
+        let out = case.join("python");
+        let warnings = case.join("python-warnings.txt");
         let said = format!("{}\n", output.warnings)
             .replace(&format!("{}/", case.join("in").display()), "");
         if std::env::var_os("QWERQ_BLESS").is_some() {
             output.write(&out).expect("the golden folder is writable");
             fs::write(&warnings, &said).expect("the golden folder is writable");
         }
+
         assert_eq!(fs::read_to_string(&warnings).expect("python-warnings.txt"), said);
         let stale: Vec<String> =
             output.check(&out).expect("readable").iter().map(ToString::to_string).collect();

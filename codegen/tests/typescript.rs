@@ -25,12 +25,14 @@ fn golden_trees_are_current() {
         if std::env::var_os("QWERQ_BLESS").is_some() {
             output.write(&out).expect("the golden folder is writable");
         }
+
         let warnings = case.join("typescript-warnings.txt");
         let said = format!("{}\n", output.warnings)
             .replace(&format!("{}/", case.join("in").display()), "");
         if std::env::var_os("QWERQ_BLESS").is_some() {
             std::fs::write(&warnings, &said).expect("the golden folder is writable");
         }
+
         assert_eq!(std::fs::read_to_string(&warnings).expect("typescript-warnings.txt"), said);
         let stale: Vec<String> =
             output.check(&out).expect("readable").iter().map(ToString::to_string).collect();
@@ -69,6 +71,7 @@ fn the_runtimes_wire_messages_are_current() {
     compare_wire("wire_management_pb.ts", is_used_for_management, |name| {
         MANAGEMENT_FIELDS.iter().any(|(message, _)| *message == name)
     });
+
     // The broker of `testing` needs the messages that clients read and write by hand.
     compare_wire("wire_broker_pb.ts", is_used_by_client, |name| {
         ["PublishAck", "PublishResult", "Error", "Deliver", "Delivered", "Header", "Progress"]
@@ -183,6 +186,7 @@ fn compare_wire(file: &str, is_used: FieldFilter, is_wanted: impl Fn(&str) -> bo
         wanted.extend(inner.into_iter().filter(|name| !wanted.contains(name)).collect::<Vec<_>>());
         done += 1;
     }
+
     wire.message_type.retain(|message| wanted.iter().any(|name| name == message.name()));
     // A comment is found by its message's place in the file, which has changed. wire.proto has the
     // comments.
@@ -198,6 +202,7 @@ fn compare_wire(file: &str, is_used: FieldFilter, is_wanted: impl Fn(&str) -> bo
         field.set_type(Type::Uint32);
         field.type_name = None;
     }
+
     let short = short_descriptor::short(wire);
     let types = TypeSource { descriptor_set: set.encode_to_vec().into(), ..folder.types };
     let output = generate(&es::request(&TypeScriptOptions::default(), types))

@@ -91,6 +91,7 @@ pub fn of_records(
     else {
         return Vec::new();
     };
+
     let all = format!(
         "{} record{} of finished messages",
         records.count,
@@ -99,6 +100,7 @@ pub fn of_records(
     if changes.keep_finished_ms == Some(0) {
         return vec![format!("the change erases the queue's {all}")];
     }
+
     let age = now
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default()

@@ -39,8 +39,8 @@ impl InForce {
     pub fn of(queue: &QueueInfo, controls: &Controls, group: &str) -> InForce {
         let found = controls.groups.binary_search_by(|known| known.name.as_str().cmp(group));
         let of_group = found.map(|at| controls.groups[at].clone()).unwrap_or_default();
-        let (mut wider, mut own) =
-            (queue.options.clone().unwrap_or_default(), of_group.options.unwrap_or_default());
+        let mut wider = queue.options.clone().unwrap_or_default();
+        let mut own = of_group.options.unwrap_or_default();
         let mut in_force = InForce {
             pauses: controls.pause.clone().into_iter().chain(of_group.pause).collect(),
             ..InForce::default()
@@ -74,7 +74,8 @@ pub fn paired(
 #[must_use]
 pub fn summary(options: &QueueOptions, own: &[impl AsRef<str>]) -> Vec<String> {
     let shown = given(options).into_iter().filter_map(|(option, value)| {
-        let (key, mut written) = (option.flag?.replace('-', "_"), option.kind.written(&value));
+        let key = option.flag?.replace('-', "_");
+        let mut written = option.kind.written(&value);
         if option.kind == ValueKind::Backoff && written != "0" {
             written = format!(
                 "{written}..{}",

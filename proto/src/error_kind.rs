@@ -49,7 +49,8 @@ impl ErrorKind {
             .split(|character: char| character.is_whitespace() || printable::is_control(character));
         let line = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
         let mut kind = ErrorKind { shape: String::new(), values: Vec::new() };
-        let (mut rest, mut follows_word) = (line.as_str(), false);
+        let mut rest = line.as_str();
+        let mut follows_word = false;
         while !rest.is_empty() {
             let Piece { text, value, is_word } = Piece::first_of(rest, follows_word);
             let (before, after) = value.map_or((text, ""), |value| {
@@ -61,6 +62,7 @@ impl ErrorKind {
             if bytes > SHAPE_BYTES_MAX || (value.is_some() && kind.values.len() == VALUES_MAX) {
                 break;
             }
+
             kind.shape.push_str(before);
             if let Some(value) = value {
                 kind.shape.push(VALUE);
@@ -162,6 +164,7 @@ fn word(text: &str, may_have_sign: bool) -> &str {
     if text.starts_with(ANY) {
         return ANY;
     }
+
     let has_sign = may_have_sign
         && text
             .strip_prefix('-')
@@ -273,7 +276,8 @@ mod tests {
     use super::*;
 
     fn dead_letter(error: &str, at_ms: u64) -> wire::DeadLetterKind {
-        let (reason, error) = ("rejected".to_owned(), error.to_owned());
+        let reason = "rejected".to_owned();
+        let error = error.to_owned();
         wire::DeadLetterKind {
             reason,
             example: error.clone(),
@@ -384,6 +388,7 @@ mod tests {
             }
             assert!(tally.kinds.len() <= 2 * KINDS_MAX);
         }
+
         let (kinds, others) = tally.finish();
         let first = wire::DeadLetterKind {
             error: "late <*>".to_owned(),

@@ -103,6 +103,7 @@ impl FrameDecoder {
         if length > self.limit {
             return Err(FrameError::TooLarge { opcode, length, limit: self.limit });
         }
+
         if flags & !FLAG_CORRELATED != 0 {
             return Err(FrameError::UnnegotiatedFlag { flags });
         }
@@ -110,6 +111,7 @@ impl FrameDecoder {
         if correlated && length < 4 {
             return Err(FrameError::NoRequestId { length });
         }
+
         let total = FRAME_HEADER_BYTES + length as usize;
         if buffer.len() < total {
             return Ok(None);

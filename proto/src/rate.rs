@@ -18,7 +18,8 @@ pub fn parse(text: &str) -> Result<(u32, u64), String> {
     let shown = crate::excerpt(text);
     let wrong = || format!("'{shown}' is not a rate; write it as 100/s, 5/m, 1000/h or 3/10s");
     let (count, span) = text.split_once('/').ok_or_else(wrong)?;
-    let (count, span) = (count.trim().parse::<u32>().map_err(|_| wrong())?, span.trim());
+    let count = count.trim().parse::<u32>().map_err(|_| wrong())?;
+    let span = span.trim();
     let span = if span.starts_with(|first: char| first.is_ascii_digit() || first == '.') {
         span.to_owned()
     } else {
@@ -28,12 +29,14 @@ pub fn parse(text: &str) -> Result<(u32, u64), String> {
     if duration::parse_exact(&span) != Ok(Duration::from_millis(span_ms)) {
         return Err(format!("the period of '{shown}' must be a whole number of milliseconds"));
     }
+
     if count == 0 {
         return Err(format!(
             "'{shown}' allows no deliveries; `pause` stops deliveries, and `none` removes the \
              limit"
         ));
     }
+
     if span_ms > u64::from(count) * INTERVAL_MS_MAX {
         return Err(format!("'{shown}' is less than one a minute; use 1/m or more"));
     }

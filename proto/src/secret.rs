@@ -118,7 +118,9 @@ fn without<'a>(
     marker: &str,
     find: fn(&str) -> (Option<Range<usize>>, usize),
 ) -> Cow<'a, str> {
-    let (mut shown, mut copied, mut at) = (String::new(), 0, 0);
+    let mut shown = String::new();
+    let mut copied = 0;
+    let mut at = 0;
     while let Some(found) = text[at..].find(marker) {
         at += found + marker.len();
         let (secret, read) = find(&text[at..]);

@@ -166,6 +166,7 @@ fn python_class(pool: &DescriptorPool, name: &str) -> String {
         fields.iter().zip(1..).all(|(field, number)| field.number() == number),
         "codec.py cannot read {name}: its numbers have a gap"
     );
+
     let body =
         lines(&fields, |field| format!("    {}: {}", field.name(), python_type_and_default(field)));
     format!(
@@ -178,7 +179,8 @@ fn python_type_and_default(field: &FieldDescriptor) -> String {
     if field.is_map() {
         return "dict[str, str] = field(default_factory=dict[str, str])".to_owned();
     }
-    let (kind, name) = (field.kind(), field.full_name());
+    let kind = field.kind();
+    let name = field.full_name();
     let is_repeated = field.cardinality() == Cardinality::Repeated;
     let (element, default) = match &kind {
         Kind::Message(message) => {

@@ -23,6 +23,7 @@ fn the_tables_of_the_page_are_current() {
     let (prose, behind) = page.split_once(OPCODES).expect("the page marks its opcodes");
     let table: usize =
         behind.split_inclusive('\n').take_while(|line| line.starts_with('|')).map(str::len).sum();
+
     // Messages are the last section.
     let (between, _) = behind[table..].split_once(MESSAGES).expect("the page marks its messages");
     let fresh = format!("{prose}{OPCODES}{}{between}{MESSAGES}{}", opcodes(), messages());
@@ -65,8 +66,10 @@ fn opcodes() -> String {
     let mut table =
         "| opcode | name | sender | message | answered by |\n|---|---|---|---|---|\n".to_owned();
     for opcode in Opcode::ALL {
-        let (number, name, sender, message) =
-            (*opcode as u8, opcode.name(), opcode.sender(), opcode.message());
+        let number = *opcode as u8;
+        let name = opcode.name();
+        let sender = opcode.sender();
+        let message = opcode.message();
         let answer = format!("{} ", opcode.answer());
         writeln!(
             table,
@@ -129,11 +132,13 @@ fn section_of_message(message: &MessageDescriptor, comments: &Comments) -> Strin
         section.push_str("\nIt has no fields.\n");
         return section;
     }
+
     section.push_str("\n| # | field | type | meaning |\n|---|---|---|---|\n");
     let mut fields: Vec<FieldDescriptor> = message.fields().collect();
     fields.sort_by_key(FieldDescriptor::number);
     for field in fields {
-        let (number, name) = (field.number(), field.name());
+        let number = field.number();
+        let name = field.name();
         let option = QUEUE_OPTIONS
             .iter()
             .find(|option| message.name() == "QueueOptions" && option.number == number);
@@ -163,9 +168,11 @@ fn section_of_enum(values: &EnumDescriptor, comments: &Comments) -> String {
 fn type_of(field: &FieldDescriptor) -> String {
     if field.is_map() {
         let Kind::Message(entry) = field.kind() else { unreachable!("a map is made of entries") };
-        let (key, value) = (entry.map_entry_key_field(), entry.map_entry_value_field());
+        let key = entry.map_entry_key_field();
+        let value = entry.map_entry_value_field();
         return format!("map&lt;{}, {}&gt;", type_of(&key), type_of(&value));
     }
+
     let kind = match field.kind() {
         Kind::Message(message) => message.name().to_owned(),
         Kind::Enum(values) => values.name().to_owned(),
@@ -174,6 +181,7 @@ fn type_of(field: &FieldDescriptor) -> String {
     if field.cardinality() == Cardinality::Repeated {
         return format!("repeated {kind}");
     }
+
     match field.containing_oneof() {
         Some(oneof) if oneof.is_synthetic() => format!("optional {kind}"),
         Some(_) => format!("oneof {kind}"),

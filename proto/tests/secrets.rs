@@ -16,7 +16,8 @@ fn debug_shows_no_token() {
 
 #[test]
 fn what_has_the_form_of_a_secret_is_hidden() {
-    let (digits, key) = ("0a".repeat(24), "MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQg");
+    let digits = "0a".repeat(24);
+    let key = "MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQg";
     let pem = |body: &str| {
         format!("'-----BEGIN EC PRIVATE KEY-----{body}-----END EC PRIVATE KEY-----' is no file")
     };
@@ -35,6 +36,7 @@ fn what_has_the_form_of_a_secret_is_hidden() {
     ] {
         assert_eq!(hidden(&text), shown);
     }
+
     for text in [
         "qwerq_tls_reload_failures_total, qwerq_",
         "it has no private key (-----BEGIN PRIVATE KEY-----)",

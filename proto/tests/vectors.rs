@@ -96,13 +96,15 @@ fn every_opcode_has_a_vector_and_every_vector_is_what_the_code_speaks() {
             .expect(name)
             .unwrap_or_else(|| panic!("{name} is cut short"));
         assert!(buffer.is_empty(), "{name}: bytes after the frame");
+
         let opcode = Opcode::from_u8(frame.opcode).expect(name);
         assert_eq!(opcode.name(), block.attributes["opcode"], "{name}");
         let correlated =
             block.attributes.get("correlated").map(|id| id.parse().expect("a request id"));
         assert_eq!(frame.request_id, correlated, "{name}");
 
-        let (message, encoded) = (opcode.message(), through_type(opcode, &frame.payload));
+        let message = opcode.message();
+        let encoded = through_type(opcode, &frame.payload);
         let mut again = Vec::new();
         encode_payload_frame(&mut again, opcode, frame.request_id, &encoded);
         assert_eq!(again, bytes, "{name}: encoded again");
@@ -113,6 +115,7 @@ fn every_opcode_has_a_vector_and_every_vector_is_what_the_code_speaks() {
         let decoded =
             DynamicMessage::decode(descriptor.clone(), frame.payload.clone()).expect(name);
         assert_eq!(decoded.unknown_fields().count(), 0, "{name}: unknown fields");
+
         let mut deserializer = serde_json::Deserializer::from_str(json);
         let stated = DynamicMessage::deserialize(descriptor, &mut deserializer)
             .unwrap_or_else(|e| panic!("{name}: {e}"));
@@ -120,6 +123,7 @@ fn every_opcode_has_a_vector_and_every_vector_is_what_the_code_speaks() {
         assert_eq!(decoded, stated, "{name}: the JSON and the bytes differ");
         seen.insert(opcode.name());
     }
+
     let missing: Vec<_> = Opcode::ALL
         .iter()
         .map(|opcode| opcode.name())
@@ -133,7 +137,8 @@ fn refused_vectors_are_refused_from_the_header_alone() {
     let blocks = blocks(VECTORS, "refused");
     assert!(!blocks.is_empty());
     for block in blocks {
-        let (name, bytes) = (block.name(), bytes_of_hex(block.body));
+        let name = block.name();
+        let bytes = bytes_of_hex(block.body);
         let decoder = FrameDecoder::new(block.attributes["limit"].parse().expect("a limit"));
         let mut buffer = BytesMut::from(&bytes[..6]);
         let error = decoder.decode(&mut buffer).expect_err(name);

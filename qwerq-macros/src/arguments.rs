@@ -77,6 +77,7 @@ impl Arguments {
         let Some(parsed) = errors.keep(syn::parse::Parser::parse2(parser, tokens)) else {
             return arguments;
         };
+
         for argument in parsed {
             let (key, known) = match &argument {
                 Argument::Text(text) if arguments.name.is_some() => {
@@ -119,11 +120,13 @@ impl Arguments {
                 errors.on(key, what);
                 continue;
             }
+
             let again = arguments.keys().any(|other| *other == *key);
             if again {
                 errors.on(key, format!("duplicate option `{name}`"));
                 continue;
             }
+
             match argument {
                 Argument::Keyed(key, value) => arguments.keyed.push((key, value)),
                 Argument::Path(key, path) => arguments.paths.push((key, path)),
@@ -179,8 +182,8 @@ impl Arguments {
     }
 
     fn keys(&self) -> impl Iterator<Item = &Ident> {
-        let (paths, numbers) =
-            (self.paths.iter().map(|(key, _)| key), self.numbers.iter().map(|(key, _)| key));
+        let paths = self.paths.iter().map(|(key, _)| key);
+        let numbers = self.numbers.iter().map(|(key, _)| key);
         self.keyed.iter().map(|(key, _)| key).chain(paths).chain(numbers).chain(&self.words)
     }
 }

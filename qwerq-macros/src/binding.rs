@@ -14,8 +14,9 @@ use crate::queue;
 
 /// Generates a contract's `ContractInfo`.
 pub(crate) fn contract_info(contract: &LockedContract) -> TokenStream {
-    let (queue, message_type, version) =
-        (&contract.queue, &contract.message_type, contract.version);
+    let queue = &contract.queue;
+    let message_type = &contract.message_type;
+    let version = contract.version;
     let fingerprint = queue::fingerprint(&contract.fingerprint);
     quote!(::qwerq::ContractInfo::new(#queue, #message_type, #fingerprint, #version))
 }

@@ -16,7 +16,8 @@ pub(crate) fn camel(name: &str) -> String {
 /// Returns prost's variant name for an enum value. The enum's name is stripped from the front if
 /// the remainder is a valid name.
 pub(crate) fn variant(enumeration: &str, value: &str) -> String {
-    let (whole, prefix) = (camel(value), camel(enumeration));
+    let whole = camel(value);
+    let prefix = camel(enumeration);
     match whole.strip_prefix(&prefix) {
         Some(rest) if rest.starts_with(char::is_uppercase) => rest.to_owned(),
         _ => whole,
@@ -64,6 +65,7 @@ fn words(name: &str) -> Vec<String> {
             {
                 words.push(std::mem::take(&mut word));
             }
+
             word.push(c);
             case = now;
             if now == Case::Lower && next.is_some_and(char::is_uppercase) {
@@ -71,6 +73,7 @@ fn words(name: &str) -> Vec<String> {
                 case = Case::Neither;
             }
         }
+
         if !word.is_empty() {
             words.push(word);
         }

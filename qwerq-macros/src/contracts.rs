@@ -15,7 +15,8 @@ use crate::suggestion;
 /// `contracts!()`, `contracts!("orders.*", "pricing")`
 pub(crate) fn expand(arguments: TokenStream) -> TokenStream {
     let mut errors = Diagnostics::default();
-    let (mut patterns, mut schema) = (Vec::new(), None);
+    let mut patterns = Vec::new();
+    let mut schema = None;
     let parsed = Punctuated::<Argument, Token![,]>::parse_terminated.parse2(arguments);
     for argument in errors.keep(parsed).into_iter().flatten() {
         match argument {
@@ -34,6 +35,7 @@ pub(crate) fn expand(arguments: TokenStream) -> TokenStream {
             }
         }
     }
+
     let lock = errors.keep(Lock::load(Span::call_site(), schema.as_ref()));
     let contracts =
         lock.as_ref().map(|lock| chosen(lock, &patterns, &mut errors)).unwrap_or_default();

@@ -34,6 +34,7 @@ pub(crate) fn correct(
         }
         methods.extend(accessors::of_enum(member, field, definition));
     }
+
     if methods.is_empty() {
         return methods;
     }

@@ -127,6 +127,7 @@ impl<'l, T: Named> Definition<'l, T> {
                 found.push((contract, of));
             }
         }
+
         match &*found {
             [(contract, of)] => {
                 let shown = if queue.is_some() { contract.versioned(&full) } else { full };

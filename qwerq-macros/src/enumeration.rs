@@ -29,6 +29,7 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     else {
         return quote!(#item #errors);
     };
+
     let name = arguments.required_name(
         "missing enum name, as in `#[qwerq::enumeration(\"package.Enum\")]`",
         &mut errors,
@@ -64,7 +65,8 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
             _ => Derive::Enumeration.replace(&mut item.attrs, &item.ident),
         }
     };
-    let (ident, full) = (&item.ident, name.map(LitStr::value).unwrap_or_default());
+    let ident = &item.ident;
+    let full = name.map(LitStr::value).unwrap_or_default();
     let outline = definition
         .as_ref()
         .map(|definition| definition.scope().declared(&definition.of.name, |_| true));
@@ -142,6 +144,7 @@ fn check_variants(
             );
             continue;
         }
+
         let own = variant.ident.unraw().to_string();
         let by_name = enumeration
             .values
@@ -188,6 +191,7 @@ fn check_variants(
         }
         checked.extend(by_name.map(|(_, number)| *number));
     }
+
     let lacks: Vec<String> = enumeration
         .values
         .iter()

@@ -31,6 +31,7 @@ pub(crate) fn check(
         );
         return TokenStream::new();
     };
+
     let same_kind = kind.is(&field.kind);
     if !same_kind || !has_cardinality(member, field) {
         let span = if same_kind {
@@ -41,6 +42,7 @@ pub(crate) fn check(
         errors.at(span, format!("{expectation}; the {} has {prost}", member.owner()));
         return TokenStream::new();
     }
+
     if prost.is_packed() != field.packed {
         let span = prost.packed.as_ref().map_or(*kind_span, |(span, _)| *span);
         let (is, has) = if field.packed {

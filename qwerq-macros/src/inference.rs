@@ -39,6 +39,7 @@ pub(crate) fn infer(
         errors.at(*span, format!("{expectation}; the {} has {written}", member.owner()));
         return None;
     }
+
     let ty = RustType::of(member.ty);
     let Some(aliases) = fits(member, &ty, field) else {
         let what = format!(
@@ -58,12 +59,14 @@ pub(crate) fn infer(
         );
         return None;
     };
+
     let mut inferred = Inferred { attribute: TokenStream::new(), assertions: aliases };
     let own = member.prost.kind.as_ref().map(|(_, written)| written);
     let mut parts: Vec<TokenStream> = Vec::new();
     if own.is_none() {
         parts.push(kind_part(&field.kind, &ty));
     }
+
     if !member.is_variant() && member.prost.label.is_none() {
         match field.cardinality {
             Cardinality::Optional => parts.push(quote!(optional)),
@@ -74,17 +77,20 @@ pub(crate) fn infer(
             Cardinality::Repeated | Cardinality::Implicit => {}
         }
     }
+
     if ty.boxed && !member.prost.boxed {
         parts.push(quote!(boxed));
     }
     if field.cardinality == Cardinality::Repeated && is_packable(&field.kind) && !field.packed {
         parts.push(quote!(packed = "false"));
     }
+
     if member.prost.default.is_none()
         && let Some(default) = default(member, field, definition, errors)
     {
         parts.push(quote!(default = #default));
     }
+
     let tag = Literal::string(&field.number.to_string());
     inferred.attribute = quote!(#[prost(#(#parts,)* tag = #tag)]);
     let implied = match &field.kind {

@@ -38,6 +38,7 @@ pub(crate) fn expand(tokens: TokenStream, item: TokenStream) -> TokenStream {
     else {
         return quote!(#errors #item);
     };
+
     let arguments = Arguments::read(tokens, (&["schema"], &[], &[]), &mut errors);
     let name = arguments
         .required_name("missing router name, as in `#[qwerq::jobs(\"photos\")]`", &mut errors);
@@ -83,6 +84,7 @@ fn bind<'j>(
         errors.on(router, format!("no router `{name}` in {}; {hint}\n{advice}", lock.shown()));
         return Vec::new();
     };
+
     // An invalid method has been reported already, and must not also count as missing.
     let has_all_methods = errors.is_empty();
     let expected: Vec<String> = contracts.iter().copied().map(method_name).collect();
@@ -211,6 +213,7 @@ impl Job<'_> {
             (quote!(handle), quote!(.map(|_| ())))
         };
         let ctx = Ident::new("__ctx", Span::mixed_site());
+
         // Point at the argument's type if it is not `Ctx`.
         let context =
             info.as_ref().map(|(_, of)| Ident::new("__ctx", ctx.span().located_at(of.span())));

@@ -150,6 +150,7 @@ impl<'i> Member<'i> {
             }
             return by_name;
         };
+
         let number = tags.first().copied().unwrap_or_default();
         let by_number = candidates.iter().copied().find(|field| field.number == number);
         match (by_number, by_name) {

@@ -35,6 +35,7 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     else {
         return quote!(#item #errors);
     };
+
     let name = arguments.required_name(
         "missing message type, as in `#[qwerq::message(\"package.Message\")]`",
         &mut errors,
@@ -294,6 +295,7 @@ fn check_tagged(
             }
             continue;
         }
+
         if !member.prost.is_numbered() {
             let name = member.name().unwrap_or_default();
             let what = format!(
@@ -311,6 +313,7 @@ fn check_tagged(
             );
             continue;
         }
+
         let Some(field) = find(member, definition, subset, false, errors) else { continue };
         checked.read(field, member.span(), definition, errors);
         checked.assertions.extend(field_check::check(member, field, definition, errors));

@@ -31,6 +31,7 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     else {
         return quote!(#item #errors);
     };
+
     let name = arguments.required_name(
         "missing oneof name, as in `#[qwerq::oneof(\"package.Message.oneof\")]`",
         &mut errors,
@@ -78,7 +79,8 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         let omitted_field = subset::for_oneof(&members, definition.of);
         quote!(#outline #omitted_field)
     });
-    let (ident, full) = (&item.ident, name.map(LitStr::value).unwrap_or_default());
+    let ident = &item.ident;
+    let full = name.map(LitStr::value).unwrap_or_default();
     let tracked = lock.as_ref().map(|lock| lock.tracked());
     quote! {
         #item
@@ -104,6 +106,7 @@ fn of_oneof<'l>(
             "expected a fully qualified oneof name: \"package.Message.oneof\"",
         ));
     };
+
     let definition = Definition::<Message>::named(lock, &LitStr::new(message, name.span()), queue)?;
     let oneofs = &definition.of.oneofs;
     match oneofs.iter().find(|found| *found == oneof) {

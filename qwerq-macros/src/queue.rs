@@ -28,6 +28,7 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     else {
         return quote!(#item #errors);
     };
+
     let queue = arguments.required_name(
         "missing queue name, as in `#[qwerq::queue(\"orders.created\")]`",
         &mut errors,

@@ -31,7 +31,8 @@ pub(crate) fn hint<'c>(
 
 /// The edit distance, counting insertions, deletions, substitutions and adjacent swaps.
 fn distance(from: &str, to: &str) -> usize {
-    let (from, to): (Vec<char>, Vec<char>) = (from.chars().collect(), to.chars().collect());
+    let from: Vec<char> = from.chars().collect();
+    let to: Vec<char> = to.chars().collect();
     let mut before = Vec::new();
     let mut last: Vec<usize> = (0..=to.len()).collect();
     for (row, a) in from.iter().enumerate() {

@@ -78,6 +78,7 @@ async fn audit(args: AuditArgs) -> Result<(), Failure> {
             break;
         }
     }
+
     if !args.json {
         table.print(&mut output)?;
     }

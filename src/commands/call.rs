@@ -74,6 +74,7 @@ async fn call(args: CallArgs) -> Result<(), Failure> {
     for (name, value) in &args.headers {
         message = message.header(name, value);
     }
+
     let replied = client.call(&args.target.queue, message, args.timeout).await;
     let replied = replied.map_err(|error| failure(error, &args.target.queue))?;
     print(&client, &args, &replied).await?;

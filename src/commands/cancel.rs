@@ -42,7 +42,8 @@ pub(crate) fn run(args: CancelArgs) -> Result<(), Failure> {
 }
 
 async fn cancel(args: CancelArgs) -> Result<(), Failure> {
-    let (client, queue) = (args.broker.connect().await?, &*args.queue);
+    let client = args.broker.connect().await?;
+    let queue = &*args.queue;
     let (removed, name) = match (args.id, args.delay_key.unwrap_or_default()) {
         (Some(id), _) => (client.cancel_by_id(queue, id).await, format!("the id {id}")),
         (None, key) => (client.cancel(queue, &key).await, format!("the delay key `{key}`")),
@@ -54,6 +55,7 @@ async fn cancel(args: CancelArgs) -> Result<(), Failure> {
     } else if removed {
         output.line(format!("removed the delayed message with {name} from queue {queue}"))?;
     }
+
     output.flush()?;
     match removed {
         true => Ok(()),

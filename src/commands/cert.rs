@@ -65,6 +65,7 @@ pub(crate) fn run(args: CertArgs) -> Result<(), Failure> {
         );
         return Err(failure.next_step("put another name first, such as --host localhost,ca"));
     }
+
     let refused = |error: io::Error| {
         Failure::failed(format!("cannot write to {}: {error}", args.out.display()))
     };
@@ -73,8 +74,8 @@ pub(crate) fn run(args: CertArgs) -> Result<(), Failure> {
     let authority = authority(&args.out, &mut output)?;
 
     let name = args.host[0].replace(['*', ':', '/'], "_");
-    let (certificate, key) =
-        (args.out.join(format!("{name}.pem")), args.out.join(format!("{name}.key")));
+    let certificate = args.out.join(format!("{name}.pem"));
+    let key = args.out.join(format!("{name}.key"));
     let mut hosts = args.host.clone();
     hosts.extend(
         HERE.iter()
@@ -84,6 +85,7 @@ pub(crate) fn run(args: CertArgs) -> Result<(), Failure> {
     let mut params = CertificateParams::new(hosts).map_err(|error| made_badly(&error))?;
     params.distinguished_name = named(&args.host[0]);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+
     // Nodes of a cluster show theirs to those that they connect to.
     params.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
@@ -91,6 +93,7 @@ pub(crate) fn run(args: CertArgs) -> Result<(), Failure> {
     valid_for(&mut params, args.valid);
     let pair = new_pair()?;
     let signed = params.signed_by(&pair, &authority).map_err(|error| made_badly(&error))?;
+
     // The key first: a broker that reads them in between sees that they do not belong together, and
     // looks again.
     for (path, pem, is_secret) in
@@ -104,7 +107,8 @@ pub(crate) fn run(args: CertArgs) -> Result<(), Failure> {
 
 /// The authority of the folder, which is made if there is none.
 fn authority(folder: &Path, output: &mut Output) -> Result<Issuer<'static, KeyPair>, Failure> {
-    let (certificate, key) = (folder.join("ca.pem"), folder.join("ca.key"));
+    let certificate = folder.join("ca.pem");
+    let key = folder.join("ca.key");
     let mut params = CertificateParams::default();
     params.distinguished_name = named(AUTHORITY);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -121,6 +125,7 @@ fn authority(folder: &Path, output: &mut Output) -> Result<Issuer<'static, KeyPa
         if identity.facts.as_ref().is_none_or(|facts| facts.subject.as_deref() != Some(AUTHORITY)) {
             return Err(other(format!("`qwer-q cert` did not create {}", certificate.display())));
         }
+
         if let Some(lapse) = identity.lapse() {
             return Err(other(format!("it {lapse}")));
         }
@@ -128,6 +133,7 @@ fn authority(folder: &Path, output: &mut Output) -> Result<Issuer<'static, KeyPa
             .map_err(|error| other(format!("{}: {error}", key.display())))?;
         return Ok(Issuer::new(params, pair));
     }
+
     valid_for(&mut params, AUTHORITY_VALID);
     let pair = new_pair()?;
     let signed = params.self_signed(&pair).map_err(|error| made_badly(&error))?;
@@ -194,11 +200,13 @@ fn host(text: &str) -> Result<String, String> {
              broker.internal"
         ));
     }
+
     if let Some(without) = text.strip_suffix('.') {
         return Err(format!(
             "clients refuse a certificate whose name ends in a dot; write {without}"
         ));
     }
+
     if bare != text && (is_address || !bare.contains('.')) {
         return Err("clients accept `*.` only before a name of two or more parts, such as \
             *.brokers.internal; or list each host"

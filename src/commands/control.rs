@@ -120,7 +120,8 @@ pub(super) async fn run_on_router(
     change: &Change,
 ) -> Result<(), Failure> {
     let requests = jobs.keys().map(|queue| change.send(client, target(queue, group, lane)));
-    let (mut replies, mut errors) = (Vec::new(), Vec::new());
+    let mut replies = Vec::new();
+    let mut errors = Vec::new();
     for (queue, reply) in jobs.keys().zip(pipelined(requests).await) {
         match reply {
             Ok(reply) => replies.push(reply),

@@ -87,6 +87,7 @@ pub(crate) fn run(args: DevArgs) -> Result<(), Failure> {
         }
         drop(watching);
     };
+
     // The compiler needs as much stack as it has on the main thread.
     let builder = thread::Builder::new().name("watch".to_owned()).stack_size(8 << 20);
     let watcher = builder.spawn(watcher).map_err(no_thread)?;

@@ -79,6 +79,7 @@ pub(crate) fn run(args: DoctorArgs) -> Result<(), Failure> {
         }
         output.line(summary(&report))?;
     }
+
     output.flush()?;
     if report.findings.is_empty() || report.set_aside.is_some() {
         return Ok(());
@@ -94,7 +95,8 @@ fn failure(error: &DoctorError) -> Failure {
 /// Findings that differ only in their places and their messages, together. Those that lose
 /// something come first.
 fn alike(findings: &[Finding]) -> Vec<Vec<&Finding>> {
-    let (mut groups, mut known) = (Vec::<Vec<&Finding>>::new(), BTreeMap::new());
+    let mut groups = Vec::<Vec<&Finding>>::new();
+    let mut known = BTreeMap::new();
     for finding in findings {
         let Finding { file, queue, what, lost, published, offset: _, message: _ } = finding;
         let at = *known
@@ -118,12 +120,14 @@ fn line(group: &[&Finding]) -> String {
             (Some(offset), more) => format!("{file} at byte {offset} and {more} more"),
         });
     }
+
     if let Some(queue) = &first.queue {
         parts.push(format!(
             "queue {queue}{}",
             messages(group.iter().filter_map(|finding| finding.message).collect())
         ));
     }
+
     parts.push(first.what.clone());
     let lost = match &first.lost {
         None => "nothing is lost".to_owned(),

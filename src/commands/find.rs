@@ -69,18 +69,22 @@ async fn find(args: FindArgs) -> Result<(), Failure> {
     if found.is_empty() {
         return Err(not_found(&args.value, &queues, notes));
     }
-    let (mut contracts, mut messages) = (BTreeMap::<String, MessageLines>::new(), Vec::new());
+
+    let mut contracts = BTreeMap::<String, MessageLines>::new();
+    let mut messages = Vec::new();
     for (queue, tracked) in found {
         let object =
             contracts.entry(queue.clone()).or_default().tracked(&client, &queue, &tracked).await?;
         messages.push((tracked, object));
     }
+
     let mut output = Output::stdout();
     if args.json {
         messages.iter().try_for_each(|(_, object)| output.json(object))?;
     } else {
         timeline(&messages).print(&mut output)?;
     }
+
     output.flush()?;
     notes.iter().for_each(note);
     Ok(())
@@ -154,7 +158,8 @@ fn not_found(value: &str, queues: &[QueueInfo], notes: Vec<String>) -> Failure {
 
 /// A row for each publish, each failed attempt and each state, in the order of their times.
 fn timeline(messages: &[(wire::Tracked, TrackedMessage)]) -> Table {
-    let (mut rows, mut published) = (Vec::new(), BTreeSet::new());
+    let mut rows = Vec::new();
+    let mut published = BTreeSet::new();
     for (tracked, object) in messages {
         let published_at_ms = tracked.message.as_ref().map_or(0, |message| message.published_at_ms);
         // The groups of a queue share a publish.
@@ -170,6 +175,7 @@ fn timeline(messages: &[(wire::Tracked, TrackedMessage)]) -> Table {
                 format!("published {} {payload}", object.id),
             ));
         }
+
         rows.extend(
             Event::all(tracked)
                 .into_iter()
@@ -184,6 +190,7 @@ fn timeline(messages: &[(wire::Tracked, TrackedMessage)]) -> Table {
             ));
         }
     }
+
     // The broker's clock may be ahead of this one, and no state holds before its publish.
     let now_ms =
         published.iter().map(|(.., at_ms)| *at_ms).fold(time::to_ms(SystemTime::now()), u64::max);
@@ -192,10 +199,8 @@ fn timeline(messages: &[(wire::Tracked, TrackedMessage)]) -> Table {
         [("EVENT", Way::KeepStart(60)), ("POSITION", Way::Out), ("EVENT", Way::KeepStart(36))];
     let mut table = Table::new(&["TIME", "QUEUE", ">POSITION", "GROUP", "EVENT"]).giving_way(&ways);
     for (at_ms, object, group, text) in rows {
-        let (at, seq) = (
-            at_ms.map_or_else(|| "now".to_owned(), time::to_the_second),
-            object.seq.map(|seq| seq.to_string()),
-        );
+        let at = at_ms.map_or_else(|| "now".to_owned(), time::to_the_second);
+        let seq = object.seq.map(|seq| seq.to_string());
         table.row(vec![
             at,
             object.queue.clone(),

@@ -51,6 +51,7 @@ pub(crate) fn run(args: HealthArgs) -> Result<(), Failure> {
                 .map_err(Failure::failed)?
         }
     };
+
     // As for other commands, one ready node is enough.
     let mut outcome = Ok(());
     for address in addresses {

@@ -42,7 +42,8 @@ pub(super) const GROUPS: [(&str, &[&str]); 3] = [
 /// The whole command line, with that page.
 pub(crate) fn command_line() -> clap::Command {
     let root = Arguments::command();
-    let (header, literal) = (*root.get_styles().get_header(), *root.get_styles().get_literal());
+    let header = *root.get_styles().get_header();
+    let literal = *root.get_styles().get_literal();
     let mut page = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
     for (heading, names) in GROUPS {
         writeln!(page, "\n{header}{heading}:{header:#}").expect("a string takes all text");

@@ -72,7 +72,9 @@ async fn search(args: PeekArgs, expression: String) -> Result<(), Failure> {
     let mut output = Output::stdout();
     let mut contracts = MessageLines::default();
     let report = SearchReport::new();
-    let (mut next, mut end, mut left) = (Some(args.from_seq), None, args.count);
+    let mut next = Some(args.from_seq);
+    let mut end = None;
+    let mut left = args.count;
     while let Some(from_seq) = next.filter(|_| left > 0) {
         let max = u32::try_from(left.min(PAGE)).expect("a page is small");
         let step = client.search(&args.queue, &expression, from_seq, max).await;
@@ -95,7 +97,8 @@ async fn search(args: PeekArgs, expression: String) -> Result<(), Failure> {
 
 async fn peek_finished(args: PeekArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
-    let (mut output, mut contracts) = (Output::stdout(), MessageLines::default());
+    let mut output = Output::stdout();
+    let mut contracts = MessageLines::default();
     let list = wire::RecordList {
         queue: args.queue.to_string(),
         filter: args.filter.unwrap_or_default(),
@@ -116,7 +119,8 @@ async fn peek_delayed(args: PeekArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
     let mut output = Output::stdout();
     let mut contracts = MessageLines::default();
-    let (mut after, mut left) = (None::<String>, args.count);
+    let mut after = None::<String>;
+    let mut left = args.count;
     while left > 0 {
         let max = u32::try_from(left.min(PAGE)).expect("a page is small");
         let page = match &args.delay_key {
@@ -133,6 +137,7 @@ async fn peek_delayed(args: PeekArgs) -> Result<(), Failure> {
         for message in &messages {
             output.bytes_line(contracts.delayed_line(&client, &args.queue, message).await?)?;
         }
+
         output.flush()?;
         left = if next.is_some() { left.saturating_sub(messages.len() as u64) } else { 0 };
         after = next;
@@ -144,7 +149,8 @@ async fn peek(args: PeekArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
     let mut output = Output::stdout();
     let mut contracts = MessageLines::default();
-    let (mut from_seq, mut left) = (args.from_seq, args.count);
+    let mut from_seq = args.from_seq;
+    let mut left = args.count;
     while left > 0 {
         let max = u32::try_from(left.min(PAGE)).expect("a page is small");
         let messages = client

@@ -55,8 +55,8 @@ pub(super) async fn dry_run(
     subject: &str,
     change: wire::ChangePreview,
 ) -> Result<(), Failure> {
-    let (queue, group) =
-        (change.queue.clone(), change.groups.first().map(|group| group.group.clone()));
+    let queue = change.queue.clone();
+    let group = change.groups.first().map(|group| group.group.clone());
     let erased = erased_records(client, &change).await;
     let effect = match client.preview_change(change).await {
         Ok(effect) => effect,

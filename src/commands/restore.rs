@@ -75,6 +75,7 @@ pub(crate) fn run(args: RestoreArgs) -> Result<(), Failure> {
             counted(contents.due_schedules.len() as u64, "schedule", "schedules")
         ));
     }
+
     if !args.check && !contents.damaged.is_empty() {
         dead_letter_damaged(&args.data_dir);
     }
@@ -83,12 +84,14 @@ pub(crate) fn run(args: RestoreArgs) -> Result<(), Failure> {
         output.json(&summary::json(&contents))?;
         return output.flush();
     }
+
     let manifest = &contents.manifest;
     let source = manifest
         .cluster_id
         .as_ref()
         .map_or_else(|| "a single broker".to_owned(), |id| format!("cluster {id}"));
-    let (at, version) = (format_ms(manifest.created_at_ms), &manifest.broker_version);
+    let at = format_ms(manifest.created_at_ms);
+    let version = &manifest.broker_version;
     output.line(format!(
         "backup of {source}, made at {at} by version {version}, format {}",
         manifest.format
@@ -107,6 +110,7 @@ pub(crate) fn run(args: RestoreArgs) -> Result<(), Failure> {
     if matches!(args.schedules, SchedulesArg::Pause) && !args.check {
         output.line("all schedules are paused; `qwer-q schedule resume` lets one go on")?;
     }
+
     output.line(format!("the restored data takes {} on the disk", bytes(contents.disk_bytes)))?;
     output.line(match args.check {
         true => "the file is whole".to_owned(),
@@ -178,6 +182,7 @@ fn restore(args: &RestoreArgs) -> Result<Contents, Failure> {
         restore.check_room(needed).map_err(|error| failure(error, ""))?;
         announce(format!("writing {}", bytes(needed)));
     }
+
     read(&args.from, "restoring", |backup, progress| {
         if !is_file {
             announce(format!(

@@ -149,6 +149,7 @@ fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
         output.json(&object)?;
         return output.flush();
     }
+
     output.line(headline(status, args.queue.0.as_deref()))?;
     for trouble in &status.troubles {
         let since = trouble
@@ -167,6 +168,7 @@ fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
             ))?;
         }
     }
+
     let more = status.total.saturating_sub(status.troubles.len() as u64);
     if more > 0 {
         output.line("")?;
@@ -175,6 +177,7 @@ fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
             counted(more, "more trouble is", "more troubles are")
         ))?;
     }
+
     // A broker whose own disk is stalled cannot read the values for the last line.
     if status.data_format == 0 && status.troubles.iter().any(|it| it.kind == "disk-stalled") {
         return output.flush();
@@ -182,6 +185,7 @@ fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
     if status.total > 0 {
         output.line("")?;
     }
+
     if status.memory_limit_bytes > 0 {
         output.line(memory_line(status))?;
     }
@@ -199,10 +203,8 @@ fn affected_queues(trouble: &Trouble) -> String {
 }
 
 fn headline(status: &StatusResponse, queue: Option<&str>) -> String {
-    let (all, well) = (
-        counted(status.queues, "queue", "queues"),
-        status.queues.saturating_sub(status.troubled_queues),
-    );
+    let all = counted(status.queues, "queue", "queues");
+    let well = status.queues.saturating_sub(status.troubled_queues);
     let troubles = counted(status.total, "thing needs", "things need");
     match (status.total, queue) {
         (0, Some(queue)) => format!("All is well with {queue}."),

@@ -54,6 +54,7 @@ fn every_change_says_who_made_it_and_survives_a_kill() {
         "queue.create",
     ];
     assert_eq!(actions(&records), done);
+
     let changes = |name: &str| {
         records.iter().find(|record| record["action"] == name).expect("it is there")["changes"]
             .clone()
@@ -92,6 +93,7 @@ fn every_change_says_who_made_it_and_survives_a_kill() {
         ),
         done[4..]
     );
+
     contains_all(
         ask(broker.http, "GET", "/audit?queue=orders", &[], b"").text(),
         &["queue.update", "max_deliveries: 7 → 9"],

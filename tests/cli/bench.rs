@@ -16,6 +16,7 @@ fn figures(args: &[&str]) -> impl Fn(&str) -> f64 + use<> {
         .output()
         .expect("the binary starts");
     assert!(output.status.success(), "{}", stderr(&output));
+
     let figures: Vec<Value> =
         stdout(&output).lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
     move |name| {
@@ -55,10 +56,8 @@ fn a_bench_of_stalls_has_the_waits_during_each_of_them() {
         "backup",
         "new_format",
     ] {
-        let (worst, p99) = (
-            value(&format!("stalls.{during}.worst_ms")),
-            value(&format!("stalls.{during}.p99_ms")),
-        );
+        let worst = value(&format!("stalls.{during}.worst_ms"));
+        let p99 = value(&format!("stalls.{during}.p99_ms"));
         assert!(worst >= p99 && p99 > 0.0, "{during}: {worst} ms at worst, {p99} ms at p99");
     }
 }
@@ -190,8 +189,8 @@ fn a_comparison_has_the_rates_of_both_binaries_and_their_ratio() {
 fn a_bench_of_sizes_publishes_small_and_large_messages() {
     let value = figures(&["--scenario", "sizes", "--messages", "200", "--durability", "none"]);
     for bytes in [16.0, 256.0, 1_024.0, 4_096.0, 16_384.0, 65_536.0] {
-        let (messages, written) =
-            (value(&format!("sizes.{bytes}.per_s")), value(&format!("sizes.{bytes}.bytes_per_s")));
+        let messages = value(&format!("sizes.{bytes}.per_s"));
+        let written = value(&format!("sizes.{bytes}.bytes_per_s"));
         assert!(messages > 0.0 && (written / messages - bytes).abs() < 1e-6, "{bytes} B");
     }
 }

@@ -56,6 +56,7 @@ fn a_client_s_name_and_a_contract_s_comment_stay_text() {
             .status
             .success()
     );
+
     let mut raw = named(&broker);
     raw.consume("orders", "billing", 1);
     shows_it_as_text(&broker.run(&["schema", "clients", "orders"]));
@@ -71,6 +72,7 @@ fn a_client_s_name_and_a_contract_s_comment_stay_text() {
         "the broker's own lines stay: {}",
         stderr(&refused)
     );
+
     shows_it_as_text(&register(&broker, &breaking, &["--force"]));
     shows_it_as_text(&broker.run(&["schema", "diff", "orders", "--from", "1"]));
     assert_eq!(done(&broker, &["schema", "get", "orders"]), breaking);
@@ -133,6 +135,7 @@ fn a_responder_s_error_stays_text_and_its_reply_stays_bytes() {
         );
         caller.finish()
     };
+
     // A responder cannot pass its error off as the one that has several lines.
     let error = qwerq_proto::ErrorCode::SchemaIncompatible
         .with(TEXT.replace('\n', "\n  "))

@@ -57,6 +57,7 @@ fn every_way_to_publish_arrives_as_it_was_given() {
         (&receipt["seq"], &receipt["duplicate"], &receipt["durability"]),
         (&json!(2), &json!(false), &json!("fsync"))
     );
+
     done(&broker, &["publish", "-q", "plain", "--raw", &file.display().to_string()]);
     let lines = with_stdin(&broker, &["publish", "-q", "plain"], "one\n\ntwo\n");
     assert_eq!((lines.status.code(), stdout(&lines).as_str()), (Some(0), "published 2 messages\n"));
@@ -129,11 +130,13 @@ fn through_a_contract_json_goes_in_and_comes_out() {
         &["schema", "register", "-q", "orders", "-p", &data("order.proto"), "-m", "t.Order"],
     );
     assert_eq!(said, "orders: t.Order is version 1 (new)\n");
+
     let again = done(
         &broker,
         &["schema", "register", "-q", "orders", "-p", &data("order.proto"), "-m", "t.Order"],
     );
     assert_eq!(again, "orders: t.Order is version 1 (known before, now active)\n");
+
     contains_all(&done(&broker, &["schema", "list"]), &["QUEUE", "orders", "t.Order", "active"]);
     let listed = json_lines(&broker, &["schema", "list", "--json"]);
     assert_eq!(
@@ -144,6 +147,7 @@ fn through_a_contract_json_goes_in_and_comes_out() {
         done(&broker, &["schema", "get", "-q", "orders"]),
         fs::read_to_string(data("order.proto")).expect("it is there")
     );
+
     let schema =
         json_lines(&broker, &["schema", "get", "-q", "orders", "--format", "json"]).remove(0);
     assert_eq!(schema["fingerprint"], listed[0]["fingerprint"]);
@@ -200,6 +204,7 @@ fn a_refused_message_is_explained_and_the_others_go_on() {
         (output.status.code(), stdout(&output).as_str()),
         (Some(1), "published 2 messages\n")
     );
+
     let said = stderr(&output);
     contains_all(
         &said,
@@ -244,11 +249,13 @@ fn queues_are_made_shown_and_deleted() {
         (listed.len(), &listed[0]["name"], &listed[0]["depth"]),
         (1, &json!("jobs"), &json!(1))
     );
+
     contains_all(&done(&broker, &["queue", "info", "jobs"]), &["backlog", "max_deliveries", "9"]);
     assert_eq!(
         json_lines(&broker, &["queue", "info", "jobs", "--json"])[0]["options"]["max_deliveries"],
         9
     );
+
     done(&broker, &["queue", "delete", "jobs", "--yes"]);
     contains_all(
         &fails(&broker, 1, &["queue", "info", "jobs"]),
@@ -356,6 +363,7 @@ fn shells_get_completions_and_man_gets_pages() {
     for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
         contains_all(&run(&["completions", shell]), &["redrive", "visibility-timeout"]);
     }
+
     contains_all(&run(&["man"]), &[".TH qwer-q 1", "message queue", "Examples:"]);
     contains_all(
         &run(&["man", "queue", "create"]),
@@ -467,6 +475,7 @@ fn a_data_directory_of_somebody_else_is_named_as_a_whole() {
     let data = directory.path().join("data");
     fs::create_dir_all(data.join("store")).expect("the directory is ours");
     rights(directory.path(), 0o755);
+
     // Root has every right, so it takes somebody else; whoever is not root takes the rights away.
     let (mut serve, remedy) = if rustix::process::geteuid().is_root() {
         let copy = directory.path().join("qwer-q");
@@ -549,6 +558,7 @@ fn sigterm_ends_the_broker_with_0_and_nothing_acknowledged_is_lost() {
             if !raw.write(&bytes) {
                 break;
             }
+
             match answer(&mut raw) {
                 Some(ack) if ack.results[0].error.is_none() => acknowledged.insert(number),
                 _ => break,
@@ -560,6 +570,7 @@ fn sigterm_ends_the_broker_with_0_and_nothing_acknowledged_is_lost() {
     });
     while next("publishes are acknowledged", &begun).expect("the publisher goes on") < 20 {}
     assert_eq!(broker.terminate().code(), Some(0));
+
     let acknowledged = publisher.join().expect("the publisher ends with the connection");
     broker.restart();
     let count = json_lines(&broker, &["queue", "info", "q", "--json"])[0]["depth"].to_string();
@@ -605,6 +616,7 @@ fn an_empty_directory_is_small_and_a_message_survives_a_kill() {
     let bytes = files_bytes(broker.data())
         - broker.data().join("reserve").metadata().expect("the reserve is there").len();
     assert!(bytes <= 32 << 20, "{bytes} bytes of files besides the reserve");
+
     let receipt =
         json_lines(&broker, &["publish", "-q", "kept", "--body", "still here", "--json"]).remove(0);
     broker.kill();
@@ -641,6 +653,7 @@ fn four_consumers_in_two_groups_see_every_message_once_a_group() {
         });
         consumers.push((child, reader));
     }
+
     // A group sees what is published after its making, and what is older only if no other group has
     // finished it.
     let consumers_of = |info: &Value| -> Option<u64> {
@@ -652,12 +665,14 @@ fn four_consumers_in_two_groups_see_every_message_once_a_group() {
     });
     let input: String = (0..MESSAGES).map(|number| format!("order {number}\n")).collect();
     assert_eq!(with_stdin(&broker, &["publish", "-q", "orders"], &input).status.code(), Some(0));
+
     let mut seen: BTreeMap<&str, BTreeSet<u64>> = BTreeMap::new();
     for _ in 0..2 * MESSAGES {
         let (group, seq) =
             next("every group has every message", &lines).expect("the consumers go on");
         assert!(seen.entry(group).or_default().insert(seq), "{group} saw {seq} twice");
     }
+
     assert!(seen.len() == 2 && seen.values().all(|seqs| seqs.len() == MESSAGES), "{seen:?}");
     for (mut child, reader) in consumers {
         terminate(&child);

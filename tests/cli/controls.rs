@@ -48,6 +48,7 @@ fn a_group_has_its_own_options_until_it_inherits_again() {
     let update = "group update crm -q orders --rate 100/s --max-in-flight none --max-deliveries 2 \
         --retry-backoff 2s";
     assert_eq!(done(&broker, &words(update)), "group crm of orders is updated\n");
+
     let crm = group(&broker, "crm");
     let options = json!({"rate": "100/s", "max_in_flight": 0, "lane_rate": "none", "lane_max_in_flight": 0, "max_deliveries": 2,
         "burst": 0, "lane_burst": 0,
@@ -63,6 +64,7 @@ fn a_group_has_its_own_options_until_it_inherits_again() {
             "rate"
         ])
     );
+
     let info = done(&broker, &words("group info crm -q orders"))
         .split_whitespace()
         .collect::<Vec<_>>()
@@ -82,6 +84,7 @@ fn a_group_has_its_own_options_until_it_inherits_again() {
         (&crm["options"]["rate"], &crm["own_options"]),
         (&json!("5/s"), &json!(["max_deliveries", "max_in_flight"]))
     );
+
     let record = recorded(&broker, "group.update")
         .into_iter()
         .find(|record| record["changes"][2]["after"] == "inherit");
@@ -113,6 +116,7 @@ fn a_wrong_value_changes_nothing_and_creates_no_group() {
     ] {
         contains_all(&fails(&broker, exit, &words(line)), &[says]);
     }
+
     let crm = group(&broker, "crm");
     assert_eq!((&crm["own_options"], &crm["paused"]), (&json!([]), &json!(false)));
     assert_eq!(done(&broker, &words("group list log --json")), "");
@@ -133,6 +137,7 @@ fn a_resume_names_the_pauses_that_remain_and_repeating_is_no_error() {
             "queue orders is paused until resumed\n"
         );
     }
+
     assert_eq!(
         (recorded(&broker, "queue.pause").len(), recorded(&broker, "queue.resume").len()),
         (1, 0)
@@ -143,6 +148,7 @@ fn a_resume_names_the_pauses_that_remain_and_repeating_is_no_error() {
         (&pauses[0], &pauses[1]["group"]),
         (&json!({"group": null, "until": null}), &json!("crm"))
     );
+
     contains_all(&said, &["group crm of orders is paused until 2"]);
     let until = qwerq_broker::timestamp::parse_ms(pauses[1]["until"].as_str().expect("a time"))
         .expect("RFC 3339");
@@ -153,6 +159,7 @@ fn a_resume_names_the_pauses_that_remain_and_repeating_is_no_error() {
                 .expect("RFC 3339")
                 + 3_500_000
     );
+
     contains_all(&done(&broker, &words("queue list")), &["PAUSED", "until resumed"]);
     contains_all(&done(&broker, &words("group list orders")), &["until resumed (queue)"]);
     contains_all(
@@ -194,7 +201,8 @@ fn a_pause_outlives_a_kill_stops_only_its_group_and_a_resume_wakes_its_consumer(
     done(&broker, &words("group pause crm -q orders"));
     broker.kill();
     broker.restart();
-    let (mut raw, mut worker) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut raw = Raw::hello(broker.address);
+    let mut worker = Raw::hello(broker.address);
     raw.publish_payloads("orders", &[b"a", b"b"]);
     worker.consume("orders", "crm", 10);
     assert_eq!((fetch(&mut raw, "crm", 10, 0).len(), fetch(&mut raw, "mail", 10, 0).len()), (0, 2));
@@ -214,14 +222,17 @@ fn the_limits_and_retry_rules_of_a_group_outlive_a_kill_and_reach_no_other_group
     Raw::hello(broker.address).publish_payloads("orders", &[&b"x"[..]; 4]);
     broker.kill();
     broker.restart();
-    let (mut raw, began) = (Raw::hello(broker.address), std::time::Instant::now());
+    let mut raw = Raw::hello(broker.address);
+    let began = std::time::Instant::now();
     let crm: Vec<_> = (0..4).map(|_| fetch(&mut raw, "crm", 1, 50_000).remove(0)).collect();
     assert!(began.elapsed().as_millis() >= 250, "four deliveries at 10/s take three intervals");
+
     let mail = fetch(&mut raw, "mail", 4, 0);
     assert_eq!((mail.len(), crm[0].lease_ms, mail[0].lease_ms), (4, 7_200_000, 3_600_000));
     for delivered in [&crm[0], &mail[0]] {
         raw.settle(Opcode::Nack, delivered, wire::Settle::default());
     }
+
     assert_eq!(fetch(&mut raw, "mail", 1, 50_000)[0].attempt, 2);
     let letters = json_lines(&broker, &words("dlq list orders --json"));
     assert_eq!(
@@ -242,6 +253,7 @@ fn a_burst_of_a_queue_a_group_or_a_lane_comes_at_once_and_is_stored() {
     ] {
         done(&broker, &words(line));
     }
+
     let mut raw = Raw::hello(broker.address);
     let items = vec![wire::PublishItem { lane: "a".to_owned(), ..wire::PublishItem::default() }; 9];
     raw.publish(&wire::Publish { queue: "slow".to_owned(), items, ..wire::Publish::default() });
@@ -258,6 +270,7 @@ fn a_burst_of_a_queue_a_group_or_a_lane_comes_at_once_and_is_stored() {
             "{group}"
         );
     }
+
     broker.kill();
     broker.restart();
     assert_eq!(

@@ -42,6 +42,7 @@ fn the_demo_has_a_past_ignores_the_users_settings_and_leaves_nothing() {
     };
     let first = &json_lines(&demo, &["peek", "visits", "-n", "1"])[0];
     assert!(age_s(first) >= 29 * 60, "{first}");
+
     done(&demo, &["publish", "fresh", "{}"]);
     let fresh = &json_lines(&demo, &["peek", "fresh"])[0];
     assert!(age_s(fresh) + 29 * 60 <= age_s(first), "{fresh}");
@@ -67,10 +68,8 @@ fn the_demo_has_a_past_ignores_the_users_settings_and_leaves_nothing() {
 
 #[test]
 fn a_chosen_port_that_is_in_use_is_an_error() {
-    let (folder, taken) = (
-        tempfile::tempdir().expect("a temporary directory"),
-        TcpListener::bind("127.0.0.1:0").expect("a free port"),
-    );
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let port = taken.local_addr().expect("a bound address").port().to_string();
     let output = Command::new(binary())
         .args(["demo", "--port", &port, "--metrics-port", "0"])

@@ -62,6 +62,7 @@ fn a_deletion_of_a_group_counts_its_messages_and_a_dry_run_changes_nothing() {
         recorded(&broker, "group.delete")[0]["changes"],
         json!([count("dropped", "8"), count("removed", "4")])
     );
+
     // A queue without groups keeps its messages.
     contains_all(
         &done(&broker, &["group", "delete", "mail", "-q", "orders"]),
@@ -86,6 +87,7 @@ fn a_seek_counts_what_it_skips_and_what_comes_again() {
         &["would drop 0 messages", "would get 4 messages again"],
     );
     assert_eq!(raw.info("orders").depth, 8);
+
     contains_all(&seek("billing", "end", &[]), &["drops 8 messages", "removes 4 messages"]);
     assert_eq!(raw.info("orders").depth, 4);
     assert_eq!(recorded(&broker, "group.seek")[0]["changes"][1], count("dropped", "8"));

@@ -38,6 +38,7 @@ fn reject(broker: &Broker, errors: &[String]) {
             },
         );
     }
+
     raw.ask::<wire::Settled>(
         Opcode::Ack,
         &wire::Settle { confirm: true, ..wire::Settle::default() },
@@ -68,6 +69,7 @@ fn kinds_are_counted_over_many_steps_and_one_is_listed_redriven_or_purged() {
         kinds(&broker),
         json!([[1_908, "order <*> not in region <*>"], [212, "partner answered 502"]])
     );
+
     let listed = done(&broker, &words("dlq list orders --by-error -g billing"));
     contains_all(
         &listed,

@@ -51,6 +51,7 @@ fn lines_are_the_same_messages_in_every_form() {
                     (Some(0), ""),
                     "{queue}: {input:?}"
                 );
+
                 let messages = json_lines(&broker, &["consume", queue, "-n", "2"]);
                 let bodies = if queue == "orders" {
                     [json!({"id": "Käse"}), json!({"id": "b"})]
@@ -139,6 +140,7 @@ fn one_reason_is_told_once_with_the_lines_that_it_is_about() {
         ],
     );
     assert!(said.lines().count() < 8, "{said}");
+
     let refused = with_bytes(&broker, &["publish", "orders"], lines.as_bytes());
     let said = stderr(&refused);
     contains_all(
@@ -166,6 +168,7 @@ fn an_address_that_is_none_is_answered_with_one() {
         assert_eq!(by_variable.status.code(), Some(2));
         contains_all(&stderr(&by_variable), &[&write, "(from QWERQ_BROKER)"]);
     }
+
     let of_http = fails(&broker, 1, &["queue", "list", "-b", &broker.http.to_string()]);
     contains_all(
         &of_http,

@@ -59,10 +59,8 @@ fn a_list_says_who_holds_a_message_since_when_and_why_another_has_failed() {
     let delivered = worker.take(2);
     nack(&mut worker, &delivered[0], "partner answered 502\n\u{1b}[2J");
     let names = ["seq", "ordering_key", "state", "attempt", "consumer", "last_error"];
-    let (retrying, held) = (
-        json!([0, "ada", "retrying", 2, null, "partner answered 502\n\u{1b}[2J"]),
-        json!([1, "bob", "in-flight", 1, "test", null]),
-    );
+    let retrying = json!([0, "ada", "retrying", 2, null, "partner answered 502\n\u{1b}[2J"]);
+    let held = json!([1, "bob", "in-flight", 1, "test", null]);
     let all = json(&broker, "message list orders");
     assert_eq!(fields(&all, &names), json!([retrying, held]));
     assert!(
@@ -83,6 +81,7 @@ fn a_list_says_who_holds_a_message_since_when_and_why_another_has_failed() {
         &["HELD SINCE", "NEXT ATTEMPT", "ada", r"partner answered 502\n\u001b[2J"],
     );
     assert_eq!(table.lines().count(), 3);
+
     contains_all(
         &fails(&broker, 1, &words("message list orders -g biling")),
         &["group-not-found", "billing"],
@@ -104,6 +103,7 @@ fn a_message_is_shown_with_each_way_in_which_it_has_failed_until_it_is_settled()
         done(&broker, &words("message retry orders -g billing --seq 0"));
         assert_eq!(worker.take_one().attempt, attempt);
     }
+
     drop(worker);
     let state = |line: &str| json(&broker, line)[0]["groups"][0].clone();
     until("the attempt has ended", || {
@@ -123,6 +123,7 @@ fn a_message_is_shown_with_each_way_in_which_it_has_failed_until_it_is_settled()
             .len(),
         1
     );
+
     until("the lease has run out", || {
         state("message show orders -g billing --seq 0")["attempt"] == 5
     });
@@ -133,6 +134,7 @@ fn a_message_is_shown_with_each_way_in_which_it_has_failed_until_it_is_settled()
         fields(shown["groups"].as_array().expect("groups"), &["group", "state"]),
         json!([["audit", "waiting"], ["billing", "retrying"]])
     );
+
     let failures = shown["groups"][1]["failures"].as_array().expect("failures");
     let expected = json!([
         [1, "nack", "test"],
@@ -146,6 +148,7 @@ fn a_message_is_shown_with_each_way_in_which_it_has_failed_until_it_is_settled()
             .as_str()
             .is_some_and(|error| error.starts_with("no such customer") && error.len() <= 512)
     );
+
     let id = shown["id"].as_str().expect("an id");
     contains_all(
         &done(&broker, &words(&format!("message show orders --id {id}"))),
@@ -175,6 +178,7 @@ fn a_hanging_handler_loses_its_message_for_good_and_nothing_else_changes() {
         json(&broker, "message drop orders -g billing --seq 0"),
         [json!({"action": "drop", "seq": 0, "notes": []})]
     );
+
     let next = worker.take_one();
     let (late, _) = worker.settle(Opcode::Ack, &hanging, wire::Settle::default());
     assert_eq!((next.seq, late.settled, late.refused.len()), (1, 0, 1));
@@ -189,6 +193,7 @@ fn a_hanging_handler_loses_its_message_for_good_and_nothing_else_changes() {
     let again = consumer(&broker, "billing", 1).take_one();
     assert_eq!((again.seq, again.attempt), (2, 2));
     assert_eq!(json(&broker, "group info audit -q orders")[0]["lag"], 4);
+
     let letters = Raw::hello(broker.address).letters("orders");
     let told: Vec<_> = letters
         .iter()
@@ -204,6 +209,7 @@ fn a_hanging_handler_loses_its_message_for_good_and_nothing_else_changes() {
             ["billing", "0", "duplicate"]
         ]
     );
+
     let audit = done(&broker, &words("audit"));
     contains_all(
         &audit,
@@ -253,6 +259,7 @@ fn a_change_that_does_not_apply_says_why_and_changes_nothing() {
     ] {
         contains_all(&fails(&broker, 1, &words(line)), &said);
     }
+
     fails(&broker, 2, &words("message drop orders -g billing"));
     let mut raw = Raw::hello(broker.address);
     let other = wire::MessageName {
@@ -315,6 +322,7 @@ fn lists_and_searches_go_on_over_pages_and_groups() {
         fields(&json(&broker, "message list orders --state retrying -n 2"), &["seq"]),
         json!([[0], [3]])
     );
+
     let last = json(&broker, "message show orders --seq 2099").remove(0);
     assert_eq!(
         json(&broker, &format!("message show orders --id {}", last["id"].as_str().expect("an id"))),

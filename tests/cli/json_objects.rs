@@ -14,6 +14,7 @@ fn an_object_of_the_command_line_has_all_that_rest_has() {
     for flags in ["--key a", "--lane b --priority 7", "--delay 1h --delay-key c"] {
         done(&broker, &words(&format!("publish orders {{}} {flags}")));
     }
+
     done(&broker, &words("message reject orders --seq 0"));
     done(&broker, &words("schedule create nightly -q orders --cron @yearly --body {}"));
     for (line, path, pointer, except) in [

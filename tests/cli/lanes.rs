@@ -47,6 +47,7 @@ fn the_largest_lanes_are_listed_for_one_group_or_for_all() {
         listed(&broker, "lane list mails --json"),
         json!([["a", 3, 0], ["b", 2, 0], ["", 1, 0]])
     );
+
     contains_all(&done(&broker, &words("lane list -q mails -n 2")), &["2 of 3 lanes"]);
     done(&broker, &words("group create late -q mails --from offset=5"));
     done(&broker, &words("group create sender -q mails"));
@@ -101,10 +102,12 @@ fn an_exception_of_a_group_wins_over_one_for_all_groups() {
     ] {
         done(&broker, &words(line));
     }
+
     let lane = |group: &str| {
         json_lines(&broker, &["lane", "list", "mails", "-g", group, "--json"]).remove(0)
     };
-    let (sender, audit) = (lane("sender"), lane("audit"));
+    let sender = lane("sender");
+    let audit = lane("audit");
     assert_eq!(
         (&sender["options"], &sender["paused"]),
         (&json!({"max_in_flight": 0, "rate": "9/s", "burst": 0}), &json!(true))
@@ -113,6 +116,7 @@ fn an_exception_of_a_group_wins_over_one_for_all_groups() {
         (&audit["options"]["max_in_flight"], &audit["own_options"]),
         (&json!(20), &json!(["max_in_flight"]))
     );
+
     contains_all(
         &done(&broker, &words("lane list mails")),
         &["max_in_flight 20 (own), rate 9/s", "group sender has own limits"],
@@ -128,17 +132,20 @@ fn an_exception_of_a_group_wins_over_one_for_all_groups() {
 #[test]
 fn a_paused_lane_holds_up_no_other_and_its_name_may_be_any_text() {
     let broker = Broker::start(&[]);
-    let (mut raw, odd) = (Raw::hello(broker.address), "a\u{1b}[2J\nforged");
+    let mut raw = Raw::hello(broker.address);
+    let odd = "a\u{1b}[2J\nforged";
     publish(&mut raw, [odd, "", "b"]);
     assert_eq!(
         done(&broker, &["lane", "pause", "", "-q", "mails"]),
         "lane '' of mails is paused until resumed\n"
     );
+
     let said = [&["lane", "pause", odd, "-q", "mails"][..], &["lane", "list", "mails"], &["audit"]]
         .map(|args| done(&broker, args));
     for said in said {
         assert!(said.contains(r#""a\u001b[2J\nforged""#) && !said.contains('\u{1b}'), "{said}");
     }
+
     assert_eq!(
         fetch(&mut raw, "sender", 3).iter().map(|message| &message.lane).collect::<Vec<_>>(),
         ["b"]
@@ -168,17 +175,19 @@ fn streams_dead_letters_long_names_and_too_many_exceptions_are_refused() {
             );
         }
     }
+
     contains_all(
         &fails(&broker, 1, &["lane", "pause", &"x".repeat(129), "-q", "mails"]),
         &["at most 128 bytes"],
     );
     for lane in 0..1_000 {
-        let (lane, change) =
-            (Some(lane.to_string()), Some(Change::Pause(wire::PauseFor::default())));
+        let lane = Some(lane.to_string());
+        let change = Some(Change::Pause(wire::PauseFor::default()));
         let control =
             wire::Control { queue: "mails".to_owned(), lane, change, ..wire::Control::default() };
         let _: wire::Controlled = raw.ask(Opcode::Control, &control, Opcode::Controlled);
     }
+
     contains_all(
         &fails(&broker, 1, &words("lane update new -q mails --rate 1/s")),
         &["1000 lanes", "`qwer-q lane resume`"],
@@ -196,7 +205,8 @@ fn streams_dead_letters_long_names_and_too_many_exceptions_are_refused() {
 #[test]
 fn a_lane_from_an_enum_or_an_integer_is_found_by_what_people_write() {
     let broker = Broker::start(&["--visibility-timeout", "1h"]);
-    let (mut raw, run) = (Raw::hello(broker.address), |line: &str| done(&broker, &words(line)));
+    let mut raw = Raw::hello(broker.address);
+    let run = |line: &str| done(&broker, &words(line));
     register(
         &broker,
         "mails",
@@ -218,6 +228,7 @@ fn a_lane_from_an_enum_or_an_integer_is_found_by_what_people_write() {
         &["no new message has the lane `paid`", "NONE, FREE, PAID"],
     );
     assert_eq!(lanes(), ["2"]);
+
     run("lane update FREE -q mails -g sender --max-in-flight 1");
     run("lane resume FREE -q mails");
     assert_eq!(lanes(), ["1"]);

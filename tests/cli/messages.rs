@@ -30,9 +30,11 @@ fn a_known_idempotency_key_stores_nothing_and_says_so() {
         )
         .remove(0)
     };
-    let (first, second) = (keyed("a"), keyed("b"));
+    let first = keyed("a");
+    let second = keyed("b");
     assert_eq!((&first["duplicate"], &second["duplicate"]), (&json!(false), &json!(true)));
     assert_eq!((&second["id"], &second["seq"]), (&first["id"], &json!(0)));
+
     let said = done(&broker, &["publish", "-q", "q", "--body", "c", "--idempotency-key", "k-1"]);
     contains_all(&said, &["was published before", "position 0", "idempotency key"]);
     let lines =
@@ -83,7 +85,8 @@ fn publish_says_when_it_has_replaced_a_delayed_message() {
 #[test]
 fn a_wrong_lane_priority_or_delay_key_is_a_usage_error() {
     let broker = Broker::start(&[]);
-    let (lane, key) = ("ä".repeat(65), "k".repeat(257));
+    let lane = "ä".repeat(65);
+    let key = "k".repeat(257);
     let numbers = ["10", "2.5", "-1", "260", "high"]
         .map(|number| ("--priority", number, "a whole number from 0 to 9"));
     let texts = [
@@ -120,6 +123,7 @@ fn atomic_lines_are_stored_all_or_none() {
         &broker,
         &["schema", "register", "-q", "legacy", "-p", &data("legacy.proto"), "-m", "t2.R"],
     );
+
     // The second is no R; the third of the next lacks a required field, which only the broker sees.
     for (lines, parts) in [
         (
@@ -142,12 +146,14 @@ fn atomic_lines_are_stored_all_or_none() {
         assert_eq!(stderr(&output).matches("error: line").count(), 1, "{}", stderr(&output));
         assert_eq!(info(&broker, "legacy")["depth"], 0);
     }
+
     let lines = "{\"id\": \"a\"}\n{\"id\": \"b\"}\n";
     let output = with_stdin(&broker, &["publish", "-q", "legacy", "--atomic"], lines);
     assert_eq!(
         (output.status.code(), stdout(&output).as_str()),
         (Some(0), "published 2 messages\n")
     );
+
     let receipts = with_stdin(&broker, &["publish", "-q", "legacy", "--atomic", "--json"], lines);
     let seqs: Vec<Value> = stdout(&receipts)
         .lines()
@@ -159,6 +165,7 @@ fn atomic_lines_are_stored_all_or_none() {
         Some(0),
         "nothing is not an error"
     );
+
     let lines = ("x".repeat(1_000_000) + "\n").repeat(17);
     let output = with_stdin(&broker, &["publish", "-q", "texts", "--atomic"], &lines);
     assert_eq!(output.status.code(), Some(1));
@@ -203,6 +210,7 @@ fn from_decides_where_a_new_group_begins_and_is_ignored_for_one_that_exists() {
     };
     assert_eq!(texts(&json_lines(&broker, &from("first", "beginning", "3"))), ["a", "b", "c"]);
     assert_eq!(texts(&json_lines(&broker, &from("second", "offset=1", "1"))), ["b"]);
+
     let again = broker.run(&from("second", "beginning", "1"));
     assert_eq!(again.status.code(), Some(0));
     contains_all(
@@ -273,6 +281,7 @@ fn a_rejected_message_goes_where_the_queue_sends_failures() {
             assert_eq!(json_lines(&broker, &["dlq", "list", "-q", queue, "--json"]).len(), letters);
         }
     }
+
     let queues = json_lines(&broker, &["queue", "list", "--json"]);
     assert_eq!(
         queues.iter().map(|queue| queue["name"].as_str().expect("a name")).collect::<Vec<_>>(),
@@ -293,6 +302,7 @@ fn a_message_that_is_left_stays_leased_after_the_command_has_ended() {
             .is_some_and(|id| id.len() == 48 && id.bytes().all(|byte| byte.is_ascii_hexdigit())),
         "{left}"
     );
+
     let facts = info(&broker, "held");
     assert_eq!((&facts["in_flight"], &facts["ready"]), (&json!(1), &json!(1)));
     let next = json_lines(&broker, &["consume", "-q", "held", "-n", "1"]).remove(0);
@@ -320,6 +330,7 @@ fn a_tail_shows_what_comes_and_leaves_no_trace() {
             .stdout(Stdio::piped())
             .spawn()
             .expect("the binary starts");
+
         // It may not follow yet when the first ones are published.
         until("the tail has shown one and ended", || {
             let has_ended = tail.try_wait().expect("it is ours").is_some();
@@ -331,6 +342,7 @@ fn a_tail_shows_what_comes_and_leaves_no_trace() {
         let output = tail.finish();
         let line: Value = serde_json::from_str(&stdout(&output)).expect("one line of JSON");
         assert_eq!((output.status.code(), payload(&line).as_slice()), (Some(0), b"x".as_slice()));
+
         let facts = info(&broker, queue);
         assert_eq!(
             (&facts["groups"], &facts["in_flight"], &facts["ready"]),
@@ -353,6 +365,7 @@ fn a_reader_of_a_stream_begins_where_it_is_told_and_leaves_nothing_behind() {
         ));
         assert_eq!((all.len(), all[0].as_str(), all[299].as_str()), (300, "m0", "m299"));
     }
+
     assert_eq!(
         texts(&json_lines(
             &broker,
@@ -373,6 +386,7 @@ fn a_reader_of_a_stream_begins_where_it_is_told_and_leaves_nothing_behind() {
         "it begins at the end"
     );
     assert_eq!(info(&broker, "events")["groups"], json!([]));
+
     let said =
         fails(&broker, 2, &["consume", "-q", "events", "--from", "beginning", "-n", "1", "--nack"]);
     contains_all(&said, &["without a consumer group", "next: specify a group with --group"]);
@@ -385,6 +399,7 @@ fn a_delayed_message_has_no_seq_yet_and_comes_when_it_is_due() {
         json_lines(&broker, &["publish", "-q", "q", "--body", "later", "--delay", "1h", "--json"])
             .remove(0);
     assert_eq!(later["seq"], Value::Null);
+
     contains_all(
         &done(
             &broker,
@@ -396,6 +411,7 @@ fn a_delayed_message_has_no_seq_yet_and_comes_when_it_is_due() {
         done(&broker, &["publish", "-q", "q", "--body", "soon", when[0], when[1]]);
         assert_eq!(texts(&json_lines(&broker, &["consume", "-q", "q", "-n", "1"])), ["soon"]);
     }
+
     let facts = info(&broker, "q");
     assert_eq!((&facts["delayed"], &facts["depth"]), (&json!(2), &json!(2)));
     assert_eq!(
@@ -425,6 +441,7 @@ fn an_invalid_message_may_go_to_the_dead_letters_and_the_receipt_says_so() {
     let receipt =
         json_lines(&broker, &["publish", "-q", "legacy", "--hex", "", "--json"]).remove(0);
     assert!(receipt["dead_lettered"].as_str().is_some_and(|why| why.contains("id")), "{receipt}");
+
     contains_all(
         &done(&broker, &["publish", "-q", "legacy", "--hex", ""]),
         &["went to the dead letter queue"],
@@ -435,6 +452,7 @@ fn an_invalid_message_may_go_to_the_dead_letters_and_the_receipt_says_so() {
         (lines.status.code(), stdout(&lines).as_str()),
         (Some(0), "published 2 messages, 1 of them to the dead letter queue\n")
     );
+
     let letter = json_lines(&broker, &["dlq", "list", "-q", "legacy", "--json"]).remove(0);
     assert_eq!((&letter["reason"], &letter["group"]), (&json!("invalid"), &Value::Null));
     contains_all(letter["error"].as_str().expect("text"), &["id"]);

@@ -58,7 +58,8 @@ fn numbered(count: usize) -> (Broker, String) {
 
 #[test]
 fn a_load_keeps_all_of_a_message_whatever_the_defaults_of_its_queue_and_the_form_of_the_file() {
-    let (old, new) = (Broker::start(&[]), Broker::start(&["--delay", "1h", "--message-ttl", "2h"]));
+    let old = Broker::start(&[]);
+    let new = Broker::start(&["--delay", "1h", "--message-ttl", "2h"]);
     run(
         &old,
         "publish q late --deliver-at 2999-01-02T00:00:00Z --ttl 1h --delay-key Käse-🧀 --lane acme \
@@ -172,6 +173,7 @@ fn a_file_that_is_no_whole_dump_loads_nothing_and_the_error_names_the_cause() {
     ] {
         contains_all(&said(&load(&broker, "new", file), 1), &[cause, "nothing was loaded"]);
     }
+
     fails(&broker, 1, &words("queue info new"));
     contains_all(
         &said(&with_stdin(&broker, &words("queue load new"), &lines[..4].join("\n")), 1),
@@ -261,6 +263,7 @@ fn peek_lists_delayed_messages_by_due_time_and_cancel_says_whether_there_was_one
     );
     let by_id = format!("cancel q --json --id {}", listed[7]["id"].as_str().expect("an id"));
     assert_eq!(run(&broker, &by_id), "{\"removed\":true}\n");
+
     let again = broker.run(&words(&by_id));
     assert_eq!((again.status.code(), stdout(&again).as_str()), (Some(1), "{\"removed\":false}\n"));
     fails(&broker, 2, &words("cancel q"));

@@ -108,6 +108,7 @@ fn every_option_is_set_shown_changed_and_kept() {
     };
     assert_eq!(run(&broker, "create", &flags), "queue jobs is ready\n");
     assert_shown(&broker, "jobs", OPTIONS.iter().map(|option| (option.fact, option.first)));
+
     // What is not named stays.
     for Case { flag, changed, fact, .. } in OPTIONS {
         assert_eq!(
@@ -116,6 +117,7 @@ fn every_option_is_set_shown_changed_and_kept() {
         );
         assert_shown(&broker, "jobs", [(*fact, *changed)].into_iter());
     }
+
     broker.kill();
     broker.restart();
     assert_shown(&broker, "jobs", OPTIONS.iter().map(|option| (option.fact, option.changed)));
@@ -139,6 +141,7 @@ fn every_option_is_set_shown_changed_and_kept() {
         "events",
         [("mode", "stream"), ("max_age", "7d"), ("max_bytes", "1MiB")].into_iter(),
     );
+
     contains_all(
         &fails(&broker, 1, &["queue", "update", "nothing", "--max-deliveries", "2"]),
         &["queue-not-found", "`qwer-q queue list`"],
@@ -160,6 +163,7 @@ fn what_cannot_be_undone_needs_yes_where_nobody_can_be_asked() {
         assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(2), ""), "{verb}");
         contains_all(&stderr(&output), &[deed, "no terminal", "next: add --yes"]);
     }
+
     assert_eq!(info(&broker, "jobs")["depth"], 2, "nothing was done");
     assert_eq!(
         done(&broker, &["queue", "purge", "jobs", "--yes"]),
@@ -197,6 +201,7 @@ fn a_deleted_queue_leaves_its_dead_letters_unless_they_are_meant_too() {
         format!("queue jobs is deleted\n{kept}\n")
     );
     assert_eq!(info(&broker, "jobs.dlq")["depth"], 1);
+
     with_a_letter();
     assert_eq!(
         done(&broker, &["queue", "delete", "jobs", "-y", "--json"]),
@@ -207,6 +212,7 @@ fn a_deleted_queue_leaves_its_dead_letters_unless_they_are_meant_too() {
         done(&broker, &["queue", "delete", "jobs", "-y", "--with-dead-letters"]),
         "queue jobs.dlq is deleted\n"
     );
+
     with_a_letter();
     let both = "queue jobs is deleted\nqueue jobs.dlq is deleted\n";
     assert_eq!(done(&broker, &["queue", "delete", "jobs", "-y", "--with-dead-letters"]), both);
@@ -231,6 +237,7 @@ fn groups_begin_where_they_are_told_and_are_listed_and_deleted() {
         assert_eq!(done(&broker, &args), format!("group {name} of orders is ready\n"));
         assert_eq!(group(&broker, "orders", name)["lag"], lag, "{name}");
     }
+
     contains_all(
         &done(&broker, &["group", "list", "-q", "orders"]),
         &["GROUP", "BACKLOG", "all", "new", "two"],
@@ -260,6 +267,7 @@ fn groups_begin_where_they_are_told_and_are_listed_and_deleted() {
             &["group-not-found", "all", "`qwer-q group list -q orders`"],
         );
     }
+
     contains_all(&fails(&broker, 1, &["group", "list", "-q", "nothing"]), &["queue-not-found"]);
     contains_all(
         &fails(&broker, 2, &["group", "create", "x", "-q", "orders", "--from", "yesterday"]),
@@ -274,6 +282,7 @@ fn peek_shows_and_takes_nothing() {
     publish(&broker, "plain", &lines);
     assert_eq!(texts(&json_lines(&broker, &["peek", "-q", "plain", "-n", "2"])), ["m0", "m1"]);
     assert_eq!(json_lines(&broker, &["peek", "-q", "plain"]).len(), 10);
+
     let all = json_lines(&broker, &["peek", "-q", "plain", "-n", "1000"]);
     assert_eq!(
         (all.len(), all[299]["seq"].clone(), all[299].get("attempt")),
@@ -283,6 +292,7 @@ fn peek_shows_and_takes_nothing() {
         texts(&json_lines(&broker, &["peek", "-q", "plain", "--from-seq", "298", "--json"])),
         ["m298", "m299"]
     );
+
     let facts = info(&broker, "plain");
     assert_eq!(
         (&facts["depth"], &facts["in_flight"], &facts["groups"]),
@@ -318,6 +328,7 @@ fn a_group_of_a_stream_is_moved_by_seek() {
         assert_eq!(said.lines().next(), Some("group audit of events goes on from there"));
         assert_eq!(consume("1"), [next], "{from}");
     }
+
     done(&broker, &["group", "seek", "audit", "-q", "events", "--from", "end"]);
     assert_eq!(group(&broker, "events", "audit")["lag"], 0);
     let missing = fails(&broker, 1, &["group", "seek", "g", "-q", "events", "--from", "end"]);
@@ -353,7 +364,8 @@ fn dead_letters_say_why_and_are_chosen_by_what_they_say() {
     let broker = rejected();
     let all = letters(&broker, &[]);
     assert_eq!(all.len(), 3);
-    let (first, id) = (&all[0], all[0]["id"].as_str().expect("an id"));
+    let first = &all[0];
+    let id = all[0]["id"].as_str().expect("an id");
     assert_eq!(
         (&first["reason"], &first["error"]),
         (&json!("rejected"), &json!("no such customer"))
@@ -366,6 +378,7 @@ fn dead_letters_say_why_and_are_chosen_by_what_they_say() {
             "{first}"
         );
     }
+
     for (filter, count) in [
         (&["-g", "billing"][..], 3),
         (&["-g", "mail"], 0),
@@ -380,6 +393,7 @@ fn dead_letters_say_why_and_are_chosen_by_what_they_say() {
     ] {
         assert_eq!(letters(&broker, filter).len(), count, "{filter:?}");
     }
+
     let table = done(&broker, &["dlq", "list", "-q", "orders.dlq"]);
     contains_all(
         &table,
@@ -405,6 +419,7 @@ fn dead_letters_go_back_to_their_group_or_elsewhere_or_away() {
         done(&broker, &["dlq", "redrive", "-q", "orders", "--id", &id]),
         "redrove 1 dead letter of orders to where they come from\n"
     );
+
     let back =
         json_lines(&broker, &["consume", "-q", "orders", "-g", "billing", "-n", "1"]).remove(0);
     assert_eq!((&back["body"], &back["attempt"]), (&json!({"id": "o-2"}), &json!(1)));
@@ -419,6 +434,7 @@ fn dead_letters_go_back_to_their_group_or_elsewhere_or_away() {
     let said = done(&broker, &to_repaired);
     assert_eq!(said, "redrove 1 dead letter of orders to queue repaired\n");
     assert_eq!(info(&broker, "repaired")["depth"], 1);
+
     let said = json_lines(&broker, &["dlq", "redrive", "-q", "orders", "--all-groups", "--json"])
         .remove(0);
     assert_eq!(said, json!({"redriven": 1, "refused": 0, "refusal": null}));
@@ -459,6 +475,7 @@ fn a_dead_letter_that_is_refused_stays_and_the_command_fails() {
         (output.status.code(), stdout(&output).as_str()),
         (Some(1), "redrove 0 dead letters of orders to queue others\n")
     );
+
     contains_all(
         &stderr(&output),
         &["3 dead letters stay", "schema-violation", "next: `qwer-q dlq peek -q orders`"],
@@ -466,6 +483,7 @@ fn a_dead_letter_that_is_refused_stays_and_the_command_fails() {
     done(&broker, &["group", "delete", "billing", "-q", "orders"]);
     let output = broker.run(&["dlq", "redrive", "-q", "orders", "--json"]);
     assert_eq!(output.status.code(), Some(1));
+
     let done: Value = serde_json::from_str(&stdout(&output)).expect("JSON");
     assert_eq!((&done["redriven"], &done["refused"]), (&json!(0), &json!(3)));
     contains_all(done["refusal"].as_str().expect("text"), &["group-not-found"]);
@@ -506,6 +524,7 @@ fn queues_are_listed_at_once_or_in_parts() {
         let mode = (name == "log").then(|| "stream".to_owned());
         raw.create(name, wire::QueueOptions { mode, ..wire::QueueOptions::default() });
     }
+
     let mut listed = |list: wire::QueueList| {
         let listed: wire::QueueListResponse =
             raw.ask(Opcode::QueueList, &list, Opcode::QueueListResponse);

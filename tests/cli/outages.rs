@@ -115,10 +115,8 @@ fn cut(connection: [TcpStream; 2]) {
 }
 
 fn carry(from: &TcpStream, to: &TcpStream) {
-    let (mut from, mut to) = (
-        from.try_clone().expect("a descriptor is free"),
-        to.try_clone().expect("a descriptor is free"),
-    );
+    let mut from = from.try_clone().expect("a descriptor is free");
+    let mut to = to.try_clone().expect("a descriptor is free");
     std::thread::spawn(move || {
         let _ = std::io::copy(&mut from, &mut to);
         let _ = to.shutdown(Shutdown::Write);

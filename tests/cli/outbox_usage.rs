@@ -16,8 +16,8 @@ fn sql_prints_the_tables_without_a_database() {
 fn no_help_and_no_error_shows_the_password() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let url = format!("postgres://shop:{PASSWORD}@/shop?host={}", folder.path().display());
-    let (wrong_port, word) =
-        (format!("postgres://shop:{PASSWORD}/shop"), format!("password={PASSWORD}"));
+    let wrong_port = format!("postgres://shop:{PASSWORD}/shop");
+    let word = format!("password={PASSWORD}");
     for (args, exit, part) in [
         (&["relay", "--help"][..], 0, "QWERQ_DATABASE_URL"),
         (&["status"], 3, "cannot reach the database"),

@@ -47,6 +47,7 @@ fn lines_are_numbered_parts_and_show_says_how_many_have_ended() {
         status["progress"],
         serde_json::json!({"percent": 75, "text": "3 of 4 parts have ended, 1 of them failed"})
     );
+
     contains_all(&run(&broker, "message list reports --state delayed"), &["PARTS ENDED", "3 of 4"]);
     let listed = json_lines(&broker, &words("peek reports --delayed"));
     assert_eq!(
@@ -90,14 +91,18 @@ fn a_part_needs_the_right_to_publish_to_both_queues() {
 
 #[test]
 fn a_dump_keeps_open_sets_their_parts_and_latest_times() {
-    let (old, new, last) = (Broker::start(&[]), Broker::start(&[]), Broker::start(&[]));
+    let old = Broker::start(&[]);
+    let new = Broker::start(&[]);
+    let last = Broker::start(&[]);
     run(&old, "publish jobs report --delay 1d --delay-key may --parts 4");
     run(&old, "publish jobs save --delay 1h --delay-key doc --max-delay 2h");
     feed(&old, "publish jobs --part-of jobs/may", "a\nb\nc\n");
     run(&old, "publish pages d --part-of jobs/may --part 3");
     run(&old, "consume jobs -n 1 --reject broken");
-    let (jobs, pages) = (run(&old, "queue dump jobs"), run(&old, "queue dump pages"));
+    let jobs = run(&old, "queue dump jobs");
+    let pages = run(&old, "queue dump pages");
     assert_eq!(jobs.lines().count(), 2 + 4, "each message is there once: {jobs}");
+
     contains_all(
         &feed(&last, "queue load pages", &pages),
         &["no message waits for the parts", "load the queue of the waiting message first"],
@@ -117,7 +122,8 @@ fn a_dump_keeps_open_sets_their_parts_and_latest_times() {
 
 #[test]
 fn a_failed_part_stays_failed_when_its_named_dead_letter_queue_is_loaded() {
-    let (old, new) = (Broker::start(&[]), Broker::start(&[]));
+    let old = Broker::start(&[]);
+    let new = Broker::start(&[]);
     run(&old, "queue create failed");
     run(&old, "queue create pages --dead-letter-queue failed");
     run(&old, "publish reports may --delay 1d --delay-key may --parts 2");
@@ -135,7 +141,8 @@ fn a_failed_part_stays_failed_when_its_named_dead_letter_queue_is_loaded() {
 
 #[test]
 fn a_due_message_of_a_dump_does_not_replace_the_message_that_waits_under_its_delay_key() {
-    let (old, new) = (Broker::start(&[]), Broker::start(&[]));
+    let old = Broker::start(&[]);
+    let new = Broker::start(&[]);
     run(&old, "queue create jobs");
     run(&old, "queue create reminders --dead-letter-queue jobs");
     run(&old, "publish jobs report --delay 1d --delay-key may --parts 1");

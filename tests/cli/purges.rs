@@ -53,6 +53,7 @@ fn a_lane_goes_with_its_delayed_and_leased_messages_and_their_keys() {
         &["--yes", "--dry-run"],
     );
     assert_eq!(raw.stored("mails").len(), 5_002);
+
     contains_all(
         &done(&broker, &words("queue purge mails --lane acme --yes")),
         &["removed", "502 messages"],
@@ -65,6 +66,7 @@ fn a_lane_goes_with_its_delayed_and_leased_messages_and_their_keys() {
     let stored = raw.stored("mails");
     assert_eq!((stored.len(), raw.info("mails").delayed), (2_501, 1));
     assert!(stored.iter().all(|message| message.lane != "acme"));
+
     let duplicates: Vec<_> =
         publish(&mut raw, with_keys()).iter().map(|result| result.duplicate).collect();
     assert_eq!(duplicates, [false, false, true, true]);
@@ -84,13 +86,15 @@ fn a_purge_leaves_what_is_published_after_its_first_step() {
         lane: Some("acme".to_owned()),
         ..wire::MessagesPurge::default()
     };
-    let (mut removed, mut steps) = (0, 0);
+    let mut removed = 0;
+    let mut steps = 0;
     while steps == 0 || purge.cursor.is_some() {
         let step: wire::MessagesPurged =
             raw.ask(Opcode::MessagesPurge, &purge, Opcode::MessagesPurged);
         (removed, steps, purge.cursor) = (removed + step.messages, steps + 1, step.next);
         publish(&mut raw, [item("acme", "", None), item("acme", "", Some(7_200_000))]);
     }
+
     assert_eq!(
         (removed, steps, raw.stored("mails").len(), raw.info("mails").delayed),
         (1_500, 2, 2, 2)
@@ -109,6 +113,7 @@ fn a_filter_selects_alone_or_within_a_lane() {
             &[&["publish", "orders", &format!(r#"{{"id":"{id}"}}"#)], &words(flags)[..]].concat(),
         );
     }
+
     let purge = |flags: &str| {
         done(
             &broker,
@@ -119,6 +124,7 @@ fn a_filter_selects_alone_or_within_a_lane() {
     contains_all(&purge("--lane b --yes"), &["removed 2 messages"]);
     contains_all(&purge("--yes"), &["removed 1 message"]);
     assert_eq!(Raw::hello(broker.address).stored("orders").len(), 1);
+
     contains_all(
         &fails(&broker, 1, &["queue", "purge", "orders", "--yes", "--where", "idd == '2'"]),
         &["idd"],

@@ -61,7 +61,9 @@ fn head(broker: &Broker, args: &[&str], lines: usize) -> (Output, u64) {
     let mut consumer = consumer(broker, args);
     let mut stdout =
         Patient::new("the consumer prints", consumer.stdout.take().expect("stdout is piped"));
-    let (mut taken, mut buffer, mut slowest) = (0, [0; 8192], Duration::ZERO);
+    let mut taken = 0;
+    let mut buffer = [0; 8192];
+    let mut slowest = Duration::ZERO;
     while taken < lines {
         let length = stdout.read(&mut buffer).expect("the pipe can be read");
         assert!(length > 0, "the consumer goes on");
@@ -69,6 +71,7 @@ fn head(broker: &Broker, args: &[&str], lines: usize) -> (Output, u64) {
         slowest = slowest.max(last.elapsed());
         last = Instant::now();
     }
+
     assert!(
         taken == lines || lines > SINGLE_LINES || slowest >= READER_TIMEOUT,
         "{taken} lines were there for one who wanted {lines}"
@@ -236,6 +239,7 @@ fn nothing_is_printed_behind_a_line_that_an_interrupt_has_cut() {
     publish(&broker, 1, BYTES);
     until("the second message is with the consumer", || left(&broker).1 == 2);
     signal(&consumer, Signal::TERM);
+
     // This reader comes when the consumer has given up the line and may still print. What must
     // hold, holds for one that comes earlier or later too.
     std::thread::sleep(Duration::from_millis(750));

@@ -42,6 +42,7 @@ fn a_filter_erases_the_records_of_one_customer_for_good_and_leaves_waiting_messa
         done(&broker, &words(&format!("{purge} --dry-run"))),
         "would erase 550 records of queue q\n"
     );
+
     contains_all(&fails(&broker, 2, &words(purge)), &["erase the selected records", "--yes"]);
     assert_eq!(done(&broker, &words(&format!("{purge} --yes"))), "erased 550 records of queue q\n");
     contains_all(&done(&broker, &["audit"]), &["records.purge"]);
@@ -76,6 +77,7 @@ fn a_lane_also_selects_the_records_that_a_filter_cannot_evaluate() {
     )
     .ok();
     assert_eq!(answer["purged"], 1);
+
     let lanes: Vec<_> =
         records(&mut raw, "q").iter().map(|record| message(record).lane.clone()).collect();
     assert_eq!((lanes, raw.info("q").depth), (vec!["zeta".to_owned()], 1));

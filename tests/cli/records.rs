@@ -75,6 +75,7 @@ fn bill(broker: &Broker, worker: &mut Raw, order: &Value, errors: &[&str]) -> St
             wire::Settle { reason: (*error).to_owned(), ..wire::Settle::default() },
         );
     }
+
     let held = fetch(worker);
     worker.settle(
         Opcode::Ack,
@@ -113,6 +114,7 @@ fn find_tells_what_happened_to_an_order_in_all_queues_oldest_first() {
         timeline.lines().count() == 1 + events.len() && !timeline.contains('\u{1b}'),
         "{timeline}"
     );
+
     timeline
         .lines()
         .skip(1)
@@ -129,6 +131,7 @@ fn find_tells_what_happened_to_an_order_in_all_queues_oldest_first() {
     );
     assert_eq!(each(&json(&broker, &format!("find {id}")), "/body/id"), json!(["4711"]));
     assert_eq!(each(&json(&broker, "find 4711 -q orders"), "/queue"), json!(["orders"]));
+
     let newest = broker.run(&words("find 4711 -q mails -n 1"));
     assert!(
         stdout(&newest).contains("reminder") && !stdout(&newest).contains("thanks"),
@@ -149,6 +152,7 @@ fn a_dead_letter_is_found_once_also_when_its_queue_is_deleted() {
     ] {
         run(&broker, line);
     }
+
     contains_all(&run(&broker, "find 4711"), &["dead letter in mails.dlq", "bounced"]);
     assert_eq!(each(&json(&broker, "find 4711"), "/queue"), json!(["mails"]));
     run(&broker, "queue delete mails --yes");
@@ -184,6 +188,7 @@ fn not_found_says_how_far_back_the_records_reach_or_how_to_switch_them_on() {
         ],
     );
     assert!(!said.contains("update log"), "a stream keeps no records: {said}");
+
     contains_all(&fails(&broker, 1, &words("find 1 -q ordres")), &["queue-not-found"]);
     contains_all(&fails(&broker, 2, &["find", ""]), &["empty"]);
     contains_all(&fails(&broker, 2, &["find", &"x".repeat(1_025)]), &["1024 bytes"]);
@@ -238,6 +243,7 @@ fn finished_messages_are_listed_searched_shown_and_explained() {
         each(&json(&broker, "peek orders --finished --where qty==5"), "/result/body/sku"),
         json!(["inv-1"])
     );
+
     contains_all(
         &run(&broker, "message list orders --state finished"),
         &[&id, "acknowledged", "dead-lettered", "hopeless"],
@@ -263,6 +269,7 @@ fn finished_messages_are_listed_searched_shown_and_explained() {
             ],
         );
     }
+
     assert_eq!(
         json(&broker, "message show orders --seq 2")[0]["records"][0]["outcome"],
         "dead-lettered"
@@ -278,10 +285,8 @@ fn a_record_without_its_payload_shows_no_empty_one() {
     let (broker, mut worker) = shop();
     let id = bill(&broker, &mut worker, &json!({"id": "big", "note": "x".repeat(20_000)}), &[]);
     contains_all(&run(&broker, "find big"), &["(a payload of "]);
-    let (found, shown) = (
-        json(&broker, "find big").remove(0),
-        json(&broker, &format!("message show orders --id {id}")).remove(0),
-    );
+    let found = json(&broker, "find big").remove(0);
+    let shown = json(&broker, &format!("message show orders --id {id}")).remove(0);
     assert_eq!(
         (&found["payload_left_out"], found.get("body"), shown.get("body")),
         (&json!(true), None, None)
@@ -302,6 +307,7 @@ fn progress_shows_on_a_message_in_flight() {
     for line in ["find 4711", "message show orders --seq 0"] {
         contains_all(&run(&broker, line), &["40%: adding taxes"]);
     }
+
     contains_all(&run(&broker, "message list orders"), &["in-flight 40%"]);
     contains_all(&run(&broker, "explain orders --seq 0"), &["40", "adding taxes"]);
     assert_eq!(
@@ -339,6 +345,7 @@ fn whatever_erases_records_says_so_and_a_plain_purge_leaves_them() {
         !run(&broker, "queue update orders --keep-finished 1d --keep-finished-bytes 1MiB")
             .contains("erases")
     );
+
     contains_all(
         &run(&broker, "queue update orders --keep-finished-bytes 1 --dry-run"),
         &["of 2 records", "erases the oldest"],
@@ -348,6 +355,7 @@ fn whatever_erases_records_says_so_and_a_plain_purge_leaves_them() {
         &["erases the queue's 2 records"],
     );
     assert_eq!(records(), 2);
+
     contains_all(
         &run(&broker, "queue update orders --keep-finished none"),
         &["erases the queue's 2 records"],
@@ -357,7 +365,8 @@ fn whatever_erases_records_says_so_and_a_plain_purge_leaves_them() {
 
 #[test]
 fn a_contract_with_a_result_is_registered_checked_and_listed() {
-    let (broker, file) = (Broker::start(&[]), data("order.proto"));
+    let broker = Broker::start(&[]);
+    let file = data("order.proto");
     let with = |verb, flags: &[&'static str]| {
         [&["contract", verb, "jobs", "-p", file.as_str(), "-m", "t.Order"], flags].concat()
     };

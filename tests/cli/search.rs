@@ -36,6 +36,7 @@ fn peek_searches_in_bounded_steps_and_says_what_it_could_not_evaluate() {
         |args: &[&str]| seqs(&done(&broker, &[&["peek", "orders", "--where"], args].concat()));
     assert_eq!(peek(&[r#"customer.region == "EU" && total_cents > 3999500"#]), [39_996, 39_998]);
     assert_eq!(peek(&[EU, "-n", "3", "--from-seq", "5"]), [6, 8, 10]);
+
     let output = broker.run(&["peek", "orders", "--where", DIVIDING]);
     assert_eq!((output.status.code(), seqs(&stdout(&output))), (Some(0), vec![4, 5]));
     contains_all(&stderr(&output), &["1 message could not be evaluated", "zero"]);
@@ -77,6 +78,7 @@ fn a_wrong_expression_is_refused_with_its_place_and_an_empty_one_selects_nothing
         contains_all(&refusal(1, "plain", EU), &["contract-required", "queue `plain` has none"]);
         contains_all(&refusal(2, "orders", ""), &["it is empty"]);
     }
+
     contains_all(
         &fails(&broker, 2, &["consume", "orders", "--where", EU]),
         &["--where needs --tail", "group create"],
@@ -95,7 +97,8 @@ fn a_wrong_expression_is_refused_with_its_place_and_an_empty_one_selects_nothing
 fn a_tail_gets_only_matches_and_the_others_cost_no_credit() {
     let (broker, mut raw) = with_orders(0);
     let mut tail = Raw::hello(broker.address);
-    let (role, filter) = (wire::Role::Tail.into(), "number % 1000u == 999u".to_owned());
+    let role = wire::Role::Tail.into();
+    let filter = "number % 1000u == 999u".to_owned();
     tail.consume_as(&wire::Consume {
         subscription: 1,
         queue: "orders".to_owned(),
@@ -143,6 +146,7 @@ fn dead_letters_are_listed_counted_redriven_and_purged_by_their_payloads() {
         done(&broker, &["dlq", "list", "orders", "--json", "--where", last, "--error", "another"]),
         ""
     );
+
     let kind =
         json_lines(&broker, &["dlq", "list", "orders", "--json", "--by-error", "--where", EU])
             .remove(0);
@@ -167,12 +171,14 @@ fn dead_letters_are_listed_counted_redriven_and_purged_by_their_payloads() {
         2
     );
     assert_eq!(drain(&mut raw, "orders", "billing"), [2_496, 2_498]);
+
     let output = broker.run(&["dlq", "purge", "orders", "--yes", "--json", "--where", DIVIDING]);
     let purged: serde_json::Value = serde_json::from_str(&stdout(&output)).expect("one object");
     assert_eq!(
         [&purged["purged"], &purged["unevaluated"], &purged["searched"]["unevaluated"]],
         [2, 1, 1]
     );
+
     contains_all(&stderr(&output), &["1 message could not be evaluated"]);
     assert_eq!(raw.info("orders.dlq").depth, 2_496);
     contains_all(&done(&broker, &["audit", "--json"]), &[DIVIDING, "total_cents > 249400"]);
@@ -182,7 +188,8 @@ fn dead_letters_are_listed_counted_redriven_and_purged_by_their_payloads() {
 fn a_redrive_with_a_filter_does_not_take_its_own_new_failures() {
     let (broker, mut raw) = with_orders(1_500);
     reject_all(&mut raw, "orders", "billing");
-    let (mut next, mut redriven) = (Some(0), 0);
+    let mut next = Some(0);
+    let mut redriven = 0;
     while let Some(from_seq) = next {
         let letters = wire::DeadLetters {
             queue: "orders".to_owned(),

@@ -131,7 +131,8 @@ fn collector() -> SocketAddr {
 
 /// Starts that are refused.
 fn wrong_settings(scene: &mut Scene, files: &Certificates, key: &str) {
-    let (certificate, file) = (files.text("broker.test.pem"), files.text("given"));
+    let certificate = files.text("broker.test.pem");
+    let file = files.text("given");
     let mut refused = |words: &[&str], part: &str| {
         scene.run(
             &[&["serve", "--port", "0", "--metrics-port", "0", "--data-dir", "refused"], words]
@@ -158,6 +159,7 @@ fn wrong_settings(scene: &mut Scene, files: &Certificates, key: &str) {
         fs::write(&file, text).expect("written");
         refused(&["--config", &file], part);
     }
+
     for text in [
         key.replace("-----END", "-----"),
         key.replacen('\n', "\n!", 2),
@@ -166,6 +168,7 @@ fn wrong_settings(scene: &mut Scene, files: &Certificates, key: &str) {
         fs::write(&file, text).expect("written");
         refused(&["--tls-cert", &certificate, "--tls-key", &file], "damaged at line 1");
     }
+
     let bare: String = key.lines().filter(|line| !line.starts_with('-')).collect();
     refused(
         &["--tls-cert", &certificate, &format!("QWERQ_TLS_KEY={key}")],
@@ -207,6 +210,7 @@ fn wrong_commands(scene: &mut Scene) {
         );
         scene.run(&["health", "--address", &address], false, "HOST:PORT");
     }
+
     scene.run(
         &["queue", "list", "--broker", &format!("localhost:1?token={OTHER}")],
         false,
@@ -227,6 +231,7 @@ fn wrong_commands(scene: &mut Scene) {
             "Usage",
         );
     }
+
     let builder = qwerq::Client::builder(format!("qwerqs://me:{OTHER}@localhost:1"))
         .token(ADMIN)
         .log_to_stderr(false);
@@ -241,22 +246,23 @@ fn wrong_commands(scene: &mut Scene) {
 /// Requests to a running broker. Gives the secrets that it has made.
 fn wrong_requests(scene: &mut Scene, files: &Certificates, key: &str) -> Vec<String> {
     fs::write(files.path("token"), format!("{ADMIN}\n")).expect("written");
-    let (token, endpoint) =
-        (files.text("token"), format!("http://{}/v1/traces?key={OTHER}", collector()));
-    let (tls, headers) =
-        (files.flags(), format!("OTEL_EXPORTER_OTLP_HEADERS=authorization={OTHER}"));
+    let token = files.text("token");
+    let endpoint = format!("http://{}/v1/traces?key={OTHER}", collector());
+    let tls = files.flags();
+    let headers = format!("OTEL_EXPORTER_OTLP_HEADERS=authorization={OTHER}");
     let flags =
         ["--auth-token-file", &token, "--otlp-endpoint", &endpoint, &headers, "--tls", "optional"];
     let ports =
         scene.serve("alone", &tls.iter().map(String::as_str).chain(flags).collect::<Vec<_>>());
-    let (broker, admin) =
-        (format!("QWERQ_BROKER={}", ports[0]), format!("QWERQ_AUTH_TOKEN={ADMIN}"));
+    let broker = format!("QWERQ_BROKER={}", ports[0]);
+    let admin = format!("QWERQ_AUTH_TOKEN={ADMIN}");
     let create = |name: &str| {
         stdout(&scene.command(&["token", "create", name, "--look", "*", &broker, &admin]).finish())
             .trim()
             .to_owned()
     };
-    let (valid, revoked) = (create("ci"), create("gone"));
+    let valid = create("ci");
+    let revoked = create("gone");
     let mut run = |words: &[&str], succeeds, part: &str| {
         scene.run(&[&[broker.as_str(), &admin], words].concat(), succeeds, part)
     };
@@ -269,6 +275,7 @@ fn wrong_requests(scene: &mut Scene, files: &Certificates, key: &str) -> Vec<Str
         run(&["token", "show", secret], false, "token-not-found");
         run(&["token", "create", secret, "--admin"], false, "a secret cannot be the name");
     }
+
     for secret in [&revoked, OTHER] {
         run(&["queue", "list", "--auth-token", secret], false, "unauthorized");
     }
@@ -381,6 +388,7 @@ fn no_secret_reaches_a_log_the_audit_trail_a_data_directory_or_any_output() {
             .any(|(place, said)| place.contains("alone/") && said.contains("token.revoke")),
         "the stored trail is searched"
     );
+
     let lines_of_key = key.lines().filter(|line| line.len() >= 32);
     for secret in
         [ADMIN, OTHER].into_iter().chain(made.iter().map(String::as_str)).chain(lines_of_key)

@@ -28,6 +28,7 @@ fn one_in_each_state() -> (Broker, Raw) {
     for key in ["dead", "retrying", "in-flight"] {
         done(&broker, &["publish", "orders", key, "--key", key]);
     }
+
     done(&broker, &words("message reject orders --seq 0 --reason hopeless"));
     let mut worker = Raw::hello(broker.address);
     let fetch = wire::Fetch {
@@ -67,6 +68,7 @@ fn each_state_lists_its_own_messages_and_each_of_them_can_be_shown() {
             "{state}"
         );
     }
+
     assert_eq!(
         listed(&broker, "-g billing"),
         json!([["billing", "retrying"], ["billing", "in-flight"]])
@@ -76,6 +78,7 @@ fn each_state_lists_its_own_messages_and_each_of_them_can_be_shown() {
         &["group billing: dead since ", "(rejected): hopeless"],
     );
     assert!(json(&broker, "message show orders --delay-key soon")[0]["due_at"].is_string());
+
     contains_all(
         &fails(&broker, 1, &words("message show orders --delay-key never")),
         &["message-not-found", "`never`"],

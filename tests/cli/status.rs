@@ -77,7 +77,8 @@ fn named(broker: &Broker, client: &str) -> Raw {
 #[test]
 fn each_trouble_of_the_demo_has_its_queue_its_age_its_cause_and_a_remedy() {
     let demo = Broker::demo(&[]);
-    let (found, printed) = (troubles(&demo), done(&demo, &["status"]));
+    let found = troubles(&demo);
+    let printed = done(&demo, &["status"]);
     let of_rest = ask(demo.http, "GET", "/api/v1/status", &[], b"").ok();
     for (queue, kind, minutes, cause, remedy) in [
         (
@@ -149,6 +150,7 @@ fn each_trouble_of_the_demo_has_its_queue_its_age_its_cause_and_a_remedy() {
             assert_eq!(next_step(&demo, &[queue]), text(&explained["next"]["command"]));
         }
     }
+
     assert_eq!(found.len(), 6, "{printed}");
     assert!(
         found.is_sorted_by_key(|trouble| text(&trouble["severity"])),
@@ -158,6 +160,7 @@ fn each_trouble_of_the_demo_has_its_queue_its_age_its_cause_and_a_remedy() {
     assert!(
         done(&demo, &["status", "orders", "--check"]).starts_with("All is well with orders.\n")
     );
+
     contains_all(
         &done(&demo, &words("status -n 2")),
         &["6 things need you", "4 more troubles are not shown"],
@@ -168,6 +171,7 @@ fn each_trouble_of_the_demo_has_its_queue_its_age_its_cause_and_a_remedy() {
     let times = [&consumer["settlement_ms"], &consumer["handler_ms"]]
         .map(|ms| ms.as_u64().expect("a time"));
     assert!(times.iter().all(|ms| *ms >= 1_000), "{consumer}");
+
     let settled = |part| {
         demo.metric(&format!(
             "qwerq_group_settlement_seconds_{part}{{queue=\"mails\",group=\"mailer\"}}"
@@ -188,6 +192,7 @@ fn each_trouble_of_the_demo_has_its_queue_its_age_its_cause_and_a_remedy() {
             paste(Some(&demo), text(&remedy["command"]));
         }
     }
+
     let ended = ["stock stuck-keys", "invoices handler-hangs", "refunds dead-letters"];
     until("three troubles have ended", || {
         !kinds(&demo).iter().any(|kind| ended.contains(&kind.as_str()))
@@ -202,11 +207,13 @@ fn a_healthy_broker_says_so_and_an_unknown_queue_is_an_error() {
     let said = done(&broker, &["status", "--check"]);
     let [first, second] = said.lines().collect::<Vec<_>>()[..] else { panic!("two lines: {said}") };
     assert_eq!(first, "All is well: 1 queue checked.");
+
     contains_all(
         second,
         &["disk: ", " free; cluster: none; certificate: none; last backup: never"],
     );
     assert_eq!(next_step(&broker, &["orders"]), "nothing to do");
+
     contains_all(
         &fails(&broker, 1, &words("status -q ordres --check")),
         &["queue-not-found", "orders"],
@@ -292,11 +299,13 @@ fn each_remedy_ends_a_blocked_key_whatever_its_key_its_error_and_its_consumer_ar
                 .finish(),
         );
         assert!(said.contains("forged") && !said.contains('\u{1b}'), "{said:?}");
+
         let commands = said.lines().filter_map(|line| {
             line.trim_start().strip_prefix("next: ").or(line.trim_start().strip_prefix("or: "))
         });
         let commands: Vec<_> = commands.collect();
         assert_eq!(commands.len(), 3, "{said}");
+
         paste(None, commands[at]);
         assert_eq!(worker.take_one().seq, u64::from(queue != "retried"));
         assert!(!kinds(&broker).contains(&format!("{queue} stuck-keys")));
@@ -361,6 +370,7 @@ fn a_pause_comes_after_serious_troubles_and_each_remedy_ends_its_trouble() {
     ] {
         done(&broker, &words(line));
     }
+
     done(&broker, &words("queue create tight --max-messages 2"));
     let mut worker = Raw::hello(broker.address);
     worker.publish_payloads("tight", &[b"1", b"2"]);
@@ -434,6 +444,7 @@ fn watch_shows_changes_and_outlasts_the_end_of_the_broker() {
             .clone()
     };
     assert_eq!(total(), 0);
+
     done(&broker, &words("publish orders {}"));
     until("the trouble is shown", || total() == 1);
     broker.kill();
@@ -453,7 +464,8 @@ fn watch_shows_changes_and_outlasts_the_end_of_the_broker() {
 fn healthy_traffic_with_bursts_and_a_rolling_restart_shows_no_trouble() {
     let seconds = std::env::var("QWERQ_HEALTHY_SECONDS")
         .map_or(3, |seconds| seconds.parse().expect("a number of seconds"));
-    let (broker, length) = (Broker::start(&[]), Duration::from_secs(seconds));
+    let broker = Broker::start(&[]);
+    let length = Duration::from_secs(seconds);
     let start = |queue| -> Child {
         broker
             .command(&["consume", queue, "-g", "workers"])
@@ -465,13 +477,15 @@ fn healthy_traffic_with_bursts_and_a_rolling_restart_shows_no_trouble() {
         signal(&worker, Signal::TERM);
         assert!(worker.finish().status.success());
     };
+
     // `mails` has one worker, so nobody consumes it while that one restarts.
     let queues = ["orders", "orders", "mails"];
     let mut workers = queues.map(|queue| Some(start(queue)));
     until("the workers consume", || {
         ask(broker.http, "GET", "/api/v1/consumers", &[], b"").ok()["consumers"][2].is_object()
     });
-    let (mut shop, began) = (Raw::hello(broker.address), Instant::now());
+    let mut shop = Raw::hello(broker.address);
+    let began = Instant::now();
     for round in (0..).take_while(|round| *round < 12 || began.elapsed() < length) {
         let restarted = round / 4 % workers.len();
         match round % 4 {
@@ -479,6 +493,7 @@ fn healthy_traffic_with_bursts_and_a_rolling_restart_shows_no_trouble() {
             2 => workers[restarted] = Some(start(queues[restarted])),
             _ => {}
         }
+
         for queue in ["orders", "mails"] {
             let item = |n| wire::PublishItem {
                 ordering_key: format!("k{}", n % 50),
@@ -495,6 +510,7 @@ fn healthy_traffic_with_bursts_and_a_rolling_restart_shows_no_trouble() {
                     .is_none()
             );
         }
+
         let status = broker.run(&["status", "--check"]);
         assert!(status.status.success(), "round {round}: {}", stdout(&status));
         // It sets the pace of the traffic.

@@ -112,6 +112,7 @@ fn a_consumer_says_what_it_has_made_and_how_to_remove_it() {
             assert!(said.contains("keeps every message until"), "{said}");
         }
     }
+
     done(&broker, &["queue", "create", "events", "--mode", "stream"]);
     let said = said(&["events", "-g", "audit"]);
     assert!(

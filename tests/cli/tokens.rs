@@ -42,6 +42,7 @@ fn the_first_token_closes_the_broker_and_others_give_each_service_what_it_needs(
         &fails(&broker, 1, &["token", "create", "billing", "--consume", "orders"]),
         &["the first token", "must be an admin token"],
     );
+
     // It asks, and there is no terminal to ask on.
     contains_all(
         &fails(&broker, 2, &["token", "create", "ops", "--admin"]),
@@ -69,6 +70,7 @@ fn the_first_token_closes_the_broker_and_others_give_each_service_what_it_needs(
     ];
     let made: Value = serde_json::from_str(&succeeds(&broker, &ops, &billing)).expect("one object");
     let billing = made["secret"].as_str().expect("a secret");
+
     // Tokens outlive the process, also without a checkpoint.
     broker.kill();
     broker.restart();
@@ -99,6 +101,7 @@ fn the_first_token_closes_the_broker_and_others_give_each_service_what_it_needs(
         ],
     );
     assert!(!listed.contains(billing) && !listed.contains(&ops), "secrets are said once");
+
     let shown: Value =
         serde_json::from_str(&succeeds(&broker, &ops, &["token", "show", "billing", "--json"]))
             .expect("one object");
@@ -123,8 +126,8 @@ fn tokens_of_the_settings_file_are_changed_there_only() {
     let hashed =
         std::process::Command::new(binary()).args(["token", "hash", "billing", "--json"]).finish();
     let made: Value = serde_json::from_str(&stdout(&hashed)).expect("one object");
-    let (secret, hash) =
-        (made["secret"].as_str().expect("a secret"), made["hash"].as_str().expect("a hash"));
+    let secret = made["secret"].as_str().expect("a secret");
+    let hash = made["hash"].as_str().expect("a hash");
     let folder = tempfile::tempdir().expect("a folder");
     let settings = folder.path().join("qwerq.toml");
     let file = settings.to_str().expect("text");

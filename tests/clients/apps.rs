@@ -183,6 +183,7 @@ async fn each_outcome_becomes_of_the_message_what_the_handler_said() {
             "1ms",
         ]);
         assert!(updated.status.success(), "{updated:?}");
+
         let client = connect(&broker).await;
         let (bench, mut seen) = Bench::new();
         let app = Running::start(App::new(connect(&broker).await).state(bench).worker(bill)).await;
@@ -198,6 +199,7 @@ async fn each_outcome_becomes_of_the_message_what_the_handler_said() {
             "panic #2",
         ];
         assert_eq!(told(&mut seen, 8).await, expected);
+
         // Closing has the settlements confirmed.
         app.stop().await;
         let expected = [
@@ -225,6 +227,7 @@ async fn an_app_that_stops_loses_nothing_and_what_it_did_not_begin_is_not_counte
                 .await;
         publish(&client, &["a", "b", "c", "d", "e"]).await;
         assert_eq!(told(&mut seen, 2).await, ["a #1", "b #1"]);
+
         app.stop.send(()).expect("the app runs");
         // Only what runs is held still: the rest has come back, while two handlers have not
         // finished.
@@ -240,6 +243,7 @@ async fn an_app_that_stops_loses_nothing_and_what_it_did_not_begin_is_not_counte
                 awaited("the rest has come back", client.fetch("orders.created", options())).await;
             back.extend(fetched.expect("a fetch is answered"));
         }
+
         let attempts: Vec<_> =
             back.iter().map(|delivery| (delivery.seq, delivery.attempt)).collect();
         assert_eq!(
@@ -247,11 +251,13 @@ async fn an_app_that_stops_loses_nothing_and_what_it_did_not_begin_is_not_counte
             attempts.iter().map(|(seq, _)| (*seq, 1)).collect()
         );
         assert!(!app.app.is_finished(), "two handlers run");
+
         bench.open.add_permits(2);
         app.app.await.expect("it does not panic").expect("it ends well");
         for delivery in back {
             delivery.ack_confirmed().await.expect("the lease is good");
         }
+
         assert_eq!(
             broker.metric("qwerq_queue_depth{queue=\"orders.created\"}"),
             0.0,
@@ -275,6 +281,7 @@ async fn handlers_that_are_cut_short_have_their_attempts_counted() {
         let app = Running::start(app).await;
         publish(&client, &["a"]).await;
         assert_eq!(told(&mut seen, 1).await, ["a #1"]);
+
         app.stop().await;
         bench.open.add_permits(1);
         let app = Running::start(App::new(connect(&broker).await).state(bench).worker(slow)).await;
@@ -297,6 +304,7 @@ async fn every_group_of_an_app_gets_every_message_and_the_broker_knows_their_con
                 .await;
         publish(&client, &["a", "b"]).await;
         assert_eq!(told(&mut seen, 4).await, ["a #1", "a #1", "b #1", "b #1"]);
+
         let clients = client.schema_clients("orders.created").await.expect("it has a contract");
         let consumers = clients.iter().filter(|client| client.role == "consume");
         let versions: BTreeSet<_> =
@@ -322,6 +330,7 @@ async fn what_does_not_decode_is_a_dead_letter_that_says_why() {
         let app = Running::start(App::new(connect(&broker).await).state(bench).worker(bill)).await;
         publish(&client, &["good"]).await;
         assert_eq!(told(&mut seen, 1).await, ["good #1"]);
+
         app.stop().await;
         let letters = letters(&client).await;
         let [(reason, error)] = &letters[..] else { panic!("{letters:?}") };
@@ -356,6 +365,7 @@ async fn a_worker_can_look_after_dead_letters() {
             Running::start(App::new(connect(&broker).await).state(bench.clone()).worker(bill))
                 .await;
         assert_eq!(told(&mut seen, 1).await, ["hopeless #1"]);
+
         app.stop().await;
         let app =
             Running::start(App::new(connect(&broker).await).state(bench).worker(repair)).await;
@@ -447,6 +457,7 @@ async fn a_service_is_called_by_its_client_and_finishes_what_it_has_begun() {
             async move { pricing.quote(ask("slow")).await }
         });
         assert_eq!(told(&mut seen, 1).await, ["slow"]);
+
         app.stop.send(()).expect("the app runs");
         until_awaited("the app takes no more calls", async || {
             pricing.quote(ask("tea")).await.is_err()
@@ -457,6 +468,7 @@ async fn a_service_is_called_by_its_client_and_finishes_what_it_has_begun() {
             begun.await.expect("it does not panic").expect("what has begun is finished"),
             Quote { cents: 990 }
         );
+
         app.app.await.expect("it does not panic").expect("it ends well");
         let closed = pricing.quote(ask("tea")).await.expect_err("nobody answers any more");
         assert_eq!(closed.code(), Some(ErrorCode::NoResponders));
@@ -484,6 +496,7 @@ async fn the_concurrency_of_an_app_covers_all_of_its_queues() {
     for queue in ["videos", "scans"].repeat(3) {
         client.publish(queue, Message::new("job")).await.expect("the queue takes it");
     }
+
     let (bench, mut seen) = Bench::new();
     let app = App::new(client).state(bench.clone()).worker(transcode).concurrency(1).worker(scan);
     let app = Running::start(app).await;

@@ -37,6 +37,7 @@ fn every_language_understands_every_language() {
     if go::is_missing() {
         return;
     }
+
     let broker = broker();
     let (typescript, go) = std::thread::scope(|scope| {
         let typescript = scope.spawn(|| Typescript::build(&broker, &modules));
@@ -58,6 +59,7 @@ fn every_language_understands_every_language() {
             "{language}"
         );
     }
+
     let published = LANGUAGES.map(|language| {
         runtime.block_on(awaited(
             "its messages come",
@@ -67,6 +69,7 @@ fn every_language_understands_every_language() {
     for (language, payloads) in LANGUAGES.iter().zip(&published) {
         table.check(payloads, 1, &format!("published by {language}"));
     }
+
     runtime.block_on(awaited(
         "the message is published",
         table.publish_from_the_future(&programs.broker),
@@ -114,6 +117,7 @@ fn every_language_understands_every_language() {
         }
         assert!(!lines.iter().any(|line| line.contains("another's")), "{language}: {lines:#?}");
     }
+
     serving.stop(&runtime);
     say(&format!(
         "conversation: {} cases and a message of {LIMIT} bytes; {consumed} messages between \
@@ -404,7 +408,9 @@ impl Table {
             DynamicMessage::decode(self.message.clone(), payload).expect("a payload that decodes")
         };
         let future = canonical(&decode(&self.of_the_future()));
-        let (mut seen, mut largest, mut of_the_future) = (BTreeMap::new(), 0, 0);
+        let mut seen = BTreeMap::new();
+        let mut largest = 0;
+        let mut of_the_future = 0;
         for payload in payloads {
             let message = decode(payload);
             let name = message
@@ -424,6 +430,7 @@ impl Table {
                 *seen.entry(name).or_insert(0) += 1;
             }
         }
+
         let expected: BTreeMap<String, usize> =
             self.names.iter().map(|name| (name.clone(), times)).collect();
         assert_eq!(

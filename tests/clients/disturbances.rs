@@ -108,6 +108,7 @@ pub(crate) fn survives(worker: impl Fn() -> Command) {
             .status
             .success()
     );
+
     publish(&broker);
     let link = Link::new();
     link.lead_to(broker.address);
@@ -134,6 +135,7 @@ pub(crate) fn survives(worker: impl Fn() -> Command) {
             }
         }
     }
+
     // The word that an order was acknowledged may be lost with a connection.
     until_count("every order is settled", u64::MAX, || {
         said.try_iter().for_each(|line| orders.hear(&line));
@@ -153,6 +155,7 @@ pub(crate) fn survives(worker: impl Fn() -> Command) {
             "{order} came again after it had been acknowledged"
         );
     }
+
     let letters = broker.run(&["dlq", "list", "-q", "orders", "--json"]);
     let letters = String::from_utf8_lossy(&letters.stdout).into_owned();
     assert_eq!(

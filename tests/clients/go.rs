@@ -40,6 +40,7 @@ fn broker() -> Broker {
     {
         run(&broker, &["schema", "register", "-q", queue, "-p", proto, "-m", "shop.v1.Order"]);
     }
+
     run(&broker, &["schema", "register", "-p", proto, "--service", "shop.v1.Pricing"]);
     run(&broker, &["queue", "create", "reports", "--keep-finished", "1h"]);
     run(
@@ -91,6 +92,7 @@ fn a_go_program_holds_every_conversation_with_the_broker() {
         .output()
         .expect("go starts");
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
+
     let mut conversation = Command::new(path.join("conversation"));
     conversation
         .arg("-test.v")
@@ -138,10 +140,12 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
     examples::register_reports(&broker);
     examples::register_payments(&broker);
     crate::routers::apply(&broker);
-    let (page, folder) = (Page::read("docs/clients/go.md"), go::module("example.com/shop"));
+    let page = Page::read("docs/clients/go.md");
+    let folder = go::module("example.com/shop");
     page.run(&broker, folder.path(), |_| {});
     let blocks = page.code("go");
     assert!(!blocks.is_empty(), "the page shows code");
+
     let write = |name: &str, text: &str| {
         fs::write(folder.path().join(name), text).expect("the folder is ours")
     };
@@ -164,10 +168,12 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
                 block.line,
                 String::from_utf8_lossy(&tested.stdout)
             );
+
             fs::remove_file(folder.path().join("main_test.go"))
                 .expect("it was written a moment ago");
             continue;
         }
+
         write("main.go", &if is_whole { block.text.clone() } else { in_a_program(&block.text) });
         if is_whole && program.is_empty() {
             program = block.text;
@@ -209,6 +215,7 @@ fn a_consumer_bills_published_orders_and_retries_a_failure() {
             &broker,
         );
         assert_eq!(consumer.line(), "waiting for orders");
+
         let mut publisher =
             broker.service(programs.path().join("publisher"), &["--publish", "orders"]);
         let published = Program::start(publisher.args(["3"]), &broker).rest();
@@ -219,6 +226,7 @@ fn a_consumer_bills_published_orders_and_retries_a_failure() {
                 .unwrap_or_else(|| panic!("{line}"));
             assert_eq!(id.len(), 26, "an ULID: {line}");
         }
+
         assert!(refused.starts_with("refused: schema-violation (1101): field `id`"), "{refused}");
         let seen: Vec<String> = (0..4).map(|_| consumer.line()).collect();
         let slow = "cannot bill o-3, attempt 1: the payment provider wants more time";
@@ -226,6 +234,7 @@ fn a_consumer_bills_published_orders_and_retries_a_failure() {
             seen,
             ["billed o-1, attempt 1", "billed o-2, attempt 1", slow, "billed o-3, attempt 2"]
         );
+
         consumer.interrupt();
         assert_eq!(consumer.rest(), ["stopped"]);
         // Closing has the acks confirmed, so nothing is left.
@@ -256,8 +265,8 @@ fn without_a_go_mod_gen_asks_for_the_import_path() {
         "syntax = \"proto3\"; package shop.v1; message Order {}",
     )
     .expect("written");
-    let (from, out) =
-        (dir.path().to_str().expect("a path in UTF-8"), dir.path().join("out/queues"));
+    let from = dir.path().to_str().expect("a path in UTF-8");
+    let out = dir.path().join("out/queues");
     let out = out.to_str().expect("a path in UTF-8");
     let gen_go = |more: &[&str]| {
         let args = [&["gen", "--lang", "go", "--from", from, "--out", out], more].concat();
@@ -272,6 +281,7 @@ fn without_a_go_mod_gen_asks_for_the_import_path() {
         "{said}"
     );
     assert!(gen_go(&["--go-module", "example.com/x/queues"]).status.success());
+
     fs::write(dir.path().join("out/go.mod"), "// A comment.\nmodule \"example.com/x\"\n")
         .expect("written");
     let same = gen_go(&["--check"]);
@@ -289,6 +299,7 @@ fn gen_warns_of_outputs_that_exclude_each_other_and_says_what_helps() {
     if go::is_missing() {
         return;
     }
+
     let module = go::module("example.com/shop");
     let project = Project::new(OUTPUTS);
     project.write("protos/shop/v1/order.proto", &order(""));
@@ -296,11 +307,13 @@ fn gen_warns_of_outputs_that_exclude_each_other_and_says_what_helps() {
     for name in ["go.mod", "go.sum"] {
         fs::copy(module.path().join(name), project.path(name)).expect("copied");
     }
+
     let warned = project.ends(0, NOBODY, &[]);
     let what = "warning: a Go program with both billing and shipping panics when it starts: both \
         have shop/v1/order.proto\n";
     let line = "files = { \"shop/v1/order.proto\" = \"example.com/shop/billing/shop/v1;shopv1\" }";
     assert!(warned.contains(what) && warned.contains(line), "{warned}");
+
     let start = || {
         Command::new("go")
             .args(["run", "."])

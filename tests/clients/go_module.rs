@@ -89,12 +89,14 @@ fn a_program_runs_on_the_module_and_does_not_compile_with_one_that_does_not_fit(
         fs::create_dir(project.path("shop").join(program)).expect("the folder is ours");
         fs::write(project.path("shop").join(program).join("main.go"), text).expect("written");
     }
+
     project.done(project.go(&["get", &format!("{MODULE}@v0.1.2")]));
     project.done(project.go(&["mod", "tidy"]));
     project.done(project.go(&["build", "-o", "bin/", "./publisher", "./consumer"]));
     let bin = project.path("shop/bin");
     let mut consumer = Program::start(&mut Command::new(bin.join("consumer")), &broker);
     assert_eq!(consumer.line(), "waiting for orders");
+
     let published = Program::start(Command::new(bin.join("publisher")).arg("1"), &broker).rest();
     assert!(published[0].starts_with("published o-1 as "), "{published:?}");
     assert_eq!(consumer.line(), "billed o-1, attempt 1");
@@ -110,6 +112,7 @@ fn a_program_runs_on_the_module_and_does_not_compile_with_one_that_does_not_fit(
         .replace("GeneratedMin = ", "GeneratedMin = 100 + ")
         .replace("GeneratedMax = ", "GeneratedMax = 100 + ");
     assert_ne!(text, changed);
+
     fs::write(later.join("generation.go"), changed).expect("written");
     project.pack(&later, "v0.2.0");
     project.done(project.go(&["get", &format!("{MODULE}@v0.2.0")]));

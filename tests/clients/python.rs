@@ -54,6 +54,7 @@ fn a_program_publishes_consumes_works_serves_and_calls() {
     for queue in ["orders", "handled", "many"] {
         register(&["-q", queue, "-m", "shop.v1.Order"]);
     }
+
     register(&["--service", "shop.v1.Pricing"]);
     let project = project(&broker, "shop.py");
     check_types(&python, project.path());
@@ -80,6 +81,7 @@ fn a_broker_without_contracts_gives_an_untyped_client() {
     let generated =
         broker.run(&["gen", "--lang", "python", "--out", out.to_str().expect("a path in UTF-8")]);
     assert!(generated.status.success(), "{generated:?}");
+
     let text = "from queues import sync\nimport os\nwith sync.connect(os.environ['QWERQ_BROKER']) \
         as q:\n    print(q.client.queue('orders').publish(b'x').seq)\n";
     fs::write(folder.path().join("program.py"), text).expect("writable");
@@ -115,6 +117,7 @@ answer(wrong)  # type: ignore[arg-type]
     let generated =
         broker_with_examples("orders").command(&arguments).current_dir(folder.path()).finish();
     assert!(generated.status.success(), "{generated:?}");
+
     let settings = concat!(
         "[mypy]\nmypy_path = ",
         env!("CARGO_MANIFEST_DIR"),
@@ -173,6 +176,7 @@ async def page(
             std::iter::once(if is_module { "" } else { GIVEN }.to_owned()).chain(lines).collect();
         fs::write(folder.path().join(name), text).expect("the folder is ours");
     }
+
     check_types(&python, folder.path());
     let line = page
         .code("python")

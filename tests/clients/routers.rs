@@ -128,6 +128,7 @@ fn a_running_go_job_survives_a_broker_restart() {
     let project = go_project(&broker);
     let built = run(&project, "go", &["build", "-o", "worker", "./restart"]);
     assert!(built.status.success(), "{}", stderr(&built));
+
     let mut command = Command::new(project.path("worker"));
     let mut worker = Program::start(command.current_dir(project.folder.path()), &broker);
     assert_eq!(worker.line(), "resizing first");

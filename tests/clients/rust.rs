@@ -48,7 +48,8 @@ fn stream() -> QueueOptions {
 #[tokio::test]
 async fn messages_that_wait_behind_a_long_one_go_to_an_idle_consumer() {
     let broker = Broker::start(&[]);
-    let (busy, idle) = (connect(&broker).await, connect(&broker).await);
+    let busy = connect(&broker).await;
+    let idle = connect(&broker).await;
     publish(&busy, "q", 4).await;
     // The client renews them every 3 s, and the broker then recalls half of what waits, or the
     // rest.
@@ -65,6 +66,7 @@ async fn messages_that_wait_behind_a_long_one_go_to_an_idle_consumer() {
         texts.push(text(&delivery).to_owned());
         delivery.ack_confirmed().await.expect("the lease is good");
     }
+
     texts.sort();
     assert_eq!(texts, ["m1", "m2", "m3"]);
     long.ack_confirmed().await.expect("a message that has begun is not recalled");
@@ -89,6 +91,7 @@ async fn every_way_to_settle_does_what_it_says() {
         while taken.len() < 4 {
             subscription.next_batch(&mut taken).await.expect("it goes on").expect("it is open");
         }
+
         for (delivery, settlement) in taken.into_iter().zip([
             Settlement::Ack,
             Settlement::Nack { delay: Some(Duration::ZERO), reason: "busy".to_owned() },
@@ -97,17 +100,20 @@ async fn every_way_to_settle_does_what_it_says() {
         ]) {
             delivery.settle_confirmed(settlement).await.expect("the lease is good");
         }
+
         let mut again = [next(&mut subscription).await, next(&mut subscription).await];
         again.sort_by_key(|delivery| delivery.seq);
         let seen: Vec<_> =
             again.iter().map(|delivery| (text(delivery), delivery.attempt)).collect();
         assert_eq!(seen, [("m1", 2), ("m3", 1)], "a nack counts, a release does not");
+
         let letters = client
             .dead_letters("q", &DeadLetterFilter::default(), 0)
             .await
             .expect("it has letters")
             .letters;
         assert_eq!((letters.len(), letters[0].headers.get("qwerq-error")), (1, Some("hopeless")));
+
         // What was taken and not settled costs an attempt when the subscription ends, and there is
         // nothing left to say about it.
         subscription.close().await.expect("connected");
@@ -117,6 +123,7 @@ async fn every_way_to_settle_does_what_it_says() {
             second.ack_confirmed().await.expect_err("the lease has ended").code(),
             Some(ErrorCode::StaleLease)
         );
+
         let mut subscription =
             client.consume("q", ConsumeOptions::new()).await.expect("a queue to consume");
         let mut again = [next(&mut subscription).await, next(&mut subscription).await];
@@ -147,6 +154,7 @@ async fn a_detached_lease_outlives_its_connection_and_whoever_has_its_id_settles
         let back = fetch(&client, "q", options).await;
         let seen: Vec<_> = back.iter().map(|delivery| (text(delivery), delivery.attempt)).collect();
         assert_eq!(seen, [("m1", 2)], "the attached one was dropped unsettled, the other is held");
+
         let results =
             client.settle_leases(Settlement::Ack, &[lease, [0; 24]]).await.expect("connected");
         assert!(results[0].is_ok());
@@ -173,6 +181,7 @@ async fn a_lease_is_extended_and_renewed_for_as_long_as_the_delivery_lives() {
         let dropped = held.remove(1);
         held[0].extend(Duration::from_secs(3600)).await.expect("the lease is good");
         drop(dropped);
+
         // The dropped one runs out and comes again, which takes longer than the first lease would
         // have lasted.
         let options = FetchOptions { wait: Duration::from_secs(3600), ..FetchOptions::default() };
@@ -195,6 +204,7 @@ async fn a_reader_without_a_group_is_never_starved_of_credit() {
         for result in client.publish_batch("events", bodies).await {
             result.expect("the stream takes it");
         }
+
         for (prefetch, bytes) in [(1, 0), (2, 0), (7, 0), (0, 0), (50, 1_000), (50, 1)] {
             let options = ConsumeOptions::new()
                 .prefetch(prefetch)
@@ -228,12 +238,14 @@ async fn groups_are_made_moved_committed_and_deleted() {
         let floor =
             async || client.queue_info("events").await.expect("it exists").groups[0].ack_floor;
         assert_eq!(floor().await, 1);
+
         client.ack_through("events", "g", 3).await.expect("a stream");
         assert_eq!(floor().await, 4);
         client.seek_group("events", "g", StartAt::Beginning).await.expect("it exists");
         assert_eq!(floor().await, 0);
         let peeked = client.peek("events", 3, 9).await.expect("it exists");
         assert_eq!(peeked.iter().map(|message| message.seq).collect::<Vec<_>>(), [3, 4]);
+
         client.delete_group("events", "g").await.expect("it exists");
         publish(&client, "jobs", 1).await;
         client.create_group("jobs", "g", StartAt::End).await.expect("a new group");
@@ -267,6 +279,7 @@ async fn what_a_publisher_asks_for_is_kept() {
         let second =
             publisher.publish(Message::new("b").with(options())).await.expect("a second one");
         assert_eq!((first.duplicate, second.duplicate, second.id), (false, true, first.id));
+
         let delivery = fetch(&client, "q", FetchOptions::default()).await.remove(0);
         assert_eq!(
             (text(&delivery), delivery.headers.get("tenant"), delivery.ordering_key.as_deref()),
@@ -306,6 +319,7 @@ async fn dead_letters_are_redriven_and_purged_by_what_they_say() {
                 .await
                 .expect("the lease is good");
         }
+
         let all = DeadLetterFilter::default();
         let page = client.dead_letters("q", &all, 0).await.expect("it has letters");
         assert_eq!((page.letters.len(), page.next_seq), (3, None));
@@ -313,6 +327,7 @@ async fn dead_letters_are_redriven_and_purged_by_what_they_say() {
         let done = client.redrive("q", &one, &RedriveTo::Group).await.expect("it goes back");
         assert_eq!((done.redriven, done.refused), (1, 0));
         assert_eq!(text(&fetch(&client, "q", FetchOptions::default()).await[0]), "m1");
+
         let oldest = DeadLetterFilter { max: Some(1), ..all.clone() };
         assert_eq!(client.purge_dead_letters("q", &oldest).await.expect("it has letters"), 1);
         let left = client.dead_letters("q", &all, 0).await.expect("it has one left").letters;

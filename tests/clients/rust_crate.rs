@@ -140,6 +140,7 @@ fn project(broker: &Broker) -> tempfile::TempDir {
     ] {
         fs::write(project.path().join(name), text).expect("the folder is ours");
     }
+
     // The versions that are here already.
     fs::copy(root().join("Cargo.lock"), project.path().join("Cargo.lock")).expect("copied");
     let generated = broker.command(&["gen"]).current_dir(project.path()).finish();
@@ -163,6 +164,7 @@ fn the_packed_crate_publishes_and_consumes_in_an_empty_project() {
         ["published as Some(0)"]
     );
     assert_eq!(consumer.line(), "billed o-1");
+
     consumer.interrupt();
     assert_eq!(consumer.rest(), ["stopped"]);
     // The next run has another project, and would leave its programs beside these.

@@ -116,6 +116,7 @@ async fn another_client_sees_the_progress_and_gets_the_result_or_the_error() {
         let id = publisher.publish(&month("may")).await.expect("the broker takes it").id;
         let reports = connect(&broker).await.result_queue::<ReportRequest>();
         assert_eq!(reports.status(id, None).await.expect("it answers").state, Stage::Waiting);
+
         let go_on = work(&broker).await;
         let last = Some(Progress::new(63, "counting"));
         until_awaited("the last report arrives", async || {
@@ -127,11 +128,13 @@ async fn another_client_sees_the_progress_and_gets_the_result_or_the_error() {
             .await
             .expect_err("the handler still runs");
         assert_eq!(early.code(), Some(ErrorCode::Timeout));
+
         go_on.add_permits(1);
         assert_eq!(
             reports.wait(id, HOUR, None).await.expect("it is done"),
             Some(Report { orders: 7 })
         );
+
         let status = reports.status(id, None).await.expect("it answers");
         assert_eq!(
             (status.state, status.outcome, status.attempt),
@@ -146,6 +149,7 @@ async fn another_client_sees_the_progress_and_gets_the_result_or_the_error() {
                 && failed.to_string().contains("which month?"),
             "{failed}"
         );
+
         let unknown = reports
             .wait(MessageId([9; 16]), HOUR, None)
             .await
@@ -173,6 +177,7 @@ async fn a_wait_ends_however_its_message_does() {
             reports.wait(id, HOUR, None).await.expect("an ack without a result is valid"),
             None
         );
+
         let (id, request) = next().await;
         reports.ack(request, &Report::default()).expect("it is small");
         assert_eq!(
@@ -226,13 +231,15 @@ async fn unique_keys_longest_delays_and_parts_reach_the_broker() {
     awaited("the next answer comes", async {
         let broker = broker();
         let client = connect(&broker).await;
-        let (reports, pages) = (client.result_queue::<ReportRequest>(), client.queue::<Page>());
+        let reports = client.result_queue::<ReportRequest>();
+        let pages = client.queue::<Page>();
         for is_duplicate in [false, true] {
             let published = pages
                 .publish_with(&Page { number: 9 }, PublishOptions::new().unique_key("9"))
                 .await;
             assert_eq!(published.expect("the broker takes it").duplicate, is_duplicate);
         }
+
         let all: Vec<Page> = (0..4).map(|number| Page { number }).collect();
         let after = reports
             .after_parts(&month("may"), "may", HOUR)
@@ -243,6 +250,7 @@ async fn unique_keys_longest_delays_and_parts_reach_the_broker() {
             again.after.id == set.after.id && again.parts.iter().all(|part| part.duplicate),
             "{again:?}"
         );
+
         work(&broker).await.add_permits(1);
         assert_eq!(
             reports.wait(set.after.id, HOUR, None).await.expect("it follows"),

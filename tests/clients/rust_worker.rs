@@ -43,13 +43,14 @@ async fn work() -> Result<(), Error> {
         client.consume("orders", ConsumeOptions::new().group("billing").concurrency(16)).await?;
     let free = Arc::new(Semaphore::new(16));
     while let Some(order) = orders.next().await {
-        let (order, place) =
-            (order?, Arc::clone(&free).acquire_owned().await.expect("nobody closes it"));
+        let order = order?;
+        let place = Arc::clone(&free).acquire_owned().await.expect("nobody closes it");
         tokio::spawn(async move {
             handle(order).await;
             drop(place);
         });
     }
+
     // The connection may be cut in the middle of this too.
     match client.close().await {
         Err(Error::Disconnected { .. }) | Ok(()) => Ok(()),

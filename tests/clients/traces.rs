@@ -80,6 +80,7 @@ fn check(spans: &Receiver<Span>) {
         );
         assert!(!span.failed, "{span:?}");
     }
+
     let ids = ["send orders", "publish orders", "process orders"]
         .map(|name| &named(name).attributes["messaging.message.id"]);
     assert!(ids.iter().all(|id| *id == ids[0]), "{ids:?}");
@@ -226,8 +227,8 @@ fn a_trace_goes_on_through_a_program_in_rust() {
     runtime.block_on(async {
         let builder = Client::builder(broker.broker()).hooks(OpenTelemetry::new());
         let client = builder.connect().await.expect("the broker answers");
-        let ((bills, mut billed), (stop, stopped)) =
-            (mpsc::unbounded_channel::<()>(), oneshot::channel::<()>());
+        let (bills, mut billed) = mpsc::unbounded_channel::<()>();
+        let (stop, stopped) = oneshot::channel::<()>();
         let app = App::new(client.clone())
             .state(bills)
             .worker(bill)

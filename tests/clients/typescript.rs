@@ -91,6 +91,7 @@ fn a_second_run_writes_nothing_and_check_says_so() {
             "{done:?}"
         );
     }
+
     // A project that wants another suffix gets it everywhere.
     let done = generate(&broker, "", folder.path(), &["--import-suffix", "ts"]);
     assert!(done.status.success());
@@ -116,7 +117,8 @@ fn imports_have_no_suffix_in_a_project_of_next_js() {
         assert!(generate(&broker, "", &out, further).status.success());
         fs::read_to_string(out.join("index.ts")).expect("it was written")
     };
-    let (bare, js) = ("\"./queues\"", "\"./queues.js\"");
+    let bare = "\"./queues\"";
+    let js = "\"./queues.js\"";
     let next = ("package.json", "\u{feff}{ \"dependencies\": { \"next\": \"16\" } }");
     assert!(index(&[next], &[]).contains(bare));
     assert!(
@@ -166,7 +168,8 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
     examples::register_reports(&broker);
     examples::register_payments(&broker);
     crate::job_routers::apply(&broker);
-    let (page, folder) = (Page::read("docs/clients/typescript.md"), project(&modules));
+    let page = Page::read("docs/clients/typescript.md");
+    let folder = project(&modules);
     page.run(&broker, folder.path(), |_| {});
     let blocks = page.code("ts");
     assert!(blocks.len() >= 3, "the page shows code");
@@ -193,11 +196,13 @@ fn two_outputs_of_one_program_share_a_connection_and_errors() {
         console.log(refused instanceof RefusedError ? refused.path : refused);
     "#;
     let Some(modules) = node_modules() else { return };
-    let (broker, project) = (broker_with_contract(), project(&modules));
+    let broker = broker_with_contract();
+    let project = project(&modules);
     let src = project.path().join("src");
     for output in ["billing", "shipping"] {
         assert!(generate(&broker, "", &src.join(output), &[]).status.success());
     }
+
     fs::write(src.join("main.ts"), PROGRAM).expect("the folder is ours");
     compile(&modules, project.path());
     let mut node = Command::new("node");
@@ -236,8 +241,8 @@ fn the_packed_runtime_works_in_an_empty_project() {
         });
     "#;
     let Some(modules) = node_modules() else { return };
-    let (broker, project) =
-        (broker_with_contract(), tempfile::tempdir().expect("a temporary directory"));
+    let broker = broker_with_contract();
+    let project = tempfile::tempdir().expect("a temporary directory");
     let npm = |folder: &Path, arguments: &[&str]| {
         let done = Command::new("npm").args(arguments).current_dir(folder).finish();
         assert!(
@@ -264,6 +269,7 @@ fn the_packed_runtime_works_in_an_empty_project() {
     {
         fs::write(src.join(name), text).expect("the folder is ours");
     }
+
     compile(&modules, folder);
     let run = |program: &str| {
         Program::start(Command::new("node").arg(program).current_dir(folder), &broker).rest()
@@ -303,11 +309,13 @@ fn a_consumer_bills_published_orders_and_retries_a_failure() {
         };
         let mut consumer = start("consumer", "", &["--consume", "orders"]);
         assert_eq!(consumer.line(), "waiting for orders");
+
         let published = start("publisher", "3", &["--publish", "orders"]).rest();
         let [first, second, third, refused] = &published[..] else { panic!("{published:?}") };
         for (line, order) in [(first, "o-1"), (second, "o-2"), (third, "o-3")] {
             assert!(line.starts_with(&format!("published {order} as ")), "{line}");
         }
+
         assert!(
             refused.starts_with("refused: schema-violation: field `id` (string) has wire type 0"),
             "{refused}"
@@ -318,6 +326,7 @@ fn a_consumer_bills_published_orders_and_retries_a_failure() {
             seen,
             ["billed o-1, attempt 1", "billed o-2, attempt 1", problem, "billed o-3, attempt 2"]
         );
+
         consumer.interrupt();
         assert_eq!(consumer.rest(), ["stopped"]);
         // Closing has the acks confirmed, so nothing is left.
@@ -328,7 +337,8 @@ fn a_consumer_bills_published_orders_and_retries_a_failure() {
 #[test]
 fn a_worker_survives_brokers_that_are_killed_connections_that_break_and_new_versions_of_itself() {
     let Some(modules) = node_modules() else { return };
-    let (broker, project) = (broker_with_contract(), project(&modules));
+    let broker = broker_with_contract();
+    let project = project(&modules);
     let src = project.path().join("src");
     assert!(generate(&broker, "", &src.join("queues"), &[]).status.success());
     fs::copy(root().join("tests/data/typescript/worker.ts"), src.join("worker.ts"))

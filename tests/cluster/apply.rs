@@ -4,7 +4,8 @@ use crate::support::nodes::Nodes;
 
 #[test]
 fn apply_and_export_find_the_leader() {
-    let (nodes, folder) = (Nodes::formed(3), tempfile::tempdir().expect("a temporary directory"));
+    let nodes = Nodes::formed(3);
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let text = "[[queue]]\nname = \"jobs\"\nmax_deliveries = 3\n\n[[queue.group]]\nname = \
         \"workers\"\nrate = \"5/s\"\n\n[[queue.schedule]]\nname = \"daily\"\nevery = \"1d\"\n";
     let [file, copy] =

@@ -44,6 +44,7 @@ fn a_member_that_is_added_or_removed_over_rest_is_recorded() {
         ask(nodes.http(leader), "DELETE", "/api/v1/cluster/members/2", &[], b"").status,
         204
     );
+
     nodes.until("both changes are noted", |nodes| {
         let noted = nodes.succeed(leader, &["audit"]);
         noted.contains("cluster.add") && noted.contains("cluster.remove")

@@ -35,6 +35,7 @@ fn a_cluster_begins_when_all_of_its_nodes_have_answered() {
         said.contains("waiting for node 3 at ") && !said.contains("node 2")
     });
     assert_eq!(nodes.status(1).expect("it speaks of the cluster").cluster_id, "");
+
     // Whichever of them answers first.
     let both = format!("{},{}", nodes.client(2), nodes.client(1));
     let status = nodes.run(1, &["cluster", "status", "-b", &both]);

@@ -131,6 +131,7 @@ impl Shared {
             if session.send(Opcode::Consume, &consume).is_err() {
                 continue;
             }
+
             let mut acking = std::collections::VecDeque::new();
             while let Ok(frame) = session.next() {
                 match Opcode::from_u8(frame.opcode) {
@@ -177,6 +178,7 @@ impl Shared {
         if books.settled.contains(&message) {
             violations.push(format!("{message:?} came back after its ack was confirmed"));
         }
+
         if message.1 > 0 && !books.delivered.contains(&(message.0, message.1 - 1)) {
             violations.push(format!("{message:?} was delivered before the number before it"));
         }
@@ -184,6 +186,7 @@ impl Shared {
         if *id != delivered.id {
             violations.push(format!("{message:?} was stored twice"));
         }
+
         books.violations.extend(violations);
         books.delivered.insert(message);
         message
@@ -249,6 +252,7 @@ impl Load {
                 ));
             }
         }
+
         self.shared.done.store(true, Ordering::Release);
         for consumer in self.consumers {
             consumer.join().expect("no panic");

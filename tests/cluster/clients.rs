@@ -189,6 +189,7 @@ async fn three_languages_go_on_when_the_leader_is_killed_and_what_they_published
         for (program, _folder) in programs {
             acked.extend(program.end());
         }
+
         assert_ne!(nodes.leader(), first);
         let stored = stored(&client).await;
         let lost: Vec<_> = acked.iter().filter(|text| !stored.contains_key(*text)).collect();
@@ -231,6 +232,7 @@ fn a_cluster_is_shown_and_changed_from_every_side() {
         let local = ended(&nodes.run(id, &["cluster", "status", "--local", "--json"]), 0);
         let local: serde_json::Value = serde_json::from_str(&local).expect("JSON");
         assert_eq!((&local["node_id"], &local["leader"]), (&id.into(), &leader.into()));
+
         let lags = local["members"]
             .as_array()
             .expect("members")
@@ -268,6 +270,7 @@ fn a_cluster_is_shown_and_changed_from_every_side() {
         |id: u64, path: &str| ask(nodes.http(id), "GET", path, &[("accept", "text/html")], b"");
     let page = html(follower, "/cluster");
     assert_eq!(page.status, 200);
+
     contains_all(
         page.text(),
         &[
@@ -278,6 +281,7 @@ fn a_cluster_is_shown_and_changed_from_every_side() {
     );
     let page = html(follower, "/");
     assert_eq!(page.status, 503);
+
     contains_all(page.text(), &["Another node leads", &format!("href=\"http://{leader_http}/\"")]);
     let page = html(leader, "/cluster");
     assert!(

@@ -36,6 +36,7 @@ fn a_leader_with_a_fast_clock_ends_nothing_early_and_is_reported() {
     let compiled =
         Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).finish();
     assert!(compiled.status.success(), "{compiled:?}");
+
     let mut nodes = Nodes::new(3, 3);
     nodes.preload(FAST_NODE, library);
     nodes.form();

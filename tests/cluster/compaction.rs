@@ -36,6 +36,7 @@ fn a_node_keeps_its_identity_its_vote_and_its_log_at_whatever_step_a_compaction_
         let before = files(&nodes, 1);
         let is_killed = killed_at(&nodes.data(1), step);
         assert!(files(&nodes, 1) == before, "killed at step {step}");
+
         // No other node could give it what it has lost.
         nodes.start(1);
         step += 1;

@@ -65,6 +65,7 @@ fn a_node_that_is_far_behind_gets_a_snapshot() {
         nodes.log(behind).contains("has replaced this node's files")
     });
     assert!(!nodes.log(behind).contains("DAMAGED"), "{}", nodes.log(behind));
+
     // Only it and one more are left; whoever leads, the messages are there.
     nodes.kill(leader);
     let next = nodes.leader();
@@ -72,11 +73,13 @@ fn a_node_that_is_far_behind_gets_a_snapshot() {
     if next != behind {
         nodes.succeed(next, &["cluster", "transfer", &behind.to_string()]);
     }
+
     assert_eq!(
         nodes.succeed(behind, &info),
         schedule,
         "the snapshot has the schedule and its last run"
     );
+
     let mut session = Session::open(nodes.client(behind), &[]).expect("it leads");
     let info: wire::QueueInfo = session
         .ask(
@@ -86,6 +89,7 @@ fn a_node_that_is_far_behind_gets_a_snapshot() {
         )
         .expect("it leads");
     assert_eq!(info.depth, count);
+
     let fetch = wire::Fetch { queue: "bulk".to_owned(), max: 3, ..wire::Fetch::default() };
     let fetched: wire::Fetched =
         session.ask(Opcode::Fetch, &fetch, Opcode::Fetched).expect("it leads");
@@ -124,6 +128,7 @@ fn a_node_whose_journal_is_damaged_says_so_and_heals() {
     load.go_on_for(300);
     let leader = nodes.leader();
     let damaged = nodes.followers(leader)[0];
+
     // The first time was when it joined.
     let caught_up = |nodes: &Nodes| {
         nodes
@@ -141,6 +146,7 @@ fn a_node_whose_journal_is_damaged_says_so_and_heals() {
     let log = nodes.log(damaged);
     assert!(log.contains("THIS NODE'S FILES ARE DAMAGED"), "{log}");
     assert!(log.contains("is corrupt at byte"), "{log}");
+
     // Without the leader, the two that are left need each other.
     nodes.kill(leader);
     load.nodes(nodes.clients());
@@ -171,6 +177,7 @@ fn a_node_whose_votes_are_damaged_does_not_start() {
         .arg(nodes.data(follower))
         .finish();
     assert!(!output.status.success());
+
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(
         said.contains("cluster.json is damaged") && said.contains("qwer-q cluster remove"),
@@ -191,11 +198,13 @@ fn the_only_node_of_a_cluster_keeps_its_damaged_files_and_the_doctor_repairs_the
         };
         session.publish("q", item).expect("it leads");
     }
+
     nodes.kill(1);
     // The doctor puts a single flipped bit right.
     damage_journal(&nodes, 1, 1);
     nodes.refuses_to_start(1, "no other node has a copy");
     assert!(nodes.log(1).contains("`qwer-q doctor --data-dir"), "{}", nodes.log(1));
+
     let repair = || {
         std::process::Command::new(crate::support::broker::binary())
             .args(["doctor", "--repair", "--data-dir"])
@@ -204,12 +213,14 @@ fn the_only_node_of_a_cluster_keeps_its_damaged_files_and_the_doctor_repairs_the
     };
     let repaired = repair();
     assert!(repaired.status.success(), "{repaired:?}");
+
     let again = repair();
     assert!(
         again.status.success()
             && String::from_utf8_lossy(&again.stdout).contains("Nothing is damaged"),
         "{again:?}"
     );
+
     nodes.start(1);
     nodes.until("it leads again", |nodes| {
         nodes.status(1).is_some_and(|status| status.leader == Some(1))
@@ -219,6 +230,7 @@ fn the_only_node_of_a_cluster_keeps_its_damaged_files_and_the_doctor_repairs_the
             .succeed(1, &["queue", "info", "q", "--json"])
             .contains(&format!("\"depth\":{MESSAGES}"))
     );
+
     // Others can be added to it.
     let mut session = Session::open(nodes.client(1), &[]).expect("it leads");
     session.publish("q", wire::PublishItem::default()).expect("it leads");

@@ -13,6 +13,7 @@ fn a_leader_that_was_filled_by_a_snapshot_has_the_keys_and_not_the_cancelled_mes
     for key in ["cancelled", "kept", "later"] {
         run(&nodes, &format!("publish q {key} --delay 1d --delay-key {key}"));
     }
+
     run(&nodes, "cancel q --delay-key cancelled");
     nodes.kill(old);
     run(&nodes, "cancel q --delay-key later");
@@ -29,6 +30,7 @@ fn a_leader_that_was_filled_by_a_snapshot_has_the_keys_and_not_the_cancelled_mes
             .status
             .success()
     );
+
     nodes.lose_disk(old);
     nodes.start(old);
     nodes.until_members_are(&[1, 2, 3]);
@@ -38,6 +40,7 @@ fn a_leader_that_was_filled_by_a_snapshot_has_the_keys_and_not_the_cancelled_mes
     if nodes.leader() != old {
         run(&nodes, &format!("cluster transfer {old}"));
     }
+
     let waiting = run(&nodes, "peek q --delayed");
     assert!(
         waiting.lines().count() == 1 && waiting.contains("\"payload_text\":\"new\""),

@@ -38,7 +38,8 @@ fn a_single_broker_refuses_publishes_and_can_still_be_backed_up() {
         contains_all(&done(&broker, &["status", "--json"]), &["data-file-lost", folder]);
 
         let rescue = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
-        let (backup, data) = (rescue.path().join("backup"), rescue.path().join("data"));
+        let backup = rescue.path().join("backup");
+        let data = rescue.path().join("data");
         let backup = backup.to_string_lossy();
         done(&broker, &["backup", "--to", &backup]);
         done(&broker, &["restore", "--from", &backup, "--data-dir", &data.to_string_lossy()]);

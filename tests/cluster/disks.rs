@@ -54,6 +54,7 @@ fn publishes_are_refused_while_a_majority_has_no_room_for_them() {
     for id in [2, 3] {
         nodes.disk(id).fill_but(LEFT);
     }
+
     nodes.until(
         "the leader refuses what the others have no room for",
         |nodes| matches!(publish(nodes, 1), Err(Ended::Error(error)) if error.known_code() == Some(ErrorCode::StorageFull)),
@@ -97,6 +98,7 @@ fn a_follower_names_the_room_that_a_snapshot_needs_and_deletes_its_old_data_if_t
     nodes.until("node 3 has the backlog", has_caught_up);
     nodes.kill(3);
     publish_mib("goes", 200);
+
     // A backup begins with a checkpoint, after which the leader shortens its log.
     succeeds(&nodes, &["backup", "--to", "/dev/null"]);
     nodes.start(3);

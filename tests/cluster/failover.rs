@@ -87,6 +87,7 @@ fn a_leader_that_was_paused_serves_nobody_when_it_wakes() {
     let mut session = Session::open(nodes.client(next), &[]).expect("it leads");
     session.publish("orders", payload("meanwhile")).expect("it leads");
     nodes.resume(leader);
+
     // Whether it hears of the other leader first or not: this publish is not acknowledged.
     match stale.publish("orders", payload("stale")) {
         Err(Ended::Error(error)) => {
@@ -95,6 +96,7 @@ fn a_leader_that_was_paused_serves_nobody_when_it_wakes() {
         Err(Ended::Gone) => {}
         Ok(result) => panic!("a stale leader acknowledges {result:?}"),
     }
+
     nodes.until("the old leader follows", |nodes| {
         nodes.status(leader).is_some_and(|status| status.leader == Some(next))
     });
@@ -116,6 +118,7 @@ fn a_leader_that_wakes_does_not_send_the_deliveries_that_it_had_prepared() {
     slow.publish("orders", payload("first")).expect("it leads");
     slow.send(Opcode::Consume, &consume).expect("it leads");
     while slow.next().expect("it leads").opcode != Opcode::Message as u8 {}
+
     // The consumer reads no more. The sockets take a few of these, and the rest waits in the
     // leader.
     let mut publisher = open();
@@ -130,6 +133,7 @@ fn a_leader_that_wakes_does_not_send_the_deliveries_that_it_had_prepared() {
             )
             .expect("it leads");
     }
+
     nodes.pause(leader);
     nodes.leader_but(&[leader]);
     nodes.resume(leader);
@@ -145,6 +149,7 @@ fn a_leader_that_wakes_answers_nothing_from_its_old_state() {
     let mut stale = Session::open(nodes.client(leader), &[]).expect("it leads");
     stale.publish("orders", payload("before")).expect("it leads");
     nodes.pause(leader);
+
     // It finds the question when it wakes, maybe before it hears of the other leader.
     stale
         .send(Opcode::QueueInfo, &wire::QueueName { name: "orders".to_owned() })

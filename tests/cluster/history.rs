@@ -36,6 +36,7 @@ fn a_node_that_leads_again_has_its_own_past_without_deleted_queues() {
             !nodes.run(first, &["publish", "-q", queue, "--body", "too large"]).status.success()
         );
     }
+
     assert_eq!(
         (refusals("kept"), refusals("renewed"), marked_queues()),
         (1, 1, vec!["kept".to_owned(), "renewed".to_owned()])

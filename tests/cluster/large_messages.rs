@@ -61,11 +61,13 @@ fn they_are_written_once_and_survive_a_kill_a_recovery_and_a_compaction() {
         });
         assert!(store_megabytes(&nodes, id) < 16, "node {id} has copied them");
     }
+
     (1..=3).for_each(|id| nodes.kill(id));
     (1..=3).for_each(|id| nodes.start(id));
     check(&nodes, "first");
 
-    let (survivor, name) = (nodes.leader(), nodes.status(1).expect("it runs").cluster_id);
+    let survivor = nodes.leader();
+    let name = nodes.status(1).expect("it runs").cluster_id;
     (1..=3).for_each(|id| nodes.kill(id));
     assert!((1..=3).all(|id| !nodes.log(id).contains("DAMAGED")));
     let recovered = recover(&nodes, survivor, Some(&name));
@@ -75,6 +77,7 @@ fn they_are_written_once_and_survive_a_kill_a_recovery_and_a_compaction() {
             Command::new(binary()).args([command, "--data-dir"]).arg(nodes.data(survivor)).finish();
         assert!(output.status.success(), "{output:?}");
     }
+
     assert!(store_megabytes(&nodes, survivor) >= 32, "the compaction has copied them");
     nodes.start(survivor);
     check(&nodes, "first");

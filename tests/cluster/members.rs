@@ -57,6 +57,7 @@ fn a_broker_that_ran_alone_grows_to_three_nodes_with_all_that_it_has() {
         )
         .expect("it leads");
     assert_eq!(info.depth, 500);
+
     let fetch = wire::Fetch { queue: "old".to_owned(), max: 500, ..wire::Fetch::default() };
     let fetched: wire::Fetched =
         session.ask(Opcode::Fetch, &fetch, Opcode::Fetched).expect("it leads");
@@ -79,12 +80,14 @@ fn a_dead_node_is_replaced_under_load() {
     nodes.kill(dead);
     load.go_on_for(50);
     let leader = nodes.leader();
+
     // It is a member still, so it need not be added: what is wrong with it is said.
     let address = nodes.link(leader, dead).address;
     nodes.until("adding the dead node is refused", |nodes| {
         let added = nodes.run(leader, &["cluster", "add", &format!("{dead}={address}")]);
         String::from_utf8_lossy(&added.stderr).contains("is a member already and does not answer")
     });
+
     // Nor can it lead, and the one that does goes on.
     let handed = nodes.run(leader, &["cluster", "transfer", &dead.to_string()]);
     assert!(
@@ -96,6 +99,7 @@ fn a_dead_node_is_replaced_under_load() {
         "{}",
         nodes.log(leader)
     );
+
     nodes.succeed(leader, &["cluster", "remove", &dead.to_string(), "--yes"]);
     nodes.start(4);
     let address = nodes.link(leader, 4).address;
@@ -105,6 +109,7 @@ fn a_dead_node_is_replaced_under_load() {
     nodes.until_members_are(&expected);
     load.nodes(nodes.clients());
     load.go_on_for(50);
+
     // The new node has all of it: with the old leader gone, a quorum needs it.
     nodes.kill(leader);
     load.nodes(nodes.clients());
@@ -116,7 +121,8 @@ fn a_dead_node_is_replaced_under_load() {
 fn a_living_node_is_not_removed_while_a_dead_one_is_a_member() {
     let mut nodes = Nodes::formed(3);
     let leader = nodes.leader();
-    let (dead, alive) = (nodes.followers(leader)[0], nodes.followers(leader)[1]);
+    let dead = nodes.followers(leader)[0];
+    let alive = nodes.followers(leader)[1];
     nodes.kill(dead);
     let refused = nodes.run(leader, &["cluster", "remove", &alive.to_string(), "--yes"]);
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();
@@ -124,6 +130,7 @@ fn a_living_node_is_not_removed_while_a_dead_one_is_a_member() {
         !refused.status.success() && said.contains(&format!("`qwer-q cluster remove {dead}`")),
         "{said}"
     );
+
     let load = Load::begin(nodes.clients());
     load.go_on_for(50);
     nodes.succeed(leader, &["cluster", "remove", &dead.to_string(), "--yes"]);
@@ -190,6 +197,7 @@ fn a_leader_that_is_told_to_stop_hands_over_first() {
         .filter(|id| nodes.log(*id).contains("the leader is transferring leadership to this node"))
         .count();
     assert_eq!(told, 1, "{}", nodes.log(leader));
+
     nodes.start(leader);
     load.nodes(nodes.clients());
     load.go_on_for(50);
@@ -201,7 +209,8 @@ fn a_leader_that_is_told_to_stop_hands_over_past_a_dead_node() {
     let mut nodes = Nodes::formed(3);
     let leader = nodes.leader();
     // Of two that are level the lower number comes first.
-    let (dead, next) = (nodes.followers(leader)[0], nodes.followers(leader)[1]);
+    let dead = nodes.followers(leader)[0];
+    let next = nodes.followers(leader)[1];
     nodes.kill(dead);
     nodes.stop(leader);
     assert!(

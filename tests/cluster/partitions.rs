@@ -26,6 +26,7 @@ fn a_leader_that_is_cut_off_acknowledges_nothing_and_another_takes_over() {
         Err(Ended::Gone) => {}
         Ok(result) => panic!("a leader without a quorum acknowledges {result:?}"),
     }
+
     let next = nodes.leader_but(&[leader]);
     let mut session = Session::open(nodes.client(next), &[]).expect("it leads");
     session.publish("orders", item()).expect("it leads");
@@ -76,6 +77,7 @@ fn a_leader_keeps_its_lead_while_a_large_publish_is_on_its_way_to_the_others() {
     let deposed =
         |nodes: &Nodes| nodes.log(leader).matches("this node does not lead any more").count();
     let before = deposed(&nodes);
+
     // It takes five seconds, longer than any node waits for a leader that is silent.
     nodes
         .followers(leader)

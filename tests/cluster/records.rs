@@ -10,7 +10,8 @@ use crate::support::records::{finish, keeping, records};
 fn the_next_leader_has_the_records_and_so_has_one_that_was_filled_by_a_snapshot() {
     let mut nodes = Nodes::formed(3);
     let at_leader = |nodes: &Nodes| Raw::hello(nodes.client(nodes.leader()));
-    let (old, mut raw) = (nodes.leader(), at_leader(&nodes));
+    let old = nodes.leader();
+    let mut raw = at_leader(&nodes);
     raw.create("q", keeping());
     finish(&mut raw, "q", b"first", Opcode::Ack);
     finish(&mut raw, "q", b"second", Opcode::Reject);

@@ -56,6 +56,7 @@ fn a_survivor_that_was_restarted_becomes_the_first_node_of_a_new_cluster() {
     for id in [1, 2, 3] {
         nodes.kill(id);
     }
+
     // Node 1 is lost with its disk. Node 3 turns up again later.
     nodes.lose_disk(1);
     nodes.start(2);
@@ -68,6 +69,7 @@ fn a_survivor_that_was_restarted_becomes_the_first_node_of_a_new_cluster() {
     refused(&nodes, 2, Some("another"), "nothing was done");
     let recovered = recover(&nodes, 2, Some(&name));
     assert!(recovered.status.success(), "{recovered:?}");
+
     refused(&nodes, 2, Some(&name), "there is nothing to recover");
     nodes.start(2);
     nodes.until("it leads alone", |nodes| {
@@ -75,6 +77,7 @@ fn a_survivor_that_was_restarted_becomes_the_first_node_of_a_new_cluster() {
     });
     assert!(nodes.succeed(2, &["queue", "info", "q", "--json"]).contains("\"depth\":5"));
     assert_ne!(nodes.status(2).expect("it runs").cluster_id, name);
+
     // A node of the old cluster does not go on by itself.
     nodes.start(3);
     nodes.until_ended(3);
@@ -100,11 +103,13 @@ fn a_survivor_that_has_lost_its_votes_is_recovered_too() {
     for id in [1, 2, 3] {
         nodes.kill(id);
     }
+
     std::fs::remove_file(nodes.data(2).join("cluster.json")).expect("it was a member");
     nodes.refuses_to_start(2, "`qwer-q cluster recover` recovers the remaining data");
     refused(&nodes, 2, None, &name);
     let recovered = recover(&nodes, 2, Some(&name));
     assert!(recovered.status.success(), "{recovered:?}");
+
     nodes.start(2);
     nodes.until("it leads alone", |nodes| {
         nodes.status(2).is_some_and(|status| status.leader == Some(2))
@@ -121,11 +126,13 @@ fn old_nodes_that_have_a_majority_again_stop_when_they_find_the_recovered_one() 
     for id in [1, 2, 3] {
         nodes.kill(id);
     }
+
     assert!(recover(&nodes, 2, Some(&name)).status.success());
     nodes.start(2);
     nodes.until("it leads alone", |nodes| {
         nodes.status(2).is_some_and(|status| status.leader == Some(2))
     });
+
     // They come back where the recovered node cannot be reached, and one of them leads.
     nodes.isolate(2);
     nodes.start(1);
@@ -141,7 +148,8 @@ fn old_nodes_that_have_a_majority_again_stop_when_they_find_the_recovered_one() 
 fn a_cluster_that_has_its_majority_goes_on_when_a_node_is_recovered_by_mistake() {
     let mut nodes = Nodes::formed(3);
     publish(&nodes);
-    let (leader, name) = (nodes.leader(), nodes.status(1).expect("it runs").cluster_id);
+    let leader = nodes.leader();
+    let name = nodes.status(1).expect("it runs").cluster_id;
     let mistaken = nodes.followers(leader)[0];
     nodes.stop(mistaken);
     assert!(recover(&nodes, mistaken, Some(&name)).status.success());

@@ -99,6 +99,7 @@ fn run_jobs_through_restarts() -> bool {
     for _ in 0..2 {
         runtime.spawn(work(connect(), Arc::clone(&starts), finished.clone()));
     }
+
     let client = connect();
     let long_jobs = (0..JOBS).map(|_| Message::new("long"));
     runtime.block_on(client.publish_all("jobs", long_jobs)).expect("no publish fails");
@@ -117,6 +118,7 @@ fn run_jobs_through_restarts() -> bool {
         addresses.send_replace(nodes.clients());
         nodes.until_members_are(&[1, 2, 3]);
     }
+
     stop.store(true, Ordering::Relaxed);
     let (short_jobs, gap) =
         runtime.block_on(awaited("the publisher ends", publisher)).expect("no publish fails");

@@ -49,6 +49,7 @@ fn no_time_is_published_twice_and_each_missed_one_is_counted_when_leaders_are_ki
         runs = more_than(&nodes, more_than(&nodes, 0).len());
         nodes.start(leader);
     }
+
     assert!(
         runs.windows(2).all(|pair| pair[1].0 == pair[0].0 + (1 + pair[1].1) * 1_000),
         "{runs:?}"

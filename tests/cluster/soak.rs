@@ -111,6 +111,7 @@ fn nothing_is_lost_whatever_happens() {
         rounds += 1;
         println!("{:>6.1} s  {what}", began.elapsed().as_secs_f64());
     }
+
     let acknowledged = load.acknowledged();
     let gap = load.check();
     println!(

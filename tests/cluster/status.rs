@@ -9,8 +9,10 @@ use crate::support::patience::until;
 fn status_comes_from_the_leader_or_says_that_there_is_no_majority() {
     let mut nodes = Nodes::formed(3);
     let leader = nodes.leader();
-    let (follower, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let follower = leader % 3 + 1;
+    let other = (leader + 1) % 3 + 1;
     assert!(nodes.run_anywhere(&["publish", "orders", "{}"]).status.success());
+
     let said = stdout(&nodes.run(follower, &["status"]));
     contains_all(
         &said,
@@ -33,6 +35,7 @@ fn status_comes_from_the_leader_or_says_that_there_is_no_majority() {
     });
     let checked = nodes.run(follower, &["status", "--check"]);
     assert_eq!(checked.status.code(), Some(4), "{checked:?}");
+
     contains_all(
         &stdout(&checked),
         &["The cluster serves nobody", "next: qwer-q cluster status", "cluster: no node leads"],

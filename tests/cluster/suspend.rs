@@ -18,6 +18,7 @@ fn a_leader_that_wakes_from_suspend_does_not_trust_its_lease() {
     let compiled =
         Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).finish();
     assert!(compiled.status.success(), "{compiled:?}");
+
     let mut nodes = Nodes::new(3, 3);
     nodes.preload(1, library);
     nodes.form();

@@ -52,10 +52,12 @@ fn clients_go_on_whatever_becomes_of_their_leader() {
     let mut too_slow = Vec::new();
     for (fate, limit) in FATES {
         let own: Vec<_> = gaps.iter().filter(|it| it.1 == fate).map(|(gap, _)| *gap).collect();
-        let (median, longest) = (own[own.len() / 2], own[own.len() - 1]);
+        let median = own[own.len() / 2];
+        let longest = own[own.len() - 1];
         println!("{fate:?}: median {median:.2?}, longest {longest:.2?}, {} tries", own.len());
         too_slow.extend((median > limit).then_some(fate));
     }
+
     let late: Vec<_> = gaps.iter().filter(|(gap, _)| *gap > PROMISED).collect();
     println!("{} of {} clients wait for longer than {PROMISED:?}", late.len(), gaps.len());
     assert!(tries.is_none_or(|tries| late.len() * 100 <= tries), "{late:?}");
@@ -81,6 +83,7 @@ fn measure(runtime: &Runtime, nodes: &mut Nodes, fate: Fate) -> Duration {
         Fate::Paused => nodes.pause(leader),
         Fate::CutOff => nodes.isolate(leader),
     }
+
     nodes.leader_but(&[leader]);
     is_replaced.store(true, Ordering::Relaxed);
     let gap = runtime.block_on(publisher).expect("no publish fails");
@@ -91,6 +94,7 @@ fn measure(runtime: &Runtime, nodes: &mut Nodes, fate: Fate) -> Duration {
         Fate::Paused => nodes.resume(leader),
         Fate::CutOff => nodes.mend_all(),
     }
+
     nodes.until("the old leader is ready", |nodes| nodes.get(leader, "/readyz").status == 200);
     nodes.until_members_are(&[1, 2, 3]);
     gap
@@ -100,7 +104,8 @@ fn measure(runtime: &Runtime, nodes: &mut Nodes, fate: Fate) -> Duration {
 async fn publish_until(client: Client, is_done: Arc<AtomicBool>) -> Duration {
     let mut longest = Duration::ZERO;
     loop {
-        let (began, is_last) = (Instant::now(), is_done.load(Ordering::Relaxed));
+        let began = Instant::now();
+        let is_last = is_done.load(Ordering::Relaxed);
         tokio::time::sleep(Duration::from_millis(1)).await;
         client.publish("orders", Message::new("during")).await.expect("a node leads");
         longest = longest.max(began.elapsed());

@@ -58,6 +58,7 @@ fn a_running_cluster_changes_to_tls_by_two_rolling_restarts() {
             nodes.until_members_are(&[1, 2, 3]);
         }
     }
+
     load.go_on_for(50);
     load.check();
     for id in 1..=3 {
@@ -71,7 +72,8 @@ fn a_running_cluster_changes_to_tls_by_two_rolling_restarts() {
 
 #[test]
 fn a_node_with_a_foreign_certificate_stays_out_and_both_logs_say_why() {
-    let (certificates, others) = (Certificates::new(), Certificates::new());
+    let certificates = Certificates::new();
+    let others = Certificates::new();
     let mut nodes = cluster(3, 1, &certificates.flags_of_node());
     let both_say = |nodes: &Nodes, id: u64, own: &str, of_the_first: &str| {
         nodes.until("both logs say why the node stays out", |nodes| {
@@ -85,6 +87,7 @@ fn a_node_with_a_foreign_certificate_stays_out_and_both_logs_say_why() {
     nodes.start(2);
     let added = nodes.run(1, &["cluster", "add", &format!("2={}", nodes.link(1, 2).address)]);
     assert!(!added.status.success(), "{added:?}");
+
     both_say(
         &nodes,
         2,
@@ -128,7 +131,8 @@ fn whoever_does_not_speak_tls_to_a_node_hears_that_it_must() {
 
 #[test]
 fn a_node_whose_certificate_the_others_would_refuse_does_not_start() {
-    let (certificates, others) = (Certificates::new(), Certificates::new());
+    let certificates = Certificates::new();
+    let others = Certificates::new();
     let mut nodes = Nodes::new(1, 1);
     let of_others =
         [certificates.flags(), vec!["--tls-cluster-ca".to_owned(), others.text("ca.pem")]].concat();
@@ -184,8 +188,8 @@ fn no_port_speaks_a_protocol_below_tls_1_2_or_uses_a_weak_cipher() {
     nodes.set(&certificates.flags_of_member());
     nodes.start_with(1, &["--cluster-bootstrap"]);
     // ECDHE with AES-GCM; then RSA without forward secrecy, 3DES, RC4, and CBC with SHA-1.
-    let (strong, weak): (&[u16], &[u16]) =
-        (&[0xc02b, 0xc02c], &[0x009c, 0x000a, 0x0005, 0xc009, 0xc00a, 0x002f]);
+    let strong: &[u16] = &[0xc02b, 0xc02c];
+    let weak: &[u16] = &[0x009c, 0x000a, 0x0005, 0xc009, 0xc00a, 0x002f];
     let every: Vec<u16> = [strong, weak].concat();
     for port in [nodes.client(1), nodes.http(1), nodes.raft(1)] {
         assert_eq!(
@@ -226,7 +230,8 @@ fn plain_hello() -> Vec<u8> {
 fn first_answer(port: SocketAddr, said: &[u8]) -> [u8; 5] {
     let mut stream = connect(port);
     stream.write_all(said).expect("the port listens");
-    let (mut first, mut read) = ([0; 5], 0);
+    let mut first = [0; 5];
+    let mut read = 0;
     let mut stream = Patient::new("the port answers", stream);
     while read < first.len() {
         match stream.read(&mut first[read..]) {

@@ -85,7 +85,8 @@ fn item(round: u32, digit: u32) -> PublishItem {
         index: digit,
         id: id_of(round),
     };
-    let (part, idempotency_key) = ((digit < PARTS).then(|| Box::new(part)), number.to_string());
+    let part = (digit < PARTS).then(|| Box::new(part));
+    let idempotency_key = number.to_string();
     let item = PublishItem { id: id_of(number), idempotency_key, part, ..order(number) };
     match digit {
         SNOOZED | RETRIED => PublishItem { ordering_key: round.to_string(), ..item },
@@ -122,7 +123,8 @@ impl Shop {
             group: "bill".to_owned(),
             ..wire::Parts::default()
         }));
-        let (id, key) = (id_of(round), round.to_string());
+        let id = id_of(round);
+        let key = round.to_string();
         let report = PublishItem {
             id,
             idempotency_key: key.clone(),
@@ -140,6 +142,7 @@ impl Shop {
         if let Some(error) = results.iter().find_map(|result| result.error.clone()) {
             return Err(Ended::Error(Box::new(error)));
         }
+
         let twin = 10 * round + TWIN;
         self.twins.extend((results[TWIN as usize].id == id_of(twin)).then_some(twin));
         self.rounds = round;
@@ -248,6 +251,7 @@ impl Shop {
                 "{number} has two records"
             );
         }
+
         for (number, group) in self
             .orders()
             .filter(|number| number % 10 != UNMATCHED)
@@ -265,6 +269,7 @@ impl Shop {
                 .map_or(number / 10 == self.without_room, |outcome| expected.contains(&outcome));
             assert!(is_right, "{number} has ended for {group} as {outcome:?}");
         }
+
         assert_eq!(outcomes, BTreeMap::new(), "no other message has a record");
         for number in self.orders().filter(|number| [1, self.rounds].contains(&(number / 10))) {
             let ended = status_with(
@@ -286,6 +291,7 @@ impl Shop {
                 expected,
                 "the end of a wait for {number}"
             );
+
             let found = find(raw, "orders", &number.to_string()).messages;
             assert_eq!(
                 found.iter().filter(|entry| entry.matched == "field").count(),
@@ -339,7 +345,8 @@ fn formed() -> Option<Nodes> {
 
 /// Kills the leader three times, and then all nodes, while the shop publishes and works.
 fn kill_under_load(nodes: &mut Nodes, shop: &mut Shop) {
-    let (addresses, rounds) = (Mutex::new(nodes.clients()), AtomicU32::new(0));
+    let addresses = Mutex::new(nodes.clients());
+    let rounds = AtomicU32::new(0);
     let known = || addresses.lock().expect("nobody panics with it").clone();
     std::thread::scope(|scope| {
         let killer = scope.spawn(|| {
@@ -349,6 +356,7 @@ fn kill_under_load(nodes: &mut Nodes, shop: &mut Shop) {
                     rounds.load(Ordering::Relaxed).into()
                 });
                 let victims = if kills_all { vec![1, 2, 3] } else { vec![nodes.leader()] };
+
                 // The system may give the port of a killed node to another program.
                 let dead: Vec<_> = victims.iter().map(|id| nodes.client(*id)).collect();
                 addresses
@@ -359,6 +367,7 @@ fn kill_under_load(nodes: &mut Nodes, shop: &mut Shop) {
                 if !kills_all {
                     nodes.leader();
                 }
+
                 victims.iter().for_each(|id| nodes.start(*id));
                 *addresses.lock().expect("nobody panics with it") = nodes.clients();
                 nodes.until_members_are(&[1, 2, 3]);
@@ -415,8 +424,9 @@ fn no_message_record_or_last_step_is_lost_or_doubled_by_kills_a_full_disk_or_a_r
     let received = publish_and_receive(&nodes, &mut shop);
     at_leader(|| nodes.clients(), |session| shop.work(session));
     let home = tempfile::tempdir().expect("a temporary directory");
-    let (file, data, mut restored_shop) =
-        (home.path().join("backup"), home.path().join("data"), shop.clone());
+    let file = home.path().join("backup");
+    let data = home.path().join("data");
+    let mut restored_shop = shop.clone();
     nodes.succeed(nodes.leader(), &["backup", "--to", &file.display().to_string()]);
     delete(nodes.sqs(nodes.leader()), &received);
     drain_and_judge(&nodes, &mut shop);
@@ -429,6 +439,7 @@ fn no_message_record_or_last_step_is_lost_or_doubled_by_kills_a_full_disk_or_a_r
         .arg(&data)
         .finish();
     assert!(restore.status.success(), "{restore:?}");
+
     let restored = Broker::start_by(instead(binary(), "--sqs-port 0"), data);
     delete(restored.sqs, &received);
     restored_shop.drain(&[restored.address]);

@@ -40,6 +40,7 @@ fn a_token_lets_its_owner_in_on_all_nodes_until_it_is_revoked() {
         until("the node knows the token", || status(&nodes, id, &billing) == 200);
         until("the node is sure that the token is wrong", || status(&nodes, id, "guessed") == 401);
     }
+
     // The leader serves its owner; the others speak with him of the cluster.
     let open = |id, features: &[&str]| {
         Session::open_by_tls(nodes.client(id), features, &nodes.protection().certificates, &billing)
@@ -60,6 +61,7 @@ fn a_token_lets_its_owner_in_on_all_nodes_until_it_is_revoked() {
             Ok(frame) => panic!("{frame:?} is not expected"),
         });
     }
+
     for id in 1..=3 {
         until("the node does not know the token any more", || status(&nodes, id, &billing) == 401);
         until(
@@ -160,6 +162,7 @@ fn an_admin_s_token_is_enough_to_change_a_cluster_and_to_go_on_after_its_loss() 
         assert!(!is_done, "{change:?}: {said}");
         contains_all(&said, &["forbidden", "`billing`", "`admin`"]);
     }
+
     let (is_done, said) = by(&nodes, &ops, &["cluster", "add", &fourth]);
     assert!(is_done, "{said}");
     nodes.until_members_are(&[1, 2, 3, 4]);

@@ -127,6 +127,7 @@ fn files_may_move_and_queues_come_and_go() {
     repository.git(&["mv", "contracts/shop/v1/order.proto", "contracts/purchase.proto"]);
     repository.edit("qwerq.toml", "from = \"proto\"", "from = \"contracts\"");
     contains_all(&breaking(repository.path(), 0, &["--against", "main"]), &["nothing breaks"]);
+
     // The file that names the queues moves as well.
     repository.git(&["mv", "qwerq.toml", "contracts/qwerq.toml"]);
     repository.edit("contracts/qwerq.toml", "from = \"contracts\"", "from = \".\"");
@@ -202,12 +203,14 @@ fn a_folder_without_qwerq_toml_has_a_contract_for_each_type() {
     repository.edit("proto/shop/v1/order.proto", "int32 qty", "string qty");
     let said = breaking(repository.path(), 1, &["--from", "proto", "--against", "main"]);
     contains_all(&said, &["break: shop.v1.Order.qty", "shop.v1.Order: breaks the rule"]);
+
     // Queues that are named since find their types among the earlier files.
     repository.write("qwerq.toml", CONFIG);
     contains_all(
         &breaking(repository.path(), 1, &["--against", "main"]),
         &["break: shop.v1.Order.qty", "\norders: breaks the rule"],
     );
+
     // Another folder does as well as a commit.
     repository.write("old/shop/v1/order.proto", ORDER);
     contains_all(
@@ -253,6 +256,7 @@ fn a_repository_that_follows_a_broker_compares_its_lock() {
         &breaking(repository.path(), 0, &args),
         &["orders: follows its owner's change of shop.v1.Order.qty\n"],
     );
+
     // An explicit rule applies to other projects' contracts too.
     let said = breaking(repository.path(), 1, &[&args[..], &["--compatibility", "wire"]].concat());
     contains_all(
@@ -263,6 +267,7 @@ fn a_repository_that_follows_a_broker_compares_its_lock() {
             "::error file=qwerq.lock,line=",
         ],
     );
+
     // A project that sets the queue's options owns it.
     repository.edit(
         "qwerq.toml",
@@ -270,6 +275,7 @@ fn a_repository_that_follows_a_broker_compares_its_lock() {
         "[[queue]]\nname = 'orders'\nmax_deliveries = 3\n[[output]]",
     );
     contains_all(&breaking(repository.path(), 1, &args), &["break: shop.v1.Order.qty"]);
+
     // The lock alone will do, and so will another one.
     fs::remove_file(repository.path().join("qwerq.toml")).expect("it is there");
     fs::create_dir(repository.path().join("old")).expect("the folder can be made");
@@ -282,6 +288,7 @@ fn a_repository_that_follows_a_broker_compares_its_lock() {
         fs::write(repository.path().join("old").join(file), bytes)
             .expect("the file can be written");
     }
+
     for old in ["HEAD", "old", "old/qwerq.lock"] {
         contains_all(
             &breaking(repository.path(), 1, &["--against", old]),

@@ -53,7 +53,8 @@ fn add_copy(folder: &Path, text: &str) {
 
 #[test]
 fn rules_register_without_the_file_and_come_back_from_text_and_from_descriptors() {
-    let (broker, folder) = (Broker::start(&[]), folder(ORDER));
+    let broker = Broker::start(&[]);
+    let folder = folder(ORDER);
     register(&broker, "orders", &folder.path().join("order.proto"));
     assert_eq!(said(&broker, &["schema", "get", "orders"]), ORDER);
 
@@ -77,7 +78,8 @@ fn rules_register_without_the_file_and_come_back_from_text_and_from_descriptors(
 
 #[test]
 fn an_own_copy_comes_first_has_the_same_fingerprint_and_is_not_printed() {
-    let (broker, folder) = (Broker::start(&[]), folder(ORDER));
+    let broker = Broker::start(&[]);
+    let folder = folder(ORDER);
     let root = folder.path().join("order.proto");
     register(&broker, "orders", &root);
     let copy = format!(
@@ -99,6 +101,7 @@ fn an_own_copy_comes_first_has_the_same_fingerprint_and_is_not_printed() {
     let output = broker.run(&["schema", "get", "own"]);
     assert_eq!(output.stdout, fs::read(&root).expect("it was written"));
     assert!(String::from_utf8_lossy(&output.stderr).contains("`--output DIR` writes it"));
+
     let out = folder.path().join("out");
     said(&broker, &["schema", "get", "own", "--output", &out.display().to_string()]);
     assert_eq!(fs::read_to_string(out.join(bundled::VALIDATE)).expect("the copy"), copy);
@@ -107,7 +110,8 @@ fn an_own_copy_comes_first_has_the_same_fingerprint_and_is_not_printed() {
 #[test]
 fn a_diff_does_not_show_a_copy() {
     let plain = "syntax = \"proto3\";\npackage shop;\nmessage Order { string id = 1; }\n";
-    let (broker, folder) = (Broker::start(&[]), folder(plain));
+    let broker = Broker::start(&[]);
+    let folder = folder(plain);
     let root = folder.path().join("order.proto");
     register(&broker, "orders", &root);
     add_copy(folder.path(), bundled::text(bundled::VALIDATE).expect("it is bundled"));

@@ -96,7 +96,9 @@ fn every_case_of_evolution_is_registered_or_refused_as_stated() {
                     .collect::<Vec<_>>(),
             )
         };
-        let (old, new) = (protos("old"), protos("new"));
+        let old = protos("old");
+        let new = protos("new");
+
         // Where the type is gone, the message that is there takes the queue.
         let taken =
             !std::fs::read_to_string(new.root()).expect("a root file").contains("message Order");
@@ -111,6 +113,7 @@ fn every_case_of_evolution_is_registered_or_refused_as_stated() {
                 schema(&broker, "register", &queue, &old, "shop.Order", &[]).status.success(),
                 "{name}"
             );
+
             let checked = schema(&broker, "check", &queue, &new, new_type, &["--json"]);
             let registered = schema(&broker, "register", &queue, &new, new_type, &[]);
             let verdict = json(&checked);
@@ -121,6 +124,7 @@ fn every_case_of_evolution_is_registered_or_refused_as_stated() {
                 "{name} at {level}"
             );
             assert_eq!(verdict["allowed"], allowed, "{name} at {level}");
+
             let breaks = verdict["breaks"].as_array().expect("breaks");
             assert_eq!(breaks.is_empty(), allowed, "{name} at {level}");
             if let Some(first) = breaks.first() {
@@ -152,6 +156,7 @@ fn a_refusal_names_every_break_with_place_before_after_side_and_what_to_do_inste
     );
     let refused = schema(&broker, "register", "orders", &new, "shop.Order", &[]);
     assert_eq!(refused.status.code(), Some(1));
+
     let text = stderr(&refused);
     for part in [
         "schema-incompatible",
@@ -166,6 +171,7 @@ fn a_refusal_names_every_break_with_place_before_after_side_and_what_to_do_inste
     ] {
         assert!(text.contains(part), "{part} in {text}");
     }
+
     let checked = schema(&broker, "check", "orders", &new, "shop.Order", &["--json"]);
     let verdict = json(&checked);
     assert_eq!(verdict["breaks"][0]["old_place"], "order.proto:5:3");
@@ -175,6 +181,7 @@ fn a_refusal_names_every_break_with_place_before_after_side_and_what_to_do_inste
         verdict
     );
     assert_eq!(versions(&broker), ["1 active"]);
+
     let forced = schema(&broker, "register", "orders", &new, "shop.Order", &["--force"]);
     assert!(forced.status.success(), "{}", stderr(&forced));
     assert!(
@@ -188,22 +195,19 @@ fn a_refusal_names_every_break_with_place_before_after_side_and_what_to_do_inste
 #[test]
 fn the_brokers_default_the_queues_option_and_the_direction_decide() {
     let broker = Broker::start(&["--compatibility", "source"]);
-    let (plain, optional) = (
-        Protos::order("message Order { string id = 1; }"),
-        Protos::order("message Order { optional string id = 1; }"),
-    );
+    let plain = Protos::order("message Order { string id = 1; }");
+    let optional = Protos::order("message Order { optional string id = 1; }");
     register(&broker, &plain);
     assert!(
         !schema(&broker, "register", "orders", &optional, "shop.Order", &[]).status.success(),
         "the broker's default is source"
     );
+
     let two = |body: &str| {
         Protos::new(&[("order.proto", &format!("syntax = \"proto2\"; package shop; {body}"))])
     };
-    let (loose, tight) = (
-        two("message Order { optional string id = 1; }"),
-        two("message Order { required string id = 1; }"),
-    );
+    let loose = two("message Order { optional string id = 1; }");
+    let tight = two("message Order { required string id = 1; }");
     for (rule, tightens, loosens) in [
         ("wire,backward", false, true),
         ("wire,forward", true, false),
@@ -242,6 +246,7 @@ fn against_all_checks_by_every_version_that_is_not_retired() {
         "{text}"
     );
     assert!(broker.run(&["schema", "retire", "-q", "orders", "--version", "1"]).status.success());
+
     let text = stderr(&schema(&broker, "register", "orders", &third, "shop.Order", &[]));
     assert!(
         !text.contains("[field-type-incompatible]") && text.contains("[reserved-number-released]"),
@@ -270,6 +275,7 @@ fn known_content_becomes_active_again_after_the_check_with_its_names_and_text_re
         ["1 active", "2"],
         "the same content in other words is the same version"
     );
+
     let text = |broker: &Broker| stdout(&broker.run(&["schema", "get", "-q", "orders"]));
     assert!(text(&broker).contains("// An order."), "{}", text(&broker));
     broker.kill();
@@ -298,6 +304,7 @@ fn a_refusal_names_the_clients_that_it_would_hit() {
     consumer.send(Opcode::Consume, None, &consume);
     let _: wire::ConsumeAck = consumer.expect(Opcode::ConsumeAck);
     assert!(broker.run(&["publish", "-q", "orders", "--body", "{}"]).status.success());
+
     let new = Protos::order("message Order { string id = 1; }");
     let text = stderr(&schema(&broker, "register", "orders", &new, "shop.Order", &[]));
     assert!(text.contains("test (consumes for billing, version 1, connected)"), "{text}");
@@ -321,7 +328,8 @@ fn a_refusal_names_callers_and_responders_too() {
     let old = Protos::order("message Order { string id = 1; int32 qty = 2; }");
     let reply = ["--reply", "shop.Order"];
     assert!(schema(&broker, "register", "orders", &old, "shop.Order", &reply).status.success());
-    let (mut responder, mut caller) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut responder = Raw::hello(broker.address);
+    let mut caller = Raw::hello(broker.address);
     caller.send(
         Opcode::SchemaGet,
         None,
@@ -351,6 +359,7 @@ fn a_refusal_names_callers_and_responders_too() {
     let text = stderr(&schema(&broker, "register", "orders", &new, "shop.Order", &reply));
     assert!(text.contains("test (calls, version 1, connected)"), "{text}");
     assert!(text.contains("test (serves calls, version 1, connected)"), "{text}");
+
     drop(responder);
     caller.expect::<wire::Error>(Opcode::Error);
     let roles = || -> Vec<(Value, Value, Value)> {
@@ -363,6 +372,7 @@ fn a_refusal_names_callers_and_responders_too() {
             })
             .collect()
     };
+
     // The caller hears of the loss before the list does.
     let wanted = [("call".into(), 1.into(), true.into()), ("serve".into(), 1.into(), false.into())];
     assert!((0..100).any(|_| roles() == wanted), "{:?}", roles());
@@ -375,6 +385,7 @@ fn the_shadow_check_shows_which_stored_messages_a_candidate_would_refuse() {
     for payload in ["0a0161", "0a01ff", "0a0162", ""] {
         assert!(broker.run(&["publish", "-q", "orders", "--hex", payload]).status.success());
     }
+
     let text = Protos::order("message Order { string id = 1; }");
     let checked =
         schema(&broker, "check", "orders", &text, "shop.Order", &["--last", "10", "--json"]);
@@ -384,12 +395,14 @@ fn the_shadow_check_shows_which_stored_messages_a_candidate_would_refuse() {
         (&verdict["allowed"], &verdict["stored"][0]["messages"]),
         (&Value::from(true), &Value::from(4))
     );
+
     let refused = verdict["stored"][0]["refused"].as_array().expect("refused messages");
     assert_eq!(refused.len(), 1);
     assert_eq!(
         (&refused[0]["seq"], &refused[0]["violation"], &refused[0]["path"]),
         (&1.into(), &"utf8".into(), &"id".into())
     );
+
     let checked = schema(&broker, "check", "orders", &text, "shop.Order", &["--last", "2"]);
     assert!(checked.status.success(), "the newest two are text: {}", stdout(&checked));
     assert!(stdout(&checked).contains("0 of 2 messages would be refused"), "{}", stdout(&checked));
@@ -403,6 +416,7 @@ fn the_shadow_check_checks_dead_letters_too() {
     // No text, so it is a dead letter now; as bytes it would be welcome.
     assert!(broker.run(&["publish", "-q", "orders", "--hex", "0a01ff"]).status.success());
     assert!(broker.run(&["publish", "-q", "orders", "--hex", "0801"]).status.success());
+
     let candidate = Protos::order("message Order { bytes id = 1; }");
     let verdict = json(&schema(
         &broker,

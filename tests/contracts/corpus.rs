@@ -67,6 +67,7 @@ fn register_all(broker: &Broker, files: &[PathBuf], includes: &[PathBuf], done: 
             .into_iter()
             .map(|(path, text)| wire::SourceFile { path, text })
             .collect();
+
         // Copies of their own, since a part keeps the whole set in memory.
         done.distinct.extend(files.iter().map(|file| Bytes::copy_from_slice(file)));
         done.distinct
@@ -82,6 +83,7 @@ fn register_all(broker: &Broker, files: &[PathBuf], includes: &[PathBuf], done: 
             sources: sources.clone(),
             ..wire::SchemaRegister::default()
         };
+
         // Compiling may take longer than a silent connection lasts.
         let mut raw = Raw::hello(broker.address);
         raw.send(Opcode::SchemaRegister, None, &register);
@@ -111,6 +113,7 @@ fn real_schemas_come_back_as_they_went_in_and_shared_files_are_stored_once() {
     assert!(google.contracts > 100, "only {} contracts", google.contracts);
     // An end writes a checkpoint, after which the store holds everything and the journal is free.
     assert!(broker.terminate().success());
+
     broker.restart();
     let grown = bytes_below(broker.data()).saturating_sub(before);
     let sum: u64 = google.distinct.iter().map(|bytes| bytes.len() as u64).sum();
@@ -125,6 +128,7 @@ fn real_schemas_come_back_as_they_went_in_and_shared_files_are_stored_once() {
         grown < 3 * sum,
         "the data directory grew by {grown} bytes for {sum} in distinct files"
     );
+
     let mut all = google;
     for package in &packages[1..] {
         let before = all.contracts;

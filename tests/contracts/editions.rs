@@ -56,11 +56,13 @@ fn text_over_http_checks_messages_by_its_features_and_comes_back() {
     )
     .ok();
     assert_eq!(done(&broker, &["schema", "get", "orders"]), ORDER);
+
     done(&broker, &["publish", "orders", r#"{"id": "a", "units": 0, "line": {"n": 0}}"#]);
     assert_eq!(
         json_lines(&broker, &["peek", "orders"])[0]["body"],
         json!({"id": "a", "units": 0, "line": {}})
     );
+
     contains_all(
         &fails(&broker, 1, &["publish", "orders", r#"{"units": 1}"#]),
         &["schema-violation", "required"],

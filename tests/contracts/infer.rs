@@ -70,6 +70,7 @@ fn tried(broker: &Broker, queue: &str, samples: &str) -> (Value, Vec<Value>) {
     );
     let published = with_stdin(broker, &["publish", queue], samples);
     assert!(published.status.success(), "{}", stderr(&published));
+
     (
         inferred,
         json_lines(broker, &["peek", queue, "-n", "1000"])
@@ -94,6 +95,7 @@ fn the_messages_of_a_queue_give_a_contract_and_stay_where_they_are() {
         ];
         contains_all(&stderr(&output), &parts);
     }
+
     contains_all(&fails(&broker, 1, &["schema", "get", "orders"]), &["schema-not-found"]);
     assert!(!stdout(&infer(&broker, &["-q", "orders", "-n", "1"])).contains("extra"));
     let messages = json_lines(&broker, &["consume", "orders", "-n", "3"]);
@@ -133,6 +135,7 @@ fn a_file_gives_the_same_contract_however_it_was_saved() {
             assert_eq!(ids, ["17", "18", "19"], "{form}");
         }
     }
+
     assert_eq!(
         stdout(&with_stdin(&broker, &["schema", "infer", "-m", "shop.v1.Order"], ORDERS)),
         PROTO
@@ -207,6 +210,7 @@ fn large_numbers_keep_their_digits_or_are_named_as_rounded() {
         (&bodies[0]["id"], &bodies[0]["hash"]),
         (&json!("9007199254740993"), &json!("18446744073709551615"))
     );
+
     let found: Vec<_> = inferred["differences"]
         .as_array()
         .expect("a list")
@@ -243,6 +247,7 @@ fn a_sample_that_no_contract_takes_is_named_and_can_be_left_out() {
             &["optional bool last", "1 of 3", "accepts all 2 samples"],
         );
     }
+
     done(&broker, &["publish", "bytes", "--hex", "0aff"]);
     contains_all(
         &fails(&broker, 1, &["schema", "infer", "-q", "bytes", "--skip-invalid"]),

@@ -108,6 +108,7 @@ impl Sample {
             }
             subjects.push(Subject { queue, message_type, payloads });
         }
+
         if !subjects.is_empty() {
             let texts = compiled
                 .sources
@@ -196,6 +197,7 @@ fn publish(raw: &mut Raw, subject: &Subject, refusals: &mut BTreeMap<&'static st
     let [wire_type_result, valid, length_result, text_result] = &results[..] else {
         panic!("one result an item: {results:?}")
     };
+
     assert_eq!(
         (&valid.error, valid.schema_version),
         (&None, 1),
@@ -222,6 +224,7 @@ fn publish(raw: &mut Raw, subject: &Subject, refusals: &mut BTreeMap<&'static st
             error.message
         );
         assert_eq!(detail("type"), Some(subject.message_type.as_str()), "{}", what());
+
         *refusals
             .entry(kind_of(at, invalid).unwrap_or("another kind, the type lacks the fields"))
             .or_default() += 1;
@@ -240,6 +243,7 @@ fn consume(raw: &mut Raw, subject: &Subject) {
     let payloads: Vec<_> =
         deliver.messages.iter().map(|message| message.payload.as_ref()).collect();
     assert_eq!(payloads, [subject.payloads.valid.as_slice()], "{}", subject.queue);
+
     let lease_ids = deliver.messages.into_iter().map(|message| message.lease_id).collect();
     raw.send(
         Opcode::Ack,
@@ -265,6 +269,7 @@ fn contracts_that_nobody_here_wrote_check_payloads_as_their_generator_knows() {
             publish(&mut raw, subject, &mut refusals);
         }
     }
+
     let types = sample.subjects().count();
     let counted = f64::from(u32::try_from(types).expect("hundreds"));
     assert_eq!(
@@ -272,6 +277,7 @@ fn contracts_that_nobody_here_wrote_check_payloads_as_their_generator_knows() {
         counted,
         "only the valid ones are published"
     );
+
     // What is consumed comes from what a killed broker left behind.
     broker.kill();
     broker.restart();
@@ -319,6 +325,7 @@ fn report(sample: &Sample, refusals: &BTreeMap<&'static str, usize>) {
         let files = sample.sources.iter().filter(|source| source.package == package).count();
         lines.push(format!("  {package}: {files} files"));
     }
+
     lines.push(format!(
         "  {} files of the draw were left out, since they do not compile:",
         sample.refused.values().sum::<usize>()

@@ -121,7 +121,8 @@ fn parallel_registrations_that_build_on_each_other_are_all_checked_by_what_is_ac
         set(vec![file("order.proto", &[], "Order", fields)])
     };
     let one = |fields: i32| {
-        let (address, set) = (broker.address, order(fields));
+        let address = broker.address;
+        let set = order(fields);
         std::thread::spawn(move || (fields, register(&mut Raw::hello(address), "orders", set)))
     };
     let outcomes: Vec<_> = (1..=32)
@@ -164,6 +165,7 @@ fn bundles_with_the_same_file_names_do_not_mix_and_diamonds_hold_together() {
     };
     assert_eq!(register(&mut raw, "numbers", set(vec![line(Type::Int32), order()])), Ok(1));
     assert_eq!(register(&mut raw, "texts", set(vec![line(Type::String), order()])), Ok(1));
+
     let left = file(
         "left.proto",
         &["line.proto"],
@@ -187,7 +189,9 @@ fn bundles_with_the_same_file_names_do_not_mix_and_diamonds_hold_together() {
         file("order.proto", &["left.proto", "right.proto"], "Order", both),
     ];
     assert_eq!(register(&mut raw, "diamond", set(diamond)), Ok(1));
-    let (number, text): (&[u8], &[u8]) = (&[0x0a, 2, 0x08, 7], &[0x0a, 3, 0x0a, 1, b'a']);
+
+    let number: &[u8] = &[0x0a, 2, 0x08, 7];
+    let text: &[u8] = &[0x0a, 3, 0x0a, 1, b'a'];
     for restarted in [false, true] {
         if restarted {
             assert!(broker.terminate().success());
@@ -233,7 +237,8 @@ fn no_bytes_that_are_registered_stop_the_broker() {
         }
         bytes
     });
-    let (raw, number) = (RefCell::new(Raw::hello(broker.address)), Cell::new(0));
+    let raw = RefCell::new(Raw::hello(broker.address));
+    let number = Cell::new(0);
     let mut runner =
         TestRunner::new(Config { failure_persistence: None, ..Config::with_cases(400) });
     let bytes = proptest::prop_oneof![noise, damaged];

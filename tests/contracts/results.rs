@@ -48,6 +48,7 @@ fn a_result_type_is_stored_has_its_own_fingerprint_and_makes_no_service() {
         try_register(&mut raw, &both).expect_err("it has one of them").name,
         "invalid-argument"
     );
+
     let service =
         try_register(&mut raw, &wire::SchemaRegister { result_type: String::new(), ..both })
             .expect("a service");
@@ -58,6 +59,7 @@ fn a_result_type_is_stored_has_its_own_fingerprint_and_makes_no_service() {
     let mut raw = Raw::hello(broker.address);
     assert_eq!(raw.info("q").contract, Some(version));
     assert!(register(&mut raw, "q").existed);
+
     let call = wire::Call { queue: "q".to_owned(), ..wire::Call::default() };
     assert_eq!(
         ask::<wire::CallResponse>(&mut raw, Opcode::Call, &call).expect_err("it is a queue").name,
@@ -119,6 +121,7 @@ fn a_wrong_or_too_large_result_makes_a_dead_letter_at_once_whatever_on_failure_s
             );
             contains_all(&status.error, &["the result of the handler is wrong", said]);
         }
+
         assert_eq!(
             Vec::from_iter(raw.letters("q").iter().map(|letter| header(letter, "qwerq-reason"))),
             [Some("rejected"); 2]
@@ -196,6 +199,7 @@ fn a_strict_queue_refuses_a_worker_until_its_result_type_is_registered() {
         )
         .expect("a version");
         assert_eq!(subscribe(false), "accepted");
+
         let without_result_type = subscribe(true);
         register(&mut raw, "q");
         let with_older_result_type = subscribe(true);

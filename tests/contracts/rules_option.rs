@@ -124,6 +124,7 @@ fn a_new_queue_accepts_a_violation_and_shows_it_with_client_and_field() {
         ["", "", "", "schema-violation"],
         "a wrong form is refused as before"
     );
+
     let listed = refusals(&broker, "orders");
     let row =
         listed.iter().find(|row| row.outcome == "accepted").expect("the violations are listed");
@@ -167,6 +168,7 @@ fn enforce_refuses_with_path_rule_and_message_also_after_a_kill() {
         errors(&raw.publish(&publish("orders", &[order(0), order(1)]))),
         ["schema-violation", ""]
     );
+
     let atomic = wire::Publish { atomic: true, ..publish("orders", &[order(1), order(0)]) };
     assert_eq!(errors(&raw.publish(&atomic)), ["atomic-refused", "schema-violation"]);
     let problem =
@@ -207,6 +209,7 @@ fn a_violation_becomes_a_dead_letter_and_a_redrive_checks_it_again() {
         &["total_cents", "int64.gt"],
     );
     assert_eq!(rules_of(&broker, "orders.dlq"), "off");
+
     let redrive = wire::Redrive {
         letters: Some(wire::DeadLetters { queue: "orders".into(), ..Default::default() }),
         ..Default::default()
@@ -216,6 +219,7 @@ fn a_violation_becomes_a_dead_letter_and_a_redrive_checks_it_again() {
         (redriven.redriven, &*redriven.refusal.expect("it is refused").details["rule"]),
         (0, "int64.gt")
     );
+
     done(&broker, &["queue", "update", "orders", "--rules", "warn"]);
     assert_eq!(raw.ask::<wire::Redriven>(Opcode::Redrive, &redrive, Opcode::Redriven).redriven, 1);
     assert_eq!(warnings(&broker, "orders"), 1.0);
@@ -230,6 +234,7 @@ fn the_rules_of_the_active_version_hold_for_the_publishers_of_every_version() {
     let first = fingerprint(&mut raw);
     register(&broker, "orders", &format!("{ORDER} string note = 3;"), &["--rules", "enforce"]);
     let second = fingerprint(&mut raw);
+
     // The first version does not know field 3, and the active one cannot read it as a number.
     let unreadable = [order(0), vec![0x18, 1]].concat();
     let results = raw.publish(&wire::Publish {
@@ -238,6 +243,7 @@ fn the_rules_of_the_active_version_hold_for_the_publishers_of_every_version() {
     });
     assert_eq!(errors(&results), ["schema-violation", "", "schema-violation"]);
     assert_eq!(raw.stored("orders")[0].schema_version, 1);
+
     contains_all(
         &fails(&broker, 1, &["schema", "validate", "orders", "--version", "1", "--hex", ""]),
         &["contract version 2"],
@@ -279,6 +285,7 @@ fn a_publish_that_follows_the_update_is_refused_although_its_connection_saw_the_
             &publish("orders", &[order(0), vec![0x12, 0], order(1)]),
         );
         assert!(raw.write(&frames));
+
         let _: wire::QueueInfo = raw.expect(Opcode::QueueInfoResponse);
         assert_eq!(
             errors(&raw.expect::<wire::PublishAck>(Opcode::PublishAck).results),
@@ -291,7 +298,8 @@ fn a_publish_that_follows_the_update_is_refused_although_its_connection_saw_the_
 fn a_repeated_publish_is_a_duplicate_although_it_breaks_a_rule_by_now() {
     let broker = Broker::start(&[]);
     register(&broker, "orders", ORDER, &[]);
-    let (mut raw, mut once) = (Raw::hello(broker.address), publish("orders", &[order(0)]));
+    let mut raw = Raw::hello(broker.address);
+    let mut once = publish("orders", &[order(0)]);
     once.items[0].idempotency_key = "o-1".to_owned();
     raw.publish(&once);
     done(&broker, &["queue", "update", "orders", "--rules", "enforce"]);
@@ -326,7 +334,8 @@ fn a_time_that_the_publisher_has_just_read_is_in_the_past() {
 fn requests_and_replies_of_calls_keep_the_rules() {
     let broker = Broker::start(&[]);
     register(&broker, "quotes", ORDER, &["--reply", "Order"]);
-    let (mut caller, mut responder) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut caller = Raw::hello(broker.address);
+    let mut responder = Raw::hello(broker.address);
     let role = wire::Role::Serve as i32;
     responder.consume_as(&wire::Consume {
         subscription: 1,
@@ -380,6 +389,7 @@ fn no_change_makes_the_queue_refuse_the_message_of_a_schedule() {
     done(&broker, &create);
     done(&broker, &["schedule", "run", "tick", "-q", "orders"]);
     assert_eq!(refusals(&broker, "orders")[0].client, "schedule tick");
+
     contains_all(
         &fails(&broker, 1, &["queue", "update", "orders", "--rules", "enforce"]),
         &["schedule tick", "total_cents"],
@@ -435,6 +445,7 @@ fn a_senseless_rule_is_a_warning_and_never_comes_into_force() {
         &register(&broker, "orders", &senseless, &[]),
         &["warning: order.proto:4", "1 value rule;"],
     );
+
     // Another queue has the same contract on other lines, and this one gets a new text.
     register(&broker, "others", &format!("\n\n{senseless}"), &[]);
     contains_all(
@@ -483,6 +494,7 @@ fn a_predefined_rule_keeps_the_expression_that_its_queue_got_first() {
         broker.kill();
         broker.restart();
     }
+
     contains_all(
         &said(
             &with_file(
@@ -511,14 +523,15 @@ fn validate_lists_all_violations_and_fails_only_under_enforce() {
         (&registered["verdict"]["value_rules"], &registered["verdict"]["rules"]),
         (&json!(2), &json!("off"))
     );
+
     post(
         &broker,
         "/schemas/orders",
         &json!({"files": {"order.proto": text(ORDER)}, "rules": "on"}),
     )
     .problem(400, "invalid-argument");
-    let (validate, body) =
-        (["schema", "validate", "orders", r#"{"email": "a"}"#], json!({"body": {"email": "a"}}));
+    let validate = ["schema", "validate", "orders", r#"{"email": "a"}"#];
+    let body = json!({"body": {"email": "a"}});
     let rules = |answer: &Value| {
         answer["violations"]
             .as_array()
@@ -578,11 +591,13 @@ fn a_stricter_rule_is_reported_and_refuses_a_version_only_under_enforce() {
         &["schema-incompatible", "value-rule-stricter"],
     );
     said(&with_file(&broker, "register", "orders", &stricter, &["--force"]), 0);
+
     // It is stricter than the first version too, whose rules hold for nobody now.
     assert!(
         !register(&broker, "orders", &ORDER.replace("gt = 0", "gt = 5"), &[])
             .contains("value-rule-stricter")
     );
+
     contains_all(
         &fails(&broker, 1, &["schema", "rollback", "orders", "--version", "2"]),
         &["value-rule-stricter"],
@@ -610,8 +625,9 @@ fn breaking_marks_a_stricter_rule_and_passes() {
 fn slow_rules_do_not_hold_up_another_client() {
     let broker = Broker::start_with(&[], &[("TOKIO_WORKER_THREADS", "1")]);
     register(&broker, "slow", SLOW, &[]);
-    let (mut slow, mut other, before) =
-        (Raw::hello(broker.address), Raw::hello(broker.address), broker.cpu());
+    let mut slow = Raw::hello(broker.address);
+    let mut other = Raw::hello(broker.address);
+    let before = broker.cpu();
     slow.send(Opcode::Publish, None, &publish("slow", &vec![numbers(); 30_000]));
     until("the broker evaluates", || broker.cpu() > before + 50);
     assert_eq!(errors(&other.publish(&publish("other", &[order(1)]))), [""]);
@@ -623,8 +639,9 @@ fn a_publish_with_slow_rules_gives_up_memory_that_another_client_needs() {
     let broker = Broker::start(&["--memory-budget", "32MiB"]);
     for (rules, last) in [("warn", ""), ("enforce", "overloaded")] {
         register(&broker, "slow", SLOW, &["--rules", rules]);
-        let (mut slow, mut other, before) =
-            (Raw::hello(broker.address), Raw::hello(broker.address), broker.cpu());
+        let mut slow = Raw::hello(broker.address);
+        let mut other = Raw::hello(broker.address);
+        let before = broker.cpu();
         slow.send(Opcode::Publish, None, &publish("slow", &vec![numbers(); 30_000]));
         until("the broker evaluates", || broker.cpu() > before + 50);
         assert_eq!(errors(&other.publish(&publish("other", &vec![vec![0; 900_000]; 5]))), [""; 5]);
@@ -646,6 +663,7 @@ fn a_redrive_with_slow_rules_goes_in_steps_and_ends() {
             .iter()
             .all(|result| result.dead_lettered)
     );
+
     register(&broker, "slow", SLOW, &["--force"]);
     let redrive = wire::Redrive {
         letters: Some(wire::DeadLetters { queue: "slow".into(), ..Default::default() }),
@@ -672,6 +690,7 @@ fn contracts_of_an_older_version_load_as_before_and_only_enforce_needs_a_new_for
             .expect("tar is installed")
             .success()
     );
+
     let mut broker = Broker::start_by(Vec::new(), home.path().to_owned());
     let format = |broker: &mut Broker| {
         broker.kill();
@@ -691,12 +710,14 @@ fn contracts_of_an_older_version_load_as_before_and_only_enforce_needs_a_new_for
         );
         assert_eq!(refusals(&broker, queue), []);
     }
+
     for queue in ["wrong-type", "pattern", "cel"] {
         contains_all(
             &fails(&broker, 1, &["queue", "update", queue, "--rules", "enforce"]),
             &[&format!("{queue}.proto:4")],
         );
     }
+
     done(&broker, &["queue", "create", "new"]);
     assert_eq!((format(&mut broker), rules_of(&broker, "new")), (json!(1), "warn".to_owned()));
     done(&broker, &["queue", "update", "reserved", "--rules", "enforce", "--max-in-flight", "5"]);

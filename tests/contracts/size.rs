@@ -62,6 +62,7 @@ fn public_imports_may_fan_out_and_lead_far() {
             .collect()
     });
     register(&broker, "fan", fan, "M0").ok();
+
     // The root refers to a type that it sees through three other files.
     let far = [
         "import \"1.proto\"; message Root { M3 far = 1; }",
@@ -73,6 +74,7 @@ fn public_imports_may_fan_out_and_lead_far() {
     let text =
         http::ask(broker.http, "GET", "/api/v1/schemas/far/versions/1?format=proto", &[], b"");
     assert!(text.text().contains("import public \"2.proto\""), "{}", text.text());
+
     // The type is not passed on by an import that is not public.
     let hidden = ["import \"1.proto\"; message Root { M2 far = 1; }", "import \"2.proto\";", ""];
     let refused = register(&broker, "hidden", files(3, |at| hidden[at].to_owned()), "Root")
@@ -163,6 +165,7 @@ fn types_that_refer_to_each_other_in_rings_are_compared_or_refused() {
     };
     register(&broker, "small", ring(30), "M0").ok();
     register(&broker, "small", ring(31), "M0").ok();
+
     // Each type of one ring meets each of the other.
     register(&broker, "large", ring(10_000), "M0").ok();
     let refused = register(&broker, "large", ring(10_001), "M0").problem(422, "schema-invalid");
@@ -214,6 +217,7 @@ fn queues_that_share_a_contract_start_like_one() {
             Opcode::SchemaResponse,
         );
     }
+
     broker.terminate();
     broker.restart();
     let many = broker.cpu();

@@ -94,7 +94,8 @@ fn the_text_of_a_contract_compiles_with_protoc_to_equal_descriptors() {
     let broker = Broker::start(&[]);
     let folder = written(&[("order.proto", LEGACY), ("options.proto", OPTIONS)]);
     let original = compiled(&python, folder.path());
-    let (text, set) = (folder.path().join("order.proto"), folder.path().join("set.binpb"));
+    let text = folder.path().join("order.proto");
+    let set = folder.path().join("set.binpb");
     for (queue, file) in [("from.text", text), ("from.descriptors", set)] {
         run(
             &broker,
@@ -154,6 +155,7 @@ fn the_text_of_a_contract_in_an_edition_compiles_with_protoc_to_equal_descriptor
     let newer = EDITION
         .replace("2023", "2024")
         .replace("  option features.json_format = LEGACY_BEST_EFFORT;\n", "");
+
     // The same without the compiler's own descriptors in it, from which the library would learn
     // what features are.
     let bare: String = EDITION
@@ -222,7 +224,8 @@ fn visibility_option_imports_and_options_of_ranges_come_back_as_text() {
 
 #[test]
 fn what_text_cannot_say_is_refused_with_the_reason() {
-    let (broker, folder) = (Broker::start(&[]), written(&[]));
+    let broker = Broker::start(&[]);
+    let folder = written(&[]);
     // File `a`, edition 2023, message `A`, and in the file's options the feature 9000, which nobody
     // declares.
     let file = b"\x0a\x01a\x22\x03\x0a\x01A\x42\x07\x92\x03\x04\xc0\xb2\x04\x01\x62\x08editions\x70\xe8\x07";
@@ -252,6 +255,7 @@ fn what_schema_get_gives_back_registers_as_the_same_version() {
     )
     .expect("the folder takes files");
     let texts = gotten(&broker, "orders");
+
     // From descriptors alone the text is written anew, on a queue of its own; that text is the same
     // contract as well.
     run(
@@ -282,7 +286,8 @@ fn a_file_name_that_leads_out_of_the_folder_is_not_written() {
     let mut raw = crate::support::raw::Raw::hello(broker.address);
     let sources =
         vec![wire::SourceFile { path: "../order.proto".to_owned(), text: "text".to_owned() }];
-    let (queue, message_type) = ("orders".to_owned(), "shop.Order".to_owned());
+    let queue = "orders".to_owned();
+    let message_type = "shop.Order".to_owned();
     let register = wire::SchemaRegister {
         queue,
         descriptor_set,

@@ -83,7 +83,8 @@ fn a_consumer_hears_that_the_broker_does_not_know_its_contract() {
     register(&broker, FIRST);
     register(&broker, SECOND);
     let mut raw = Raw::hello(broker.address);
-    let (older, other) = (fingerprint(&mut raw, 1), Bytes::from(vec![7; 32]));
+    let older = fingerprint(&mut raw, 1);
+    let other = Bytes::from(vec![7; 32]);
     for (subscription, (contract, role, is_unknown)) in (1..).zip([
         (Bytes::new(), wire::Role::Consume, false),
         (older, wire::Role::Consume, false),
@@ -118,6 +119,7 @@ fn a_retired_version_refuses_its_publishers_until_it_is_active_again() {
         "the active one stays"
     );
     assert!(refusal(&broker, &["retire", "--version", "3"]).contains("it has 1 to 2"));
+
     run(&broker, &["retire", "--version", "1"]);
     assert_eq!(publish(&mut raw, &first), Err("version-retired".to_owned()));
     assert_eq!(
@@ -125,6 +127,7 @@ fn a_retired_version_refuses_its_publishers_until_it_is_active_again() {
         Ok(2),
         "who declares nothing is judged by the active one"
     );
+
     // The journal first, then the store: both remember.
     for graceful in [false, true] {
         if graceful {
@@ -137,6 +140,7 @@ fn a_retired_version_refuses_its_publishers_until_it_is_active_again() {
         assert_eq!(history(&broker), [(1, false, true), (2, true, false)]);
         assert_eq!(publish(&mut raw, &first), Err("version-retired".to_owned()));
     }
+
     run(&broker, &["rollback", "--version", "1", "--force"]);
     assert_eq!(history(&broker), [(1, true, false), (2, false, false)]);
     assert_eq!(publish(&mut Raw::hello(broker.address), &first), Ok(1));
@@ -172,6 +176,7 @@ fn a_deleted_contract_leaves_the_messages_and_its_numbers_are_not_used_again() {
     register(&broker, SECOND);
     let mut raw = Raw::hello(broker.address);
     assert_eq!(publish(&mut raw, &Bytes::new()), Ok(2));
+
     run(&broker, &["delete"]);
     assert!(refusal(&broker, &["delete"]).contains("has no contract"));
     assert!(refusal(&broker, &["history"]).contains("has no contract"));
@@ -185,6 +190,7 @@ fn a_deleted_contract_leaves_the_messages_and_its_numbers_are_not_used_again() {
         broker.restart();
         assert!(refusal(&broker, &["history"]).contains("has no contract"));
     }
+
     register(&broker, FIRST);
     assert_eq!(
         history(&broker),
@@ -192,6 +198,7 @@ fn a_deleted_contract_leaves_the_messages_and_its_numbers_are_not_used_again() {
         "a message of version 2 is not taken for one of another contract"
     );
     assert!(broker.terminate().success());
+
     broker.restart();
     assert_eq!(history(&broker), [(3, true, false)]);
     let mut raw = Raw::hello(broker.address);
@@ -229,6 +236,7 @@ fn a_diff_shows_the_text_and_what_breaks_at_which_level() {
     ] {
         assert!(text.contains(part), "{part} in {text}");
     }
+
     let object: Value =
         serde_json::from_str(&run(&broker, &["diff", "--from", "2", "--to", "1", "--json"]))
             .expect("JSON");
@@ -245,6 +253,7 @@ fn a_message_is_validated_without_being_published() {
             .contains("accepted as shop.Order by version 1")
     );
     assert!(run(&broker, &["validate", "--hex", ""]).contains("accepted"));
+
     let text = refusal(&broker, &["validate", "--hex", "0801"]);
     assert!(
         text.contains("schema-violation")
@@ -252,6 +261,7 @@ fn a_message_is_validated_without_being_published() {
             && text.contains("offset: 0"),
         "{text}"
     );
+
     let output = try_run(&broker, &["validate", "--hex", "0801", "--json"]);
     let object: Value = serde_json::from_slice(&output.stdout).expect("JSON");
     assert_eq!(
@@ -259,6 +269,7 @@ fn a_message_is_validated_without_being_published() {
         (&false.into(), &"id".into(), &"wire-type".into())
     );
     assert_eq!(output.status.code(), Some(1));
+
     let strict = Broker::start(&["--schema-mode", "strict"]);
     register(&strict, SECOND);
     let text = refusal(&strict, &["validate", "--hex", "1801"]);

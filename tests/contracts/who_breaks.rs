@@ -148,7 +148,8 @@ impl Scene {
     /// A consumer that was generated from the contract, and that says what it reads.
     fn consumer(&self, name: &str, reads: Option<&[&str]>) -> Raw {
         let mut raw = Raw::connect(self.broker.address);
-        let (client_name, client_version) = (name.to_owned(), "1.4".to_owned());
+        let client_name = name.to_owned();
+        let client_version = "1.4".to_owned();
         raw.send(
             Opcode::Hello,
             None,
@@ -218,7 +219,9 @@ fn broken(verdict: &Value) -> String {
 fn each_break_names_the_service_and_the_field_and_what_breaks_nobody_passes() {
     let scene = Scene::new(&["--clients-known-after", "0"]);
     let _consumers = CONSUMERS.map(|(name, reads)| scene.consumer(name, Some(reads)));
-    let (mut wrong, mut needless, mut passed) = (Vec::new(), 0, 0);
+    let mut wrong = Vec::new();
+    let mut needless = 0;
+    let mut passed = 0;
     for (from, to, expected) in CHANGES {
         let text = ORDER.replacen(from, to, 1);
         assert_ne!(text, ORDER, "{from:?} is there");
@@ -232,6 +235,7 @@ fn each_break_names_the_service_and_the_field_and_what_breaks_nobody_passes() {
                 broken(&verdict)
             ));
         }
+
         let passes = scene.check(&text, &["--compatibility-for", "known-clients"]).status.success();
         needless += usize::from(expected.is_empty());
         passed += usize::from(passes && expected.is_empty());
@@ -239,6 +243,7 @@ fn each_break_names_the_service_and_the_field_and_what_breaks_nobody_passes() {
             wrong.push(format!("{from:?} -> {to:?} passes, though it breaks {expected}"));
         }
     }
+
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     assert!(
         needless >= 25 && passed * 10 >= needless * 8,
@@ -258,6 +263,7 @@ fn a_check_says_it_in_one_line_and_a_registration_names_whom_it_trusted() {
         &["\n    clients: breaks `billing` 1.4 (reads `total_cents`, connected); `mailer` and \
              `search` do not read it\n"],
     );
+
     // The rule allows what is reserved, and somebody still reads it.
     let reserved = ORDER.replace("  string email = 6;\n", "  reserved 6;\n  reserved \"email\";\n");
     let checked = scene.check(&reserved, &[]);
@@ -324,6 +330,7 @@ fn clients_are_known_after_a_restart_and_decide_only_when_they_are_known_for_lon
     let known = ["--compatibility-for", "known-clients"];
     let refused = scene.check(&without_note, &known);
     assert_eq!(refused.status.code(), Some(1), "the rule decides");
+
     contains_all(
         &stdout(&refused),
         &[

@@ -104,12 +104,14 @@ fn queues(broker: &Broker) -> String {
 #[test]
 fn the_late_reply_to_a_call_that_timed_out_does_not_reach_the_next_one() {
     let broker = Broker::start(&[]);
-    let (mut caller, mut responder) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut caller = Raw::hello(broker.address);
+    let mut responder = Raw::hello(broker.address);
     serve(&mut responder, 1, "q", 1);
     ask(&mut caller, 7, "q", b"A", 20);
     let a: wire::Call = responder.expect(Opcode::Call);
     let error = refused(&mut caller, 7, "timeout");
     assert_eq!(error.details["handed"], "true");
+
     // The same request id once more, as clients may.
     ask(&mut caller, 7, "q", b"B", 60_000);
     let b: wire::Call = responder.expect(Opcode::Call);
@@ -148,7 +150,8 @@ fn files(directory: &Path) -> HashMap<String, u64> {
 #[test]
 fn ten_thousand_calls_that_time_out_leave_depth_memory_and_disk_where_they_were() {
     let broker = Broker::start(&[]);
-    let (mut caller, mut responder) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut caller = Raw::hello(broker.address);
+    let mut responder = Raw::hello(broker.address);
     serve(&mut responder, 1, "q", 100);
     let payload = vec![b'x'; 4 << 10];
     let mut time_out = |rounds: u32| {
@@ -162,10 +165,12 @@ fn ten_thousand_calls_that_time_out_leave_depth_memory_and_disk_where_they_were(
             }
         }
     };
+
     // Buffers have their size after some; the responder's connection is not read, so what it is
     // sent waits in kernel and outbox.
     time_out(2);
-    let (before, files_before) = (memory(&broker), files(broker.data()));
+    let before = memory(&broker);
+    let files_before = files(broker.data());
     let commits = broker.metric("qwerq_journal_batch_entries_count");
     time_out(20);
     assert_eq!(broker.metric("qwerq_calls_total{outcome=\"timeout\"}"), 11_000.0);
@@ -177,11 +182,13 @@ fn ten_thousand_calls_that_time_out_leave_depth_memory_and_disk_where_they_were(
     );
     assert_eq!(files(broker.data()), files_before);
     assert_eq!(queues(&broker), "", "no queue came into being");
+
     drop(responder);
     let mut responder = Raw::hello(broker.address);
     serve(&mut responder, 1, "q", 100);
     let after = memory(&broker);
     assert!(after < before + (24 << 20), "{before} bytes before, {after} after");
+
     ask(&mut caller, 1, "q", b"again", 0);
     let call: wire::Call = responder.expect(Opcode::Call);
     assert_eq!(call.timeout_ms, 30_000, "0 is the default");
@@ -219,15 +226,18 @@ async fn of_many_calls_with_random_delays_no_reply_reaches_the_wrong_caller() {
                 }
             }));
         }
+
         let clients = [
             Client::connect(&broker.broker()).await.expect("a broker"),
             Client::connect(&broker.broker()).await.expect("a broker"),
         ];
-        let (replied, late) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
+        let replied = Arc::new(AtomicU64::new(0));
+        let late = Arc::new(AtomicU64::new(0));
         let callers: Vec<_> = (0..CALLERS)
             .map(|caller| {
                 let client = clients[usize::try_from(caller).expect("64") % clients.len()].clone();
-                let (replied, late) = (Arc::clone(&replied), Arc::clone(&late));
+                let replied = Arc::clone(&replied);
+                let late = Arc::clone(&late);
                 tokio::spawn(async move {
                     for n in 0..MANY_CALLS / CALLERS {
                         let question = format!("caller {caller} call {n}");
@@ -260,7 +270,9 @@ async fn of_many_calls_with_random_delays_no_reply_reaches_the_wrong_caller() {
         for caller in callers {
             caller.await.expect("all calls end");
         }
-        let (replied, late) = (replied.load(Ordering::Relaxed), late.load(Ordering::Relaxed));
+
+        let replied = replied.load(Ordering::Relaxed);
+        let late = late.load(Ordering::Relaxed);
         assert_eq!(replied + late, MANY_CALLS / CALLERS * CALLERS);
         assert!(
             replied >= MANY_CALLS / 8 * 6 && late > 0,
@@ -296,7 +308,8 @@ fn without_a_responder_a_call_fails_at_once_and_makes_no_queue() {
 fn a_responder_that_disconnects_loses_its_calls_at_once_and_no_other_gets_them() {
     let broker = Broker::start(&[]);
     let mut caller = Raw::hello(broker.address);
-    let (mut first, mut second) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut first = Raw::hello(broker.address);
+    let mut second = Raw::hello(broker.address);
     serve(&mut first, 1, "q", 1);
     ask(&mut caller, 1, "q", b"lost", 60_000);
     let _: wire::Call = first.expect(Opcode::Call);
@@ -306,6 +319,7 @@ fn a_responder_that_disconnects_loses_its_calls_at_once_and_no_other_gets_them()
     ask(&mut caller, 2, "q", b"next", 60_000);
     let call: wire::Call = second.expect(Opcode::Call);
     assert_eq!(call.payload, "next");
+
     // The other end: whoever asked is gone, and the responder gets work again.
     drop(caller);
     let mut caller = Raw::hello(broker.address);
@@ -319,11 +333,13 @@ fn a_responder_that_disconnects_loses_its_calls_at_once_and_no_other_gets_them()
 #[test]
 fn a_thousand_calls_wait_for_busy_responders_and_the_next_is_refused() {
     let broker = Broker::start(&[]);
-    let (mut caller, mut responder) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut caller = Raw::hello(broker.address);
+    let mut responder = Raw::hello(broker.address);
     serve(&mut responder, 1, "q", 1);
     for id in 0..=1_000 {
         ask(&mut caller, id, "q", &id.to_be_bytes(), 60_000);
     }
+
     ask(&mut caller, 5_000, "q", b"one too many", 60_000);
     let error = refused(&mut caller, 5_000, "overloaded");
     assert!(error.retry_after_ms > 0 && error.details["waiting"] == "1000", "{error:?}");
@@ -345,17 +361,20 @@ fn a_thousand_calls_wait_for_busy_responders_and_the_next_is_refused() {
 #[test]
 fn the_responder_sees_the_time_that_is_left() {
     let broker = Broker::start(&[]);
-    let (mut caller, mut responder) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut caller = Raw::hello(broker.address);
+    let mut responder = Raw::hello(broker.address);
     serve(&mut responder, 1, "q", 1);
     ask(&mut caller, 1, "q", b"first", 60_000);
     let first: wire::Call = responder.expect(Opcode::Call);
     assert!((59_000..=60_000).contains(&first.timeout_ms), "{}", first.timeout_ms);
+
     ask(&mut caller, 2, "q", b"second", 60_000);
     ask(&mut caller, 3, "q", b"third", 5);
     // The third one's time passes while all three are in the broker, so at least that much of the
     // second one's has too.
     let error = refused(&mut caller, 3, "timeout");
     assert_eq!(error.details["handed"], "false", "it never reached a handler");
+
     answer(&mut responder, &first, b"1");
     let second: wire::Call = responder.expect(Opcode::Call);
     assert_eq!(second.payload, "second");
@@ -368,7 +387,8 @@ fn the_responder_sees_the_time_that_is_left() {
 #[test]
 fn a_cancelled_call_is_answered_once_and_never_reaches_a_handler_any_more() {
     let broker = Broker::start(&[]);
-    let (mut caller, mut responder) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut caller = Raw::hello(broker.address);
+    let mut responder = Raw::hello(broker.address);
     serve(&mut responder, 1, "q", 1);
     ask(&mut caller, 1, "q", b"first", 60_000);
     let first: wire::Call = responder.expect(Opcode::Call);
@@ -378,6 +398,7 @@ fn a_cancelled_call_is_answered_once_and_never_reaches_a_handler_any_more() {
     refused(&mut caller, 2, "cancelled");
     answer(&mut responder, &first, b"1");
     assert_eq!(outcome(&mut caller, 1).expect("a reply"), "1");
+
     // Too late: there is nothing to cancel any more, and so nothing to say.
     caller.send(Opcode::Cancel, None, &wire::Cancel { request_id: 1 });
     let third: wire::Call = responder.expect(Opcode::Call);
@@ -390,7 +411,8 @@ fn a_cancelled_call_is_answered_once_and_never_reaches_a_handler_any_more() {
 fn requests_and_replies_are_held_to_the_contract() {
     let broker = Broker::start(&[]);
     register(&broker, "pricing.get_quote", &["--reply", "shop.v1.Quote"]);
-    let (mut caller, mut responder) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut caller = Raw::hello(broker.address);
+    let mut responder = Raw::hello(broker.address);
     serve(&mut responder, 1, "pricing.get_quote", 4);
     let bad: &[u8] = b"\x08\x01";
     ask(&mut caller, 1, "pricing.get_quote", bad, 60_000);
@@ -407,6 +429,7 @@ fn requests_and_replies_are_held_to_the_contract() {
         (REQUEST, 1),
         "the bad one never came here"
     );
+
     answer(&mut responder, &call, b"\x12\x01\xff");
     let error = refused(&mut caller, 2, "schema-violation");
     assert_eq!((error.details["path"].as_str(), error.details["side"].as_str()), ("note", "reply"));
@@ -454,7 +477,8 @@ fn a_contract_without_a_reply_type_cannot_be_called() {
 #[test]
 fn strict_mode_wants_a_contract_from_callers_and_responders_and_works_with_one() {
     let broker = Broker::start(&["--schema-mode", "strict"]);
-    let (mut caller, mut responder) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut caller = Raw::hello(broker.address);
+    let mut responder = Raw::hello(broker.address);
     ask(&mut caller, 1, "untyped", b"x", 60_000);
     refused(&mut caller, 1, "contract-required");
     responder.send(Opcode::Consume, None, &consume_serve(1, "untyped", 1));
@@ -465,11 +489,13 @@ fn strict_mode_wants_a_contract_from_callers_and_responders_and_works_with_one()
     let call: wire::Call = responder.expect(Opcode::Call);
     answer(&mut responder, &call, QUOTE);
     assert_eq!(&outcome(&mut caller, 2).expect("a reply")[..], QUOTE);
+
     // Field 3 of a Quote is unknown.
     ask(&mut caller, 3, "pricing.get_quote", REQUEST, 60_000);
     let call: wire::Call = responder.expect(Opcode::Call);
     answer(&mut responder, &call, b"\x18\x01");
     assert_eq!(refused(&mut caller, 3, "schema-violation").details["path"], "3");
+
     let unknown = wire::Call {
         contract: vec![9; 32].into(),
         queue: "pricing.get_quote".to_owned(),
@@ -482,7 +508,8 @@ fn strict_mode_wants_a_contract_from_callers_and_responders_and_works_with_one()
 #[test]
 fn a_call_goes_to_a_responder_and_never_to_a_consumer() {
     let broker = Broker::start(&[]);
-    let (mut caller, mut both) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut caller = Raw::hello(broker.address);
+    let mut both = Raw::hello(broker.address);
     both.send(
         Opcode::Consume,
         None,
@@ -491,6 +518,7 @@ fn a_call_goes_to_a_responder_and_never_to_a_consumer() {
     let _: wire::ConsumeAck = both.expect(Opcode::ConsumeAck);
     ask(&mut caller, 1, "q", b"x", 60_000);
     refused(&mut caller, 1, "no-responders");
+
     // A connection's subscriptions share their numbers, whatever their roles.
     both.send(Opcode::Consume, None, &consume_serve(1, "q", 1));
     both.expect_error("subscription-exists");
@@ -503,6 +531,7 @@ fn a_call_goes_to_a_responder_and_never_to_a_consumer() {
         );
         both.expect_error("subscription-exists");
     }
+
     ask(&mut caller, 2, "q", b"x", 60_000);
     let call: wire::Call = both.expect(Opcode::Call);
     assert_eq!(call.subscription, 2);
@@ -514,10 +543,12 @@ fn a_call_goes_to_a_responder_and_never_to_a_consumer() {
 #[test]
 fn credit_pauses_a_responder_and_unsubscribing_ends_it() {
     let broker = Broker::start(&[]);
-    let (mut caller, mut responder) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut caller = Raw::hello(broker.address);
+    let mut responder = Raw::hello(broker.address);
     serve(&mut responder, 1, "q", 1);
     let credit = |prefetch| wire::Credit { subscription: 1, prefetch, ..wire::Credit::default() };
     responder.send(Opcode::Credit, None, &credit(0));
+
     // The answer to this says that the credit is known.
     responder.send(Opcode::QueueList, None, &wire::QueueList::default());
     let _: wire::QueueListResponse = responder.expect(Opcode::QueueListResponse);
@@ -526,6 +557,7 @@ fn credit_pauses_a_responder_and_unsubscribing_ends_it() {
     responder.send(Opcode::Credit, None, &credit(2));
     let first: wire::Call = responder.expect(Opcode::Call);
     let second: wire::Call = responder.expect(Opcode::Call);
+
     // Kept calls can still be replied to; nothing new comes.
     responder.send(
         Opcode::Unsubscribe,
@@ -537,6 +569,7 @@ fn credit_pauses_a_responder_and_unsubscribing_ends_it() {
     refused(&mut caller, 3, "no-responders");
     answer(&mut responder, &first, b"one");
     assert_eq!(outcome(&mut caller, 1).expect("a reply"), "one");
+
     // The number is free again; what is given up with the subscription is lost.
     serve(&mut responder, 1, "q", 1);
     ask(&mut caller, 4, "q", b"4", 60_000);
@@ -550,6 +583,7 @@ fn credit_pauses_a_responder_and_unsubscribing_ends_it() {
     refused(&mut caller, 4, "responder-lost");
     answer(&mut responder, &second, b"two");
     assert_eq!(outcome(&mut caller, 2).expect("a reply"), "two");
+
     responder.send(
         Opcode::Unsubscribe,
         None,
@@ -570,7 +604,8 @@ fn a_call_must_be_correlated() {
 #[test]
 fn a_call_in_flight_is_finished_while_the_broker_drains() {
     let mut broker = Broker::start(&[]);
-    let (mut caller, mut responder) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut caller = Raw::hello(broker.address);
+    let mut responder = Raw::hello(broker.address);
     serve(&mut responder, 1, "q", 2);
     ask(&mut caller, 1, "q", b"x", 60_000);
     ask(&mut caller, 2, "q", b"never", 60_000);
@@ -583,6 +618,7 @@ fn a_call_in_flight_is_finished_while_the_broker_drains() {
     refused(&mut caller, 3, "draining");
     answer(&mut responder, &call, b"y");
     assert_eq!(outcome(&mut caller, 1).expect("a reply"), "y");
+
     let name = outcome(&mut caller, 2).expect_err("nobody replies").name;
     assert!(name == "draining" || name == "responder-lost", "{name}");
     assert!(caller.next().is_none());
@@ -605,6 +641,7 @@ fn a_service_becomes_one_queue_for_each_rpc() {
         let output = register(pricing, &flags);
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
+
     let output = register(pricing, &[&flags[..], &["-q", "eu"]].concat());
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let list = String::from_utf8(broker.run(&["schema", "list", "--json"]).stdout).expect("JSON");
@@ -627,6 +664,7 @@ fn a_service_becomes_one_queue_for_each_rpc() {
         row("pricing.get_quote", "QuoteRequest", "Quote"),
     ];
     assert_eq!(found, expected);
+
     let output = register(
         "service Feed { rpc Get (QuoteRequest) returns (Quote); rpc Watch (QuoteRequest) returns \
          (stream Quote); }",
@@ -637,6 +675,7 @@ fn a_service_becomes_one_queue_for_each_rpc() {
         String::from_utf8_lossy(&output.stderr).contains("Watch"),
         "it says what it leaves out"
     );
+
     let queues = queues(&broker);
     assert!(queues.contains("feed.get") && !queues.contains("feed.watch"), "{queues}");
     assert_eq!(
@@ -675,12 +714,14 @@ fn the_command_line_calls_and_prints_the_reply() {
         "{}",
         String::from_utf8_lossy(&output.stderr)
     );
+
     let output = broker.run(&[&article[..], &["--json", "--timeout", "20s"]].concat());
     let object: Value = serde_json::from_slice(&output.stdout).expect("one object");
     assert_eq!(
         object,
         serde_json::json!({"body": {"cents": "1000"}, "headers": {}, "schema_version": 1})
     );
+
     let output = broker.run(&["call", "-q", "echo", "--body", "hello"]);
     assert_eq!(String::from_utf8_lossy(&output.stdout), "hello\n");
     let output = broker.run(&["call", "-q", "echo", "--hex", "ff00", "--json"]);

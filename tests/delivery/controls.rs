@@ -27,7 +27,8 @@ fn five_orders() -> (Broker, Raw) {
 
 fn worker(broker: &Broker, prefetch: u32, follows_controls: bool) -> Raw {
     let mut raw = Raw::hello(broker.address);
-    let (queue, group) = (QUEUE.to_owned(), "g".to_owned());
+    let queue = QUEUE.to_owned();
+    let group = "g".to_owned();
     raw.consume_as(&wire::Consume {
         subscription: 1,
         queue,
@@ -66,6 +67,7 @@ fn a_pause_recalls_what_has_not_begun_and_the_worker_goes_on_afterwards() {
     done(&broker, &["queue", "pause", "orders"]);
     let recall: wire::Recall = worker.expect(Opcode::Recall);
     assert_eq!(recall, wire::Recall { lease_ids: leases(&held[1..]), ..wire::Recall::default() });
+
     release(&mut worker, recall.lease_ids);
     assert_eq!(begin(&mut worker, &held[0]), []);
     done(&broker, &["queue", "resume", "orders"]);
@@ -92,6 +94,7 @@ fn a_worker_hears_that_an_operator_has_taken_a_message_before_it_gets_it_again()
             cancel: true
         }
     );
+
     let second = worker.take(1);
     done(&broker, &["queue", "purge", "orders", "--yes"]);
     let recall: wire::Recall = worker.expect(Opcode::Recall);

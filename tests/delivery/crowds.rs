@@ -55,6 +55,7 @@ fn clients_that_do_not_read_take_no_more_memory_than_there_is_for_them() {
     for client in &mut deaf {
         (0..10).for_each(|request| look(client, request));
     }
+
     // Others go on meanwhile, with what is small at once, and with what is large when those who do
     // not read have been given up.
     for _ in 0..200 {
@@ -64,6 +65,7 @@ fn clients_that_do_not_read_take_no_more_memory_than_there_is_for_them() {
         let more = own_bytes(&broker).saturating_sub(before);
         assert!(more < MORE_BYTES_MAX, "{more} bytes for clients that do not read");
     }
+
     drop(deaf);
     look(&mut other, 1);
     let looked: wire::Fetched = other.expect(Opcode::Fetched);
@@ -117,11 +119,13 @@ fn publishers_that_fill_their_windows_at_once_are_all_answered() {
     let before = own_bytes(&broker);
     let (said, heard) = channel();
     for _ in 0..PUBLISHERS {
-        let (said, address) = (said.clone(), broker.address);
+        let said = said.clone();
+        let address = broker.address;
         std::thread::spawn(move || {
             fill_window(address, EACH, &|refused| said.send(refused).expect("the test runs"))
         });
     }
+
     drop(said);
     for _ in 0..PUBLISHERS * EACH {
         let refused = next("a publisher is answered", &heard).expect("none of them has given up");
@@ -172,6 +176,7 @@ fn a_broker_with_512_mib_serves_others_while_a_thousand_clients_flood_it_and_do_
                 .all(|result| result.error.is_none())
         );
     }
+
     let mut consumers: Vec<Raw> = (0..50).map(|_| Raw::hello(broker.address)).collect();
     for (number, consumer) in consumers.iter_mut().enumerate() {
         let consume = wire::Consume {
@@ -182,13 +187,16 @@ fn a_broker_with_512_mib_serves_others_while_a_thousand_clients_flood_it_and_do_
         };
         consumer.send(Opcode::Consume, None, &consume);
     }
+
     let (said, heard) = channel();
     for _ in 0..PUBLISHERS {
-        let (said, address) = (said.clone(), broker.address);
+        let said = said.clone();
+        let address = broker.address;
         std::thread::spawn(move || {
             fill_window(address, EACH, &|refused| said.send(refused).expect("the test runs"))
         });
     }
+
     drop(said);
     let mut longest = Duration::ZERO;
     let mut go_on = || {
@@ -205,6 +213,7 @@ fn a_broker_with_512_mib_serves_others_while_a_thousand_clients_flood_it_and_do_
         lookers.push(looker);
         go_on();
     }
+
     for _ in 0..PUBLISHERS * EACH {
         assert_eq!(
             next("a publisher is answered", &heard).expect("none of them has given up"),
@@ -237,11 +246,14 @@ fn pages_lead_to_all_queues_however_long_their_list_is() {
             let _: wire::Done = client.expect(Opcode::Done);
         }
     }
+
     // Whoever does not ask for pages gets a whole frame: older clients know no next one.
     let whole: wire::QueueListResponse =
         client.ask(Opcode::QueueList, &wire::QueueList::default(), Opcode::QueueListResponse);
     assert_eq!((whole.queues.len(), whole.next.as_str()), (QUEUES, ""));
-    let (mut listed, mut pages, mut after) = (Vec::new(), 0, String::new());
+    let mut listed = Vec::new();
+    let mut pages = 0;
+    let mut after = String::new();
     loop {
         let list = wire::QueueList { after, limit: 100_000, ..wire::QueueList::default() };
         let page: wire::QueueListResponse =
@@ -253,6 +265,7 @@ fn pages_lead_to_all_queues_however_long_their_list_is() {
             break;
         }
     }
+
     assert!(pages > 1, "all fit one page");
     assert!(
         listed.iter().cloned().eq((0..QUEUES).map(name)),
@@ -268,6 +281,7 @@ fn a_broker_without_file_descriptors_for_more_connections_takes_them_later() {
     let broker = Broker::start_by(runner, directory.path().join("data"));
     let mut client = Raw::hello(broker.address);
     let waiting: Vec<Raw> = (0..100).map(|_| Raw::connect(broker.address)).collect();
+
     // There are enough for the broker's own files: it writes several segments of its journal.
     for _ in 0..60 {
         assert!(

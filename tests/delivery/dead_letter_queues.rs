@@ -66,12 +66,14 @@ fn a_shared_queue_takes_dead_letters_and_publishes_and_each_source_sees_only_its
         ),
         (vec!["o1".into(), "o2".into()], 1)
     );
+
     contains_all(&run(&broker, "explain orders --seq 0"), &["message 0 of `failed`"]);
     contains_all(
         &stdout(&broker.run(&["status"])),
         &["failed", "4 dead letters", "dlq redrive orders"],
     );
     assert_eq!(broker.metric("qwerq_dead_letters"), 4.0);
+
     contains_all(&stderr(&broker.run(&["dlq", "list", "failed"])), &["qwer-q dlq list orders"]);
     let [source, target] =
         ["orders", "failed"].map(|queue| broker.get(&format!("/queues/{queue}/dead-letters")).1);
@@ -85,6 +87,7 @@ fn a_shared_queue_takes_dead_letters_and_publishes_and_each_source_sees_only_its
     run(&broker, "dlq redrive orders");
     run(&broker, "dlq purge mails");
     assert_eq!(payloads(raw.stored("failed")), ["direct"]);
+
     let back = regions::fetch(&mut raw, "orders", "workers");
     assert_eq!(
         back.iter().map(|message| (message.attempt, message.headers.len())).collect::<Vec<_>>(),
@@ -98,7 +101,8 @@ fn a_chain_keeps_the_message_adds_up_its_attempts_and_names_the_last_source_once
     run(&broker, "queue create last");
     run(&broker, "queue update failed --dead-letter-queue last");
     let headers = vec![wire::Header { name: "trace".into(), value: "t".into() }];
-    let (ordering_key, lane) = ("k".to_owned(), "acme".to_owned());
+    let ordering_key = "k".to_owned();
+    let lane = "acme".to_owned();
     let item = wire::PublishItem {
         payload: "p".into(),
         headers,
@@ -129,6 +133,7 @@ fn a_chain_keeps_the_message_adds_up_its_attempts_and_names_the_last_source_once
         ["trace", "qwerq-source-queue", "qwerq-attempts"].map(|name| header(&message, name)),
         ["t", "failed", "2"].map(Some)
     );
+
     let size =
         message.headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>()
             + 1;
@@ -143,6 +148,7 @@ fn a_full_queue_still_takes_dead_letters_and_its_time_to_live_ends_with_a_redriv
         raw.publish_payloads("failed", &[b"c"])[0].error.as_ref().map(|error| &*error.name),
         Some("queue-full")
     );
+
     let mut expire = |queue: &str| {
         let page: wire::StoredPage = raw.ask(
             Opcode::Dump,
@@ -185,6 +191,7 @@ fn lists_show_the_dead_letters_of_both_places() {
         json_lines(&broker, &["dlq", "list", "orders", "--by-error", "--json"])[0]["count"],
         4
     );
+
     contains_all(&run(&broker, "explain orders --seq 1"), &["orders.dlq"]);
     contains_all(&broker.get("/queues/orders/dead-letters").1, &[">x</textarea>", ">c</textarea>"]);
     let page = |query: &str| {
@@ -200,6 +207,7 @@ fn lists_show_the_dead_letters_of_both_places() {
     };
     let first = page("limit=2");
     assert_eq!(places(&first), json!([["failed", 1], ["orders.dlq", 0]]));
+
     let rest = page(&format!("from_seq={}", first["next"]));
     assert_eq!(
         (places(&rest), &rest["next"]),
@@ -258,6 +266,7 @@ fn a_redrive_takes_the_dead_letters_of_both_places_and_a_purge_those_of_the_name
             "{command}"
         );
     }
+
     let (broker, _) = in_both_places(&[b"x"]);
     let json = [("Content-Type", "application/json")];
     assert_eq!(
@@ -281,12 +290,14 @@ fn while_the_named_queue_is_missing_the_own_one_takes_the_dead_letters_and_its_n
     give_up(&mut raw, "orders", &[b"meanwhile"]);
     run(&broker, "queue update orders --max-deliveries 2");
     assert_eq!(payloads(raw.letters("orders")), ["meanwhile"]);
+
     run(&broker, "queue create failed");
     give_up(&mut raw, "orders", &[b"later"]);
     assert_eq!(
         (payloads(raw.letters("orders")), payloads(raw.letters("orders.dlq"))),
         (vec!["later".into()], vec!["meanwhile".into()])
     );
+
     contains_all(&stdout(&broker.run(&["status"])), &["dlq redrive orders.dlq"]);
     for (name, holder, payload) in
         [("orders", "failed", "later"), ("orders.dlq", "orders.dlq", "meanwhile")]
@@ -296,6 +307,7 @@ fn while_the_named_queue_is_missing_the_own_one_takes_the_dead_letters_and_its_n
             .take();
         assert_eq!(json!([first["queue"], first["payload_text"]]), json!([holder, payload]));
     }
+
     run(&broker, "dlq redrive orders.dlq");
     assert_eq!(
         (payloads(raw.stored("orders")), payloads(raw.stored("failed"))),
@@ -320,6 +332,7 @@ fn a_missing_queue_a_stream_a_dlq_and_a_circle_are_refused() {
             &[says],
         );
     }
+
     fails(&broker, 2, &["queue", "update", "failed", "--dead-letter-queue", "a b"]);
     // The name stays with its sources, so a new queue could close a circle too.
     run(&broker, "queue delete failed --yes");
@@ -352,7 +365,8 @@ fn naming_a_queue_needs_the_right_to_publish_to_it() {
         );
         made[0]["secret"].as_str().expect("a secret").to_owned()
     };
-    let (without, with) = (create("without", &[]), create("with", &["--publish", "failed"]));
+    let without = create("without", &[]);
+    let with = create("with", &["--publish", "failed"]);
     for verb in ["create", "update"] {
         let command = |secret: &str| {
             format!("queue {verb} new --dead-letter-queue failed --auth-token {secret}")
@@ -380,6 +394,7 @@ fn the_named_queue_has_no_contract_or_that_of_its_sources_whichever_changes() {
     let checked: wire::SchemaResponse =
         Raw::hello(broker.address).ask(Opcode::SchemaRegister, &dry_run, Opcode::SchemaResponse);
     assert_eq!((checked.refused, &*checked.findings[0].rule), (true, "dead-letter-queue"));
+
     ["orders", "mails", "failed"].into_iter().for_each(|queue| register(&broker, queue, "", &[]));
     contains_all(&register_refused("orders", other), &["dead letters of `orders`"]);
     register(&broker, "failed", "  bool paid = 2;\n", &[]);

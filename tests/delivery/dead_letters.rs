@@ -64,6 +64,7 @@ fn a_message_that_uses_up_its_deliveries_becomes_a_dead_letter_that_says_why() {
     raw.consume("orders", "billing", 1);
     let first = raw.take_one();
     assert_eq!(nack_to_the_end(&mut raw, first), [1, 2, 3, 4, 5]);
+
     let letters = raw.letters("orders");
     assert_eq!(letters.len(), 1);
     let letter = &letters[0];
@@ -82,6 +83,7 @@ fn a_message_that_uses_up_its_deliveries_becomes_a_dead_letter_that_says_why() {
     ] {
         assert_eq!(header(letter, name), Some(value), "{name} of {letter:?}");
     }
+
     assert!(header(letter, "qwerq-first-failed-at") <= header(letter, "qwerq-failed-at"));
     assert_eq!(raw.info("orders").depth, 0);
     assert_eq!(broker.metric("qwerq_messages_dead_lettered_total"), 1.0);
@@ -138,6 +140,7 @@ fn on_failure_drop_and_retry_forever_make_no_letters() {
             &wire::Settle { lease_ids: vec![delivered.lease_id], ..nack() },
         );
     }
+
     let mut other = Raw::hello(broker.address);
     other.consume("retries", "g", 1);
     for attempt in 1..=7 {
@@ -148,6 +151,7 @@ fn on_failure_drop_and_retry_forever_make_no_letters() {
             wire::Settle { lease_ids: vec![delivered.lease_id], delay_ms: Some(0), ..nack() };
         other.send(opcode, None, &settle);
     }
+
     assert_eq!(raw.info("drops").depth, 0);
     assert_eq!(raw.info("retries").depth, 1);
     for queue in ["drops.dlq", "retries.dlq"] {
@@ -165,11 +169,13 @@ fn letters_survive_a_kill_and_are_read_like_any_queue() {
     for delivered in raw.take(2) {
         raw.settle(Opcode::Reject, &delivered, reject("no"));
     }
+
     broker.kill();
     broker.restart();
     let mut raw = Raw::hello(broker.address);
     assert_eq!(raw.letters("orders").len(), 2);
     assert_eq!(raw.info("orders").depth, 0);
+
     raw.consume("orders.dlq", "repair", 2);
     let letters = raw.take(2);
     assert_eq!((letters[0].payload.as_ref(), letters[0].attempt), (b"a".as_slice(), 1));
@@ -200,6 +206,7 @@ fn a_redriven_letter_goes_to_its_group_alone_with_attempts_anew() {
         &wire::Redrive { letters: Some(of("orders")), ..wire::Redrive::default() },
     );
     assert_eq!((outcome.redriven, outcome.refused, outcome.next_seq), (1, 0, None));
+
     let again = billing.take_one();
     assert_eq!(
         (again.payload.as_ref(), again.attempt, again.id.clone()),
@@ -207,6 +214,7 @@ fn a_redriven_letter_goes_to_its_group_alone_with_attempts_anew() {
     );
     assert!(again.headers.is_empty(), "{again:?}");
     assert!(raw.letters("orders").is_empty());
+
     // The next that audit gets is the next that is published: it never sees the letter again.
     raw.publish_payloads("orders", &[b"next"]);
     assert_eq!(audit.take_one().payload, "next");
@@ -226,6 +234,7 @@ fn a_letter_can_be_redriven_to_all_groups_or_another_queue_but_never_to_dead_let
     for delivered in raw.take(2) {
         raw.settle(Opcode::Reject, &delivered, reject("no"));
     }
+
     let mut admin = Raw::hello(broker.address);
     let letters = admin.letters("orders");
     let one = wire::DeadLetters { id: letters[0].id.clone(), ..of("orders") };
@@ -235,6 +244,7 @@ fn a_letter_can_be_redriven_to_all_groups_or_another_queue_but_never_to_dead_let
     );
     assert_eq!(outcome.redriven, 1);
     assert_eq!(raw.take_one().payload, "a");
+
     admin.send(
         Opcode::Redrive,
         None,
@@ -268,6 +278,7 @@ fn one_letter_can_be_redriven_with_another_payload() {
     for delivered in raw.take(2) {
         raw.settle(Opcode::Reject, &delivered, reject("no"));
     }
+
     let mut admin = Raw::hello(broker.address);
     let letters = admin.letters("orders");
     let repaired = |letters| wire::Redrive {
@@ -282,6 +293,7 @@ fn one_letter_can_be_redriven_with_another_payload() {
         &repaired(wire::DeadLetters { id: letters[1].id.clone(), ..of("orders") }),
     );
     assert_eq!((outcome.redriven, outcome.refused), (1, 0));
+
     let again = raw.take_one();
     assert_eq!(
         (again.payload.as_ref(), again.attempt, again.id),
@@ -303,6 +315,7 @@ fn letters_are_chosen_by_group_reason_time_and_number() {
         };
         let _: wire::Done = raw.ask(Opcode::GroupCreate, &request, Opcode::Done);
     }
+
     raw.publish_payloads("orders", &[b"a", b"b", b"c"]);
     for group in ["billing", "audit"] {
         let mut consumer = Raw::hello(broker.address);
@@ -311,6 +324,7 @@ fn letters_are_chosen_by_group_reason_time_and_number() {
             consumer.settle(Opcode::Reject, &delivered, reject("no"));
         }
     }
+
     let all = raw.letters("orders");
     assert_eq!(all.len(), 6);
     let mut count = |wanted: wire::DeadLetters| {
@@ -334,6 +348,7 @@ fn letters_are_chosen_by_group_reason_time_and_number() {
             .len(),
         0
     );
+
     let page = count(wire::DeadLetters { max: 4, ..of("orders") });
     assert_eq!((page.messages.len(), page.messages[3].seq), (4, 3));
     assert_eq!(count(wire::DeadLetters { from_seq: 4, ..of("orders") }).messages.len(), 2);
@@ -359,6 +374,7 @@ fn the_next_of_a_key_goes_after_its_head_became_a_dead_letter() {
     raw.consume("orders", "g", 10);
     let first = raw.take_one();
     assert_eq!(first.payload, "1");
+
     let (_, meanwhile) = raw.settle(Opcode::Reject, &first, reject("no"));
     let next = meanwhile.into_iter().next().unwrap_or_else(|| raw.take_one());
     assert_eq!(next.payload, "2");
@@ -374,7 +390,8 @@ fn ten_bad_messages_hold_up_no_good_ones() {
     raw.publish_payloads("orders", &bad);
     raw.publish_payloads("orders", &good);
     raw.consume("orders", "g", 10);
-    let (mut acked, mut attempts) = (0, Vec::new());
+    let mut acked = 0;
+    let mut attempts = Vec::new();
     while acked < 1_000 || attempts.len() < 50 {
         for delivered in raw.expect::<wire::Deliver>(Opcode::Message).messages {
             let (opcode, settle) = if delivered.payload == "bad" {
@@ -386,6 +403,7 @@ fn ten_bad_messages_hold_up_no_good_ones() {
             if opcode == Opcode::Nack { attempts.push(delivered.seq) } else { acked += 1 }
         }
     }
+
     for seq in 0..10 {
         assert_eq!(
             attempts.iter().filter(|attempted| **attempted == seq).count(),
@@ -393,6 +411,7 @@ fn ten_bad_messages_hold_up_no_good_ones() {
             "deliveries of {seq}"
         );
     }
+
     assert_eq!(raw.letters("orders").len(), 10);
     // The acks were not confirmed, and on a slow disk a read does not wait for them.
     until("the queue is empty", || raw.info("orders").depth == 0);
@@ -429,15 +448,18 @@ fn with_on_invalid_dlq_a_message_that_breaks_the_contract_is_kept_with_the_viola
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     create_with_contract(&broker, &mut raw);
-    let (valid, invalid): (&[u8], &[u8]) = (b"\x0a\x01a\x10\x05", b"\x0a\x01a\x12\x01x");
+    let valid: &[u8] = b"\x0a\x01a\x10\x05";
+    let invalid: &[u8] = b"\x0a\x01a\x12\x01x";
     let results = raw.publish_payloads("orders", &[valid, invalid, valid]);
     assert!(results[1].dead_lettered && !results[1].id.is_empty(), "{results:?}");
+
     let error = results[1].error.as_ref().expect("the violation");
     assert_eq!(
         (error.name.as_str(), error.details["path"].as_str()),
         ("schema-violation", "cents")
     );
     assert_eq!((results[0].seq, results[2].seq), (Some(0), Some(1)));
+
     let letters = raw.letters("orders");
     assert_eq!((letters[0].payload.as_ref(), &letters[0].id), (invalid, &results[1].id));
     assert_eq!(header(&letters[0], "qwerq-reason"), Some("invalid"));
@@ -446,6 +468,7 @@ fn with_on_invalid_dlq_a_message_that_breaks_the_contract_is_kept_with_the_viola
     for part in ["schema-violation", "path=cents", "offset=3", "version=1"] {
         assert!(text.contains(part), "{part} in {text}");
     }
+
     // It still breaks the contract, so it stays; elsewhere there is none.
     let outcome = redrive(
         &mut raw,
@@ -453,6 +476,7 @@ fn with_on_invalid_dlq_a_message_that_breaks_the_contract_is_kept_with_the_viola
     );
     assert_eq!((outcome.redriven, outcome.refused), (0, 1));
     assert_eq!(outcome.refusal.expect("why").name, "schema-violation");
+
     raw.create("anything", wire::QueueOptions::default());
     let elsewhere = wire::Redrive {
         letters: Some(of("orders")),
@@ -460,6 +484,7 @@ fn with_on_invalid_dlq_a_message_that_breaks_the_contract_is_kept_with_the_viola
         ..wire::Redrive::default()
     };
     assert_eq!(redrive(&mut raw, &elsewhere).redriven, 1);
+
     let atomic = wire::Publish {
         queue: "orders".to_owned(),
         items: [valid, invalid]
@@ -486,6 +511,7 @@ fn two_queues_redriven_into_each_other_never_loop_and_lose_nothing() {
         raw.create(queue, retries_at_once());
         raw.publish_payloads(queue, &[queue.as_bytes()]);
     }
+
     for round in 0..4 {
         for (number, queue) in [(1, "a"), (2, "b")] {
             raw.consume_as(&wire::Consume {
@@ -572,6 +598,7 @@ fn a_full_queue_refuses_a_redrive_and_the_letter_stays() {
     let outcome = redrive(&mut admin, &all());
     assert_eq!((outcome.refused, outcome.refusal.expect("why").name.as_str()), (1, "queue-full"));
     assert_eq!(admin.letters("orders").len(), 1);
+
     let other = raw.take_one();
     raw.ack(&other);
     // Inside the dedup window: the key is remembered, and does not matter here.
@@ -589,7 +616,9 @@ fn whoever_follows_next_seq_sees_every_dead_letter() {
     for delivered in raw.take(25) {
         raw.settle(Opcode::Reject, &delivered, reject("no such customer"));
     }
-    let (mut seen, mut from_seq) = (Vec::new(), Some(0));
+
+    let mut seen = Vec::new();
+    let mut from_seq = Some(0);
     while let Some(from) = from_seq {
         let wanted = wire::DeadLetters { max: 10, from_seq: from, ..of("orders") };
         let page: wire::Fetched = raw.ask(Opcode::DeadLetters, &wanted, Opcode::Fetched);
@@ -628,6 +657,7 @@ fn what_is_purged_can_be_published_again_under_its_key_as_a_dead_letter_too() {
         assert!(!publish(&mut raw, delay_ms) && publish(&mut raw, delay_ms));
         assert_eq!(purge(&mut raw, "orders").messages, 1);
     }
+
     for purges_all in [true, false, true] {
         assert!(!publish(&mut raw, None), "what was purged is new");
         let fetch = wire::Fetch {
@@ -640,12 +670,14 @@ fn what_is_purged_can_be_published_again_under_its_key_as_a_dead_letter_too() {
             raw.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages.remove(0);
         raw.settle(Opcode::Reject, &delivered, reject("no such customer"));
         assert!(publish(&mut raw, None), "a dead letter keeps its key");
+
         let purged: wire::Purged = match purges_all {
             true => purge(&mut raw, "orders.dlq"),
             false => raw.ask(Opcode::DeadLettersPurge, &of("orders"), Opcode::QueuePurged),
         };
         assert_eq!(purged.messages, 1);
     }
+
     broker.kill();
     broker.restart();
     raw = Raw::hello(broker.address);
@@ -681,7 +713,8 @@ fn every_message_has_an_id_of_its_own_dead_letters_too() {
 fn a_redrive_and_a_purge_take_only_the_dead_letters_that_were_there_when_they_began() {
     const LETTERS: u64 = 2_500;
     let broker = Broker::start(&[]);
-    let (mut admin, mut worker) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut admin = Raw::hello(broker.address);
+    let mut worker = Raw::hello(broker.address);
     let mut reject_all = || {
         let fetch =
             wire::Fetch { queue: "orders".to_owned(), max: 10_000, ..wire::Fetch::default() };
@@ -696,7 +729,9 @@ fn a_redrive_and_a_purge_take_only_the_dead_letters_that_were_there_when_they_be
     admin.publish_payloads("orders", &[&b"x"[..]; 2_500]);
     reject_all();
 
-    let (mut next, mut redriven, mut requests) = (Some(0), 0, 0);
+    let mut next = Some(0);
+    let mut redriven = 0;
+    let mut requests = 0;
     while let Some(from_seq) = next {
         let letters = Some(wire::DeadLetters { from_seq, ..of("orders") });
         let piece = redrive(&mut admin, &wire::Redrive { letters, ..wire::Redrive::default() });
@@ -706,7 +741,8 @@ fn a_redrive_and_a_purge_take_only_the_dead_letters_that_were_there_when_they_be
     }
     assert!(redriven == LETTERS && requests > 1, "{redriven} in {requests} requests");
 
-    let (mut next, mut later) = (Some(0), 0);
+    let mut next = Some(0);
+    let mut later = 0;
     while let Some(from_seq) = next {
         let purge = wire::DeadLetters { from_seq, ..of("orders") };
         next = admin

@@ -41,6 +41,7 @@ fn no_consumer_creates_a_group_and_the_error_says_what_to_do() {
         &["no group `biling`", "(`billing`, `mailer`)", "[[queue.group]]"],
     );
     assert_eq!((error.subscription, &*error.details["group"]), (Some(9), "biling"));
+
     raw.send(Opcode::Consume, None, &consume("orders", ""));
     raw.expect_error("group-required");
     raw.send(

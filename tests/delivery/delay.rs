@@ -71,6 +71,7 @@ fn delayed_messages_survive_a_restart_and_count_toward_the_limits() {
     let at = |payload| wire::PublishItem { deliver_at_ms: Some(due), ..item(payload) };
     let results = publish(&mut raw, "jobs", vec![at("a"), at("b"), item("c")]);
     assert_eq!(results[2].error.as_ref().map(|error| error.name.as_str()), Some("queue-full"));
+
     let info = raw.info("jobs");
     assert_eq!((info.depth, info.delayed, info.ready, info.next_seq), (2, 2, 0, 0));
     assert_eq!(broker.metric("qwerq_queue_delayed{queue=\"jobs\"}"), 2.0);
@@ -188,6 +189,7 @@ fn with_on_expiry_dlq_an_expired_message_becomes_a_letter() {
         (header(&letters[0], "qwerq-reason"), header(&letters[0], "qwerq-group")),
         (Some("expired"), None)
     );
+
     // It does not expire again.
     let wanted = wire::DeadLetters { queue: "jobs".to_owned(), ..wire::DeadLetters::default() };
     let outcome: wire::Redriven = raw.ask(
@@ -214,6 +216,7 @@ fn a_leased_message_does_not_expire_until_it_comes_back() {
         ],
     );
     let leased = raw.take(2);
+
     // Expiries are looked at in order, so once this one is gone theirs has passed.
     publish(&mut raw, "witness", vec![wire::PublishItem { ttl_ms: Some(500), ..item("w") }]);
     until("the witness has expired", || raw.info("witness").depth == 0);
@@ -225,6 +228,7 @@ fn a_leased_message_does_not_expire_until_it_comes_back() {
         wire::Settle { delay_ms: Some(0), ..wire::Settle::default() },
     );
     assert_eq!(settled.settled, 1);
+
     until("the message that came back has expired", || raw.info("jobs").depth == 0);
     publish(&mut raw, "jobs", vec![item("next")]);
     assert_eq!(raw.take_one().payload, "next");

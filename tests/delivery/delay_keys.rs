@@ -94,6 +94,7 @@ fn a_publish_replaces_payload_and_time_also_within_one_request_and_in_a_stream()
             (outcomes(&second), second[0].seq),
             (vec!["replaced", "new", "replaced"], Some(0))
         );
+
         until("b2 is due", || raw.stored(QUEUE).len() == 2);
         assert!(
             !cancel(&mut raw, &by_key("b")) && !cancel(&mut raw, &by_id(&second[2].id)),
@@ -108,6 +109,7 @@ fn a_publish_replaces_payload_and_time_also_within_one_request_and_in_a_stream()
             (count("published"), count("replaced"), count("cancelled"), raw.info(QUEUE).depth),
             (7.0, 3.0, 1.0, 3)
         );
+
         let _: wire::Purged = raw.ask(
             Opcode::QueuePurge,
             &wire::QueueName { name: QUEUE.to_owned() },
@@ -207,6 +209,7 @@ fn requests_that_do_not_wait_for_each_other_keep_their_order_and_survive_a_kill(
                 raw.send(Opcode::CancelDelayed, Some(1 + 2 * round + again), &by_key("a"))
             });
         }
+
         for _ in 0..100 {
             for expected in ["new", "replaced"] {
                 assert_eq!(
@@ -219,6 +222,7 @@ fn requests_that_do_not_wait_for_each_other_keep_their_order_and_survive_a_kill(
                 .map(|()| raw.expect::<wire::DelayedCancelled>(Opcode::DelayedCancelled).removed);
             assert_eq!(removed, [true, false], "{commits}");
         }
+
         broker.kill();
         broker.restart();
         assert_eq!(Raw::hello(broker.address).info(QUEUE).depth, 0, "{commits}");
@@ -265,6 +269,7 @@ fn a_message_that_falls_due_during_a_dump_comes_once_and_in_its_place() {
             .chain((0..COUNT).map(|number| number.to_string()))
             .chain(["later".to_owned()])
     };
+
     // The first page must be read before anything is due. A slow machine needs a longer delay for
     // that.
     let mut last = (0..)

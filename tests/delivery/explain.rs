@@ -99,6 +99,7 @@ fn a_message_is_followed_from_publish_to_settlement() {
     check(&broker, &["--id", &id], "no-group", &["no group", "message 0"]);
     check(&broker, &[], "no-group", &["no group"]);
     assert_eq!(fetch(&mut raw, "billing", 1).len(), 1);
+
     let leased = check(
         &broker,
         &["--id", &id],
@@ -160,6 +161,7 @@ fn a_key_is_blocked_by_the_message_before_it() {
     for (payload, key) in [(&b"a"[..], "k"), (b"b", "k"), (b"c", "other")] {
         publish(&mut raw, item(payload, key));
     }
+
     assert_eq!(fetch(&mut raw, "", 9).len(), 2, "the second message of the key waits");
     let told = check(
         &broker,
@@ -171,6 +173,7 @@ fn a_key_is_blocked_by_the_message_before_it() {
         (&told["details"]["blocked_by"], &told["details"]["blocked_by_cause"]),
         (&"0".into(), &"leased".into())
     );
+
     check(&broker, &["--key", "k"], "leased", &["key `k` waits", "message 0 is leased"]);
     check(
         &broker,
@@ -241,6 +244,7 @@ fn a_dead_letter_a_delayed_and_a_suspect_message_are_told() {
             (&"rejected".into(), &"0".into())
         );
     }
+
     let delayed = id_of(&publish(
         &mut raw,
         wire::PublishItem { delay_ms: Some(3_600_000), ..item(b"later", "") },
@@ -263,6 +267,7 @@ fn a_dead_letter_a_delayed_and_a_suspect_message_are_told() {
     let _: wire::ConsumeAck = raw.expect(Opcode::ConsumeAck);
     let other: wire::Deliver = raw.expect(Opcode::Message);
     drop(killed);
+
     // Until the broker has noticed, and has made the attempt durable.
     until("the message is a suspect", || {
         explain(&broker, &["--id", &suspect]).1["cause"] == "isolated-suspect"
@@ -276,6 +281,7 @@ fn a_dead_letter_a_delayed_and_a_suspect_message_are_told() {
     settle(&mut raw, Opcode::Ack, &other.messages[0], None, "");
     let alone: wire::Deliver = raw.expect(Opcode::Message);
     assert_eq!((alone.messages.len(), alone.messages[0].attempt), (1, 2));
+
     check(
         &broker,
         &["--id", &suspect],
@@ -328,10 +334,12 @@ fn what_cannot_be_asked_is_refused() {
 fn others_publish_while_a_message_is_looked_for() {
     const MESSAGES: usize = 200_000;
     let broker = Broker::start(&["--durability", "none"]);
-    let (mut asking, mut other) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut asking = Raw::hello(broker.address);
+    let mut other = Raw::hello(broker.address);
     for _ in 0..MESSAGES / 20_000 {
         asking.publish_payloads("orders", &[b"x".as_slice(); 20_000]);
     }
+
     // No message has this id, so that all of them are looked at.
     let explain = wire::Explain {
         queue: "orders".to_owned(),
@@ -353,10 +361,12 @@ fn others_publish_while_a_message_is_looked_for() {
 fn the_searches_of_a_client_that_has_left_stop() {
     const STEPS: &str = "qwerq_job_steps_total";
     let broker = Broker::start(&["--durability", "none"]);
-    let (mut leaving, mut other) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut leaving = Raw::hello(broker.address);
+    let mut other = Raw::hello(broker.address);
     for _ in 0..5 {
         other.publish_payloads(QUEUE, &[b"x".as_slice(); 20_000]);
     }
+
     // No message has this id. Each search needs 100 steps or more, so all of them need 30,000.
     let explain = wire::Explain {
         queue: QUEUE.to_owned(),
@@ -366,6 +376,7 @@ fn the_searches_of_a_client_that_has_left_stop() {
     (0..300).for_each(|number| leaving.send(Opcode::Explain, Some(number), &explain));
     until("the searches begin", || broker.metric(STEPS) > 0.0);
     drop(leaving);
+
     // Each turn of the shard takes a step while there is a job, and a request needs a turn.
     until("the steps stop", || {
         let before = broker.metric(STEPS);
@@ -400,6 +411,7 @@ fn a_message_gets_one_last_attempt_after_max_deliveries_is_lowered() {
     for (message, delay_ms) in fetch(&mut raw, "billing", 2).iter().zip([3_600_000, 0]) {
         settle(&mut raw, Opcode::Nack, message, Some(delay_ms), "");
     }
+
     let update = |flags: &[&str]| {
         assert!(broker.run(&[&["queue", "update", QUEUE], flags].concat()).status.success())
     };
@@ -412,6 +424,7 @@ fn a_message_gets_one_last_attempt_after_max_deliveries_is_lowered() {
         &["after attempt 1; max_deliveries is now 1, so it gets one last attempt"],
     );
     assert_eq!(told["details"]["last_attempt"], "true");
+
     check(&broker, &["--seq", "1"], "no-consumer", &["one last attempt"]);
     let last = fetch(&mut raw, "billing", 1).remove(0);
     check(

@@ -53,6 +53,7 @@ fn a_repeat_stores_only_failed_and_missing_parts_after_a_restart_and_in_a_full_q
         outcomes(&publish(&mut raw, "pages", rows("abcd", &id))),
         ["duplicate", "duplicate", "duplicate", "queue-full"]
     );
+
     run(&broker, "consume pages -n 1");
     run(&broker, "consume pages -n 1 --reject broken");
     broker.kill();

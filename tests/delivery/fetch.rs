@@ -53,6 +53,7 @@ fn a_fetch_gets_what_is_ready_up_to_max_in_one_reply() {
     assert!(first.iter().all(|message| message.attempt == 1
         && message.lease_id.len() == 24
         && message.lease_ms == 30_000));
+
     let rest = fetched(&mut raw, &wire::Fetch { visibility_timeout_ms: 9_000, ..fetch(2) });
     assert_eq!((payloads(&rest), rest[0].lease_ms), (vec![&b"c"[..]], 9_000));
     assert_eq!(acked(&mut raw, &[first, rest].concat()), 3);
@@ -77,12 +78,14 @@ fn a_fetch_without_correlation_keeps_its_place_and_must_not_wait() {
         raw.send(Opcode::Fetch, None, &fetch(1));
         raw.send(Opcode::Publish, None, &publish);
     }
+
     for _ in 0..20 {
         let _: wire::PublishAck = raw.expect(Opcode::PublishAck);
         let fetched: wire::Fetched = raw.expect(Opcode::Fetched);
         assert_eq!(fetched.messages.len(), 1, "what was published before it is there");
         let _: wire::PublishAck = raw.expect(Opcode::PublishAck);
     }
+
     raw.send(Opcode::Fetch, None, &wire::Fetch { wait_ms: 1, ..fetch(1) });
     raw.expect_error("correlation-required");
     assert!(raw.next().is_none(), "a protocol error closes the connection");
@@ -91,7 +94,8 @@ fn a_fetch_without_correlation_keeps_its_place_and_must_not_wait() {
 #[test]
 fn a_fetch_that_waits_is_answered_by_the_first_message_or_when_its_time_is_up() {
     let broker = Broker::start(&[]);
-    let (mut raw, mut publisher) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut raw = Raw::hello(broker.address);
+    let mut publisher = Raw::hello(broker.address);
     raw.send(Opcode::Fetch, Some(7), &wire::Fetch { wait_ms: 10, ..fetch(5) });
     let frame = raw.next().expect("an answer");
     assert_eq!(
@@ -104,6 +108,7 @@ fn a_fetch_that_waits_is_answered_by_the_first_message_or_when_its_time_is_up() 
     publisher.publish_payloads(QUEUE, &[b"a", b"b"]);
     let woken: wire::Fetched = raw.expect(Opcode::Fetched);
     assert_eq!(payloads(&woken.messages), [b"a", b"b"]);
+
     publisher.publish_payloads(QUEUE, &[b"c"]);
     let info = info(&mut raw);
     assert_eq!(
@@ -122,6 +127,7 @@ fn a_fetch_that_is_cancelled_takes_nothing() {
     raw.send(Opcode::Cancel, None, &wire::Cancel { request_id: 8 });
     raw.send(Opcode::Cancel, None, &wire::Cancel { request_id: 7 });
     raw.expect_error("cancelled");
+
     // In one breath: whichever comes first, there is one reply, and a cancelled fetch has leased
     // nothing.
     raw.publish_payloads(QUEUE, &[b"a"]);
@@ -143,6 +149,7 @@ fn a_detached_lease_outlives_the_connection_and_anybody_settles_it() {
     let mut bound = Raw::hello(broker.address);
     let attached = fetched(&mut bound, &fetch(1));
     assert_eq!(acked(&mut raw, &attached), 0, "another connection's lease is not ours");
+
     drop((lent, bound));
     raw.send(Opcode::Fetch, Some(3), &wire::Fetch { wait_ms: 3_600_000, ..fetch(9) });
     let again: wire::Fetched = raw.expect(Opcode::Fetched);
@@ -184,6 +191,7 @@ fn a_fetch_finds_its_group_as_a_consumer_does() {
         raw.send(Opcode::QueueCreate, None, &wire::QueueCreate { name: name.to_owned(), options });
         let _: wire::QueueInfo = raw.expect(Opcode::QueueInfoResponse);
     }
+
     raw.publish_payloads(QUEUE, &[b"a"]);
     let end = wire::StartAt { at: Some(wire::start_at::At::End(true)) };
     assert_eq!(
@@ -193,6 +201,7 @@ fn a_fetch_finds_its_group_as_a_consumer_does() {
         ),
         []
     );
+
     raw.send(Opcode::Fetch, None, &fetch(1));
     raw.expect_error("group-required");
     raw.send(Opcode::Fetch, None, &wire::Fetch { queue: "log".to_owned(), ..fetch(1) });

@@ -65,6 +65,7 @@ fn each_group_gets_what_matches_and_the_rest_is_settled_and_counted_without_a_co
     );
     assert_eq!(broker.metric("qwerq_messages_filtered_total"), 12.0);
     assert_eq!(broker.metric("qwerq_group_filtered_total{queue=\"orders\",group=\"large\"}"), 7.0);
+
     contains_all(&done(&broker, &["group", "list", "orders"]), &[EU, "where total_cents > 600"]);
     contains_all(&done(&broker, &["group", "info", "eu", "-q", "orders"]), &[EU, "filtered     5"]);
     contains_all(
@@ -113,12 +114,14 @@ fn a_filter_changes_while_messages_wait_and_are_leased_and_is_removed() {
         1,
         "its consumer may finish it"
     );
+
     raw.settle(
         Opcode::Nack,
         &held[1],
         wire::Settle { delay_ms: Some(0), ..wire::Settle::default() },
     );
     assert_eq!(drain(&mut raw, "orders", "eu"), [6]);
+
     done(&broker, &update("none"));
     publish(&mut raw, "orders", 8..10);
     assert_eq!(drain(&mut raw, "orders", "eu"), [8, 9]);
@@ -247,6 +250,7 @@ fn a_wrong_filter_is_refused_and_creates_no_group() {
         raw.send(Opcode::Control, None, &request);
         raw.expect_error("invalid-argument");
     }
+
     for role in [wire::Role::Consume, wire::Role::Serve] {
         let consume = wire::Consume {
             queue: "orders".to_owned(),
@@ -265,14 +269,13 @@ fn a_version_that_breaks_a_filter_is_refused_and_names_the_group() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let forced = |text: &str| wire::SchemaRegister { force: true, ..registration("orders", text) };
-    let (removed, retyped) = (
-        CONTRACT.replace("string region = 1;", "reserved 1;"),
-        CONTRACT.replace("string region", "int32 region"),
-    );
+    let removed = CONTRACT.replace("string region = 1;", "reserved 1;");
+    let retyped = CONTRACT.replace("string region", "int32 region");
     for text in [&removed, CONTRACT] {
         let _: wire::SchemaResponse =
             raw.ask(Opcode::SchemaRegister, &forced(text), Opcode::SchemaResponse);
     }
+
     create(&broker, "eu", EU);
     // The filter compiles under this one, but no stored message has a region any more.
     let renumbered = CONTRACT.replace("string region = 1;", "reserved 1; string region = 2;");
@@ -283,6 +286,7 @@ fn a_version_that_breaks_a_filter_is_refused_and_names_the_group() {
             &["group eu", "even with --force", "--where"],
         );
     }
+
     let dry_run = wire::SchemaRegister { dry_run: true, ..registration("orders", &removed) };
     let checked: wire::SchemaResponse =
         raw.ask(Opcode::SchemaRegister, &dry_run, Opcode::SchemaResponse);
@@ -293,6 +297,7 @@ fn a_version_that_breaks_a_filter_is_refused_and_names_the_group() {
                 .iter()
                 .any(|finding| finding.rule == "group-filter" && finding.path == "group eu")
     );
+
     raw.send(
         Opcode::SchemaActivate,
         None,
@@ -329,6 +334,7 @@ fn a_group_of_dead_letters_filters_by_the_contract_of_their_queue_and_gets_all_w
     done(&broker, &["group", "create", "all", "-q", "orders.dlq"]);
     done(&broker, &["group", "create", "eu", "-q", "orders.dlq", "--where", EU]);
     assert_eq!(drain(&mut raw, "orders.dlq", "eu"), [0, 2]);
+
     contains_all(
         &fails(&broker, 1, &["schema", "delete", "orders"]),
         &["group update eu -q orders.dlq"],
@@ -337,6 +343,7 @@ fn a_group_of_dead_letters_filters_by_the_contract_of_their_queue_and_gets_all_w
         raw.ask(Opcode::QueueDelete, &wire::QueueName { name: "orders".to_owned() }, Opcode::Done);
     done(&broker, &["group", "seek", "eu", "-q", "orders.dlq", "--from", "beginning"]);
     assert_eq!(drain(&mut raw, "orders.dlq", "eu"), [0, 1, 2, 3]);
+
     contains_all(
         &done(&broker, &["group", "info", "eu", "-q", "orders.dlq"]),
         &["the filter does not compile, so the group gets all"],
@@ -368,6 +375,7 @@ fn another_client_does_not_wait_behind_many_purges_with_a_costly_filter() {
     for _ in 0..PURGES {
         qwerq_proto::encode_frame(&mut frames, Opcode::DeadLettersPurge, None, &purge);
     }
+
     qwerq_proto::encode_frame(
         &mut frames,
         Opcode::QueueCreate,
@@ -420,6 +428,7 @@ fn a_costly_filter_runs_on_a_thread_of_its_own_and_its_group_gets_what_matches_i
     };
     publish_items(&mut raw, "orders", (0..10).map(with_skus).collect());
     assert_eq!(drain(&mut raw, "orders", "eu"), [0, 2, 4, 6, 8]);
+
     // Only Linux shows the names of threads.
     if let Ok(threads) = std::fs::read_dir(format!("/proc/{}/task", broker.pid())) {
         assert!(threads.flatten().any(|thread| {

@@ -94,6 +94,7 @@ fn a_message_is_found_in_every_state_also_after_a_kill() {
     until("the order falls due", || states(&mut raw, "4711") == ["waiting"]);
     let delivered = fetch(&mut raw, "q", "g").remove(0);
     assert_eq!(states(&mut raw, "4711"), ["g in-flight"]);
+
     raw.settle(
         Opcode::Nack,
         &delivered,
@@ -113,6 +114,7 @@ fn a_message_is_found_in_every_state_also_after_a_kill() {
         (&*dead.state, &*dead.dead_letter_queue, &*dead.error, dead.record),
         ("dead-letter", "q.dlq", "no card", Some(0))
     );
+
     redrive(&mut raw, None);
     assert_eq!(states(&mut raw, "4711"), ["g finished dead-lettered", "g waiting"]);
     end(&mut raw, "g", Opcode::Ack);
@@ -169,6 +171,7 @@ fn a_queue_without_the_options_finds_by_id_and_ordering_key_and_keeps_its_format
         };
         assert_eq!((&*entry.matched, message(entry).seq), (matched, seq));
     }
+
     contains_all(
         &find(&mut raw, "q", "nothing").notes.concat(),
         &["keeps no records", "qwer-q queue update q --keep-finished 7d"],
@@ -188,6 +191,7 @@ fn messages_and_records_from_before_an_option_are_found_by_it() {
     update(&mut raw, "q", keeping_by_id()).expect("the contract has the field");
     publish(&mut raw, "q", of(2, "ada"));
     assert_eq!(states(&mut raw, "1"), ["waiting"]);
+
     end(&mut raw, "g", Opcode::Ack);
     publish(&mut raw, "q", of(3, "ada"));
     assert_eq!(states(&mut raw, "1"), ["g finished acknowledged"]);
@@ -197,6 +201,7 @@ fn messages_and_records_from_before_an_option_are_found_by_it() {
         states(&mut raw, "ada"),
         ["g finished acknowledged", "g finished acknowledged", "g waiting"]
     );
+
     let nothing = find(&mut raw, "q", "1");
     assert_eq!((nothing.messages.len(), &*nothing.find_by), (0, "customer"));
     contains_all(&nothing.notes.concat(), &["the records of `q` reach back to 20"]);
@@ -241,6 +246,7 @@ fn only_the_own_dead_letters_of_a_named_queue_are_found_and_a_new_payload_is_fou
     let [dead] = &find(&mut raw, "q", "7").messages[..] else {
         panic!("one is a dead letter of `q`")
     };
+
     assert_eq!(
         (&*dead.dead_letter_queue, &*dead.reason, &*dead.group, dead.attempt),
         ("failed", "rejected", "g", 1)
@@ -283,6 +289,7 @@ fn find_by_and_the_contract_agree_whichever_changes() {
             &[said],
         );
     }
+
     let renamed = wire::SchemaRegister {
         force: true,
         ..registration("q", &CONTRACT.replace("order_id", "number"))
@@ -290,6 +297,7 @@ fn find_by_and_the_contract_agree_whichever_changes() {
     let refused = ask::<wire::SchemaResponse>(&mut raw, Opcode::SchemaRegister, &renamed)
         .expect_err("it lacks the field");
     assert_eq!(refused.details["rule"], "find-field");
+
     let deleted = ask::<wire::Done>(
         &mut raw,
         Opcode::SchemaDelete,
@@ -310,6 +318,7 @@ fn find_by_and_the_contract_agree_whichever_changes() {
         update(&mut raw, "plain", by("order_id")).expect_err("it has no contract").name,
         "contract-required"
     );
+
     // A queue that waits for its contract takes messages, and finds them by the field once it has
     // one.
     raw.create("early", by("order_id"));
@@ -338,6 +347,7 @@ fn explain_tells_how_a_finished_message_has_ended() {
     };
     end(&mut raw, "a", Opcode::Ack);
     assert_eq!(causes(explain(&mut raw, &id)), ["a finished", "b no-consumer"]);
+
     end(&mut raw, "b", Opcode::Reject);
     assert_eq!(causes(explain(&mut raw, &id)), ["a finished", "b dead-lettered"]);
     contains_all(

@@ -67,7 +67,8 @@ fn fetched(raw: &mut Raw, request_id: Option<u32>, fetch: &wire::Fetch) -> Vec<w
 }
 
 fn consume(prefetch: u32) -> wire::Consume {
-    let (queue, group) = (QUEUE.to_owned(), "crm".to_owned());
+    let queue = QUEUE.to_owned();
+    let group = "crm".to_owned();
     wire::Consume {
         subscription: 1,
         queue,
@@ -139,6 +140,7 @@ fn a_backlog_is_sorted_before_anybody_hears_that_there_is_nothing() {
         broker.restart();
         raw = Raw::hello(broker.address);
     }
+
     // What is ready leaves with CONSUME_ACK, so the reply to a later request comes behind it.
     raw.send(Opcode::Consume, Some(1), &consume(3));
     let _: wire::ConsumeAck = raw.expect(Opcode::ConsumeAck);
@@ -162,6 +164,7 @@ fn a_limit_holds_over_all_consumers_and_a_waiting_fetch_wakes_when_it_allows() {
         explained(&broker, 3, "at-limit", "group `crm` has 2 in flight, and its limit is 2")["scope"],
         "group"
     );
+
     let mut other = Raw::hello(broker.address);
     assert_eq!(fetched(&mut other, None, &fetch(9, 0)), []);
     other.send(Opcode::Fetch, Some(1), &fetch(9, HOUR_MS));
@@ -206,6 +209,7 @@ fn a_pause_survives_a_restart_and_ends_by_resume_or_by_itself() {
     run(&broker, &format!("queue pause {QUEUE}"));
     run(&broker, &format!("lane pause acme -q {QUEUE} --for 1h"));
     assert!(broker.run(&["lane", "pause", "a b", "-q", QUEUE, "-g", "crm"]).status.success());
+
     broker.kill();
     broker.restart();
     let mut raw = Raw::hello(broker.address);
@@ -256,6 +260,7 @@ fn a_group_has_its_own_retry_rules() {
     let first =
         fetched(&mut raw, None, &wire::Fetch { visibility_timeout_ms: 0, ..fetch(1, 0) }).remove(0);
     assert_eq!(first.lease_ms, 3 * HOUR_MS);
+
     raw.settle(Opcode::Nack, &first, wire::Settle::default());
     let details = explained(&broker, 0, "backing-off", "after attempt 1 of 2");
     assert!(

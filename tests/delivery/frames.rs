@@ -47,6 +47,7 @@ fn a_length_beyond_the_limit_is_refused_before_allocation() {
         early.expect_error("frame-too-large");
         assert!(early.next().is_none(), "round {round}");
     }
+
     let grown = resident_kib(broker.pid()).saturating_sub(before);
     assert!(grown < 8 * 1024, "memory grew by {grown} KiB");
     still_serves(&mut bystander);
@@ -71,6 +72,7 @@ fn a_frame_of_exactly_the_limit_is_taken() {
     let mut raw = Raw::connect(broker.address);
     raw.send(Opcode::Hello, None, &hello);
     let _: wire::HelloAck = raw.expect(Opcode::HelloAck);
+
     // PUBLISH of exactly 16 MiB, in messages of at most 1 MiB and one that fills up.
     let item = |bytes: usize| wire::PublishItem {
         payload: Bytes::from(vec![0; bytes]),
@@ -90,6 +92,7 @@ fn a_frame_of_exactly_the_limit_is_taken() {
         let length = prost::Message::encoded_len(&publish);
         rest = if length > limit { rest - (length - limit) } else { rest + (limit - length) };
     }
+
     let results = raw.publish(&publish);
     assert_eq!(results.len(), 16);
     assert!(results.iter().all(|result| result.error.is_none()), "{results:?}");
@@ -119,6 +122,7 @@ fn garbage_gets_a_typed_error_and_others_do_not_notice() {
         assert!(raw.next().is_none(), "{what} closes the connection");
         still_serves(&mut bystander);
     }
+
     let mut raw = Raw::connect(broker.address);
     raw.write(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n");
     raw.expect_error("frame-too-large");
@@ -180,6 +184,7 @@ fn replies_come_in_order_unless_correlated_ones_carry_their_id() {
         raw.send(Opcode::QueueInfo, None, &wire::QueueName { name: format!("missing-{n}") });
         raw.send(Opcode::QueueInfo, Some(n), &wire::QueueName { name: "order".to_owned() });
     }
+
     for n in 0..50_u32 {
         let ack: wire::PublishAck = raw.expect(Opcode::PublishAck);
         assert_eq!(ack.results[0].seq, Some(u64::from(n)));
@@ -210,6 +215,7 @@ fn names_that_break_the_rule_are_refused_wherever_they_arrive() {
         );
         raw.expect_error("invalid-name");
     }
+
     raw.send(
         Opcode::Consume,
         None,
@@ -237,6 +243,7 @@ fn a_token_closes_the_broker() {
         raw.expect_error("unauthorized");
         assert!(raw.next().is_none());
     }
+
     let mut raw = Raw::connect(broker.address);
     let hello = wire::Hello {
         min_protocol: 1,
@@ -247,6 +254,7 @@ fn a_token_closes_the_broker() {
     raw.send(Opcode::Hello, None, &hello);
     let ack: wire::HelloAck = raw.expect(Opcode::HelloAck);
     assert_eq!(ack.protocol, 1);
+
     let mut raw = Raw::connect(broker.address);
     let future = wire::Hello {
         min_protocol: 2,

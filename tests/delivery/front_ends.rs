@@ -16,8 +16,9 @@ use tokio::sync::oneshot;
 
 /// Runs a broker on a directory for as long as `test` takes.
 fn with_broker<T>(data: &Path, test: impl AsyncFnOnce(LocalSession) -> T) -> T {
-    let ((give, given), (ready, is_ready), (stop, is_stopped)) =
-        (oneshot::channel(), oneshot::channel(), oneshot::channel::<()>());
+    let (give, given) = oneshot::channel();
+    let (ready, is_ready) = oneshot::channel();
+    let (stop, is_stopped) = oneshot::channel::<()>();
     let front_end = FrontEnd {
         name: "test",
         port: 0,
@@ -132,8 +133,8 @@ async fn give_back(session: &mut LocalSession, queue: &str, received: &Received)
 #[test]
 fn an_attachment_survives_a_delay_a_restart_a_chain_a_move_and_a_redrive_and_no_other_client_sees_it()
  {
-    let (data, attachment) =
-        (tempfile::tempdir().expect("a temporary directory"), b"attachment".repeat(200_000));
+    let data = tempfile::tempdir().expect("a temporary directory");
+    let attachment = b"attachment".repeat(200_000);
     let payload = "p".repeat(1 << 20);
     with_broker(data.path(), async |mut session| {
         for (name, target) in [("last", "none"), ("failed", "last"), ("orders", "failed")] {
@@ -156,11 +157,13 @@ fn an_attachment_survives_a_delay_a_restart_a_chain_a_move_and_a_redrive_and_no_
             );
             give_back(&mut session, queue, &got).await;
         }
+
         let step = MoveStep { from: "last".into(), to: "orders".into(), ..Default::default() };
         assert_eq!(
             session.move_messages(step).await.map(|moved| (moved.redriven, moved.next_seq)),
             Ok((1, None))
         );
+
         let got = one(&mut session, waiting("orders")).await;
         assert_eq!(
             (got.deliveries, got.message.headers.len(), got.attachment == attachment),
@@ -181,6 +184,7 @@ fn an_attachment_survives_a_delay_a_restart_a_chain_a_move_and_a_redrive_and_no_
                     .contains(&frame.expect("the queue exists").len())
             );
         }
+
         let letters = Some(wire::DeadLetters { queue: "orders".into(), ..Default::default() });
         session
             .ask(op::Redrive, &wire::Redrive { letters, ..Default::default() })
@@ -220,6 +224,7 @@ fn a_receipt_settles_after_a_restart_but_not_in_another_group_or_a_later_queue_o
                 Ok(outcome)
             );
         }
+
         session
             .ask(op::QueueDelete, &wire::QueueName { name: "orders".into() })
             .await
@@ -253,6 +258,7 @@ fn a_wait_that_is_dropped_takes_no_message_and_one_of_several_waits_gets_a_whole
             () = until_waiting(&mut first, 1) => {}
         }
         assert_eq!(info(&mut first).await.groups[0].consumers, 0);
+
         let publishing = async {
             until_waiting(&mut first, 2).await;
             let items = ["a", "b", "c"]
@@ -286,7 +292,8 @@ fn a_wait_that_is_dropped_takes_no_message_and_one_of_several_waits_gets_a_whole
 #[test]
 fn no_request_creates_a_queue_by_the_way_and_a_view_follows_each_change() {
     with_new_broker(async |mut session| {
-        let (broker, caller) = (session.broker().clone(), Arc::clone(session.caller()));
+        let broker = session.broker().clone();
+        let caller = Arc::clone(session.caller());
         let publish =
             wire::Publish { queue: "orders".into(), items: vec![item("a")], ..Default::default() };
         let errors = [
@@ -322,6 +329,7 @@ fn no_request_creates_a_queue_by_the_way_and_a_view_follows_each_change() {
             Err("queue-exists".into())
         );
         assert_eq!(labels().await.as_deref(), Some("a b"));
+
         session.update_queue(change(&[("a", None), ("c", Some("2"))])).await.expect("it is there");
         assert!(
             session
@@ -360,6 +368,7 @@ fn no_request_creates_a_queue_by_the_way_and_a_view_follows_each_change() {
         ] {
             assert_eq!(broker.queue_names(&caller, wanted).await.join(" "), names);
         }
+
         session
             .ask(op::QueueDelete, &wire::QueueName { name: "orders".into() })
             .await
@@ -399,6 +408,7 @@ fn a_move_takes_each_dead_letter_to_its_source_in_steps_as_far_as_the_token_may(
             // With a timeout of 0 its only delivery has failed at once.
             one(&mut admin, Receive { visibility_timeout_ms: Some(0), ..waiting(source) }).await;
         }
+
         let mut mover = token(
             &mut admin,
             "mover",
@@ -411,6 +421,7 @@ fn a_move_takes_each_dead_letter_to_its_source_in_steps_as_far_as_the_token_may(
             (first.redriven, first.refused, first.next_seq, first.end_seq),
             (1, 1, Some(2), Some(4))
         );
+
         let second = mover
             .move_messages(MoveStep { from_seq: 2, end_seq: first.end_seq, ..step.clone() })
             .await
@@ -438,6 +449,7 @@ fn a_move_takes_each_dead_letter_to_its_source_in_steps_as_far_as_the_token_may(
                 outcome
             );
         }
+
         assert_eq!(
             billing.receive(waiting("refunds")).await.map_err(|error| error.name),
             Err("forbidden".into())

@@ -121,6 +121,7 @@ fn the_field_gives_the_lane_from_the_next_publish_on_and_after_a_start() {
         );
         raw.send(Opcode::Publish, None, &request("mails", [mail("acme", "eu"), mail("", "us")]));
     }
+
     for _ in 0..4 {
         raw.expect::<wire::QueueInfo>(Opcode::QueueInfoResponse);
         assert_eq!(
@@ -128,6 +129,7 @@ fn the_field_gives_the_lane_from_the_next_publish_on_and_after_a_start() {
             ["ok", "ok"]
         );
     }
+
     broker.kill();
     broker.restart();
     let mut raw = Raw::hello(broker.address);
@@ -136,6 +138,7 @@ fn the_field_gives_the_lane_from_the_next_publish_on_and_after_a_start() {
         lanes(&raw.stored("mails")),
         ["acme", "", "eu", "us", "named", "named", "acme", "", "zeta"]
     );
+
     contains_all(
         &done(&broker, &words("queue update mails --lane-by region")),
         &["9 messages are stored", "keep their lanes"],
@@ -164,6 +167,7 @@ fn a_wrong_path_is_refused_and_changes_nothing() {
             &[said],
         );
     }
+
     contains_all(
         &fails(&broker, 1, &words("queue create mails --lane-by customer.id")),
         &["qwer-q queue update"],
@@ -187,6 +191,7 @@ fn a_queue_that_is_created_with_the_option_waits_for_a_contract_with_the_field()
         outcomes(&raw.publish(&request("mails", [mail("acme", "eu")]))),
         ["contract-required"]
     );
+
     let refused = schema(&broker, "register mails", FIRST).expect_err("it has no such field");
     contains_all(&refused, &["did you mean `customer.id`?", "qwer-q queue update mails --lane-by"]);
     done(&broker, &words("queue update mails --lane-by customer.id"));
@@ -213,6 +218,7 @@ fn the_contract_keeps_the_field_and_publishers_of_older_versions_get_their_lanes
         schema(&broker, "register mails --force", fields).expect("it is forced");
         fingerprints.push(raw.info("mails").contract.expect("a contract").fingerprint);
     }
+
     done(&broker, &words("queue update mails --lane-by region"));
     for contract in fingerprints {
         let item = wire::PublishItem {
@@ -233,6 +239,7 @@ fn the_contract_keeps_the_field_and_publishers_of_older_versions_get_their_lanes
     ] {
         refusals.push(schema(&broker, command, fields).expect_err("the field is gone"));
     }
+
     let candidate =
         json!({"files": {"mail.proto": "syntax = \"proto3\"; message Mail {}"}}).to_string();
     let verdict = ask(
@@ -247,6 +254,7 @@ fn the_contract_keeps_the_field_and_publishers_of_older_versions_get_their_lanes
         (&verdict["allowed"], &verdict["breaks"][0]["rule"]),
         (&json!(false), &json!("lane-field"))
     );
+
     refusals.iter().for_each(|refusal| {
         contains_all(refusal, &["`region`", "qwer-q queue update mails --lane-by"])
     });
@@ -268,6 +276,7 @@ fn a_full_lane_refuses_while_others_take_messages() {
         [in_lane("a"), in_lane(""), in_lane(""), delayed("b"), in_lane("b"), in_lane("b")],
     ));
     assert_eq!(outcomes(&results), ["queue-full", "ok", "queue-full", "ok", "ok", "queue-full"]);
+
     let error = results[0].error.as_ref().expect("it is refused");
     contains_all(&error.message, &["lane `a` of queue `q` is full", "raise the limit"]);
     assert_eq!(
@@ -281,12 +290,14 @@ fn a_full_lane_refuses_while_others_take_messages() {
         outcomes(&raw.publish(&atomic(vec![in_lane("c"); 3]))),
         ["atomic-refused", "atomic-refused", "queue-full"]
     );
+
     // A duplicate takes no place.
     let once = wire::PublishItem { idempotency_key: "once".to_owned(), ..in_lane("c") };
     assert_eq!(
         outcomes(&raw.publish(&atomic(vec![once.clone(), once.clone(), once, in_lane("c")]))),
         ["ok"; 4]
     );
+
     // Publishes that are not durable yet count.
     (0..20).for_each(|_| raw.send(Opcode::Publish, None, &request("q", [in_lane("d")])));
     let results: Vec<_> =
@@ -298,6 +309,7 @@ fn a_full_lane_refuses_while_others_take_messages() {
     let mut raw = Raw::hello(broker.address);
     let each = request("q", ["a", "a", "", "b", "d"].map(in_lane));
     assert_eq!(outcomes(&raw.publish(&each)), ["queue-full"; 5]);
+
     settle(&mut raw, "q", Opcode::Ack, 8);
     assert_eq!(outcomes(&raw.publish(&each)), ["ok", "queue-full", "ok", "ok", "ok"]);
     done(&broker, &words("queue purge q --yes"));
@@ -325,6 +337,7 @@ fn lane_and_priority_survive_a_delay_a_dead_letter_and_its_redrive() {
     let first = letters[0].clone();
     letters.sort();
     assert_eq!(letters, [("a".to_owned(), Some(0)), ("a".to_owned(), Some(9))]);
+
     contains_all(
         &fails(&broker, 1, &words("queue update q.dlq --lane-rate 5/s")),
         &["ignores lanes", "`q`"],
@@ -337,6 +350,7 @@ fn lane_and_priority_survive_a_delay_a_dead_letter_and_its_redrive() {
         (refused.redriven, refused.refusal.expect("a reason").name.as_str()),
         (0, "wrong-mode")
     );
+
     // The lane has room for one of them, behind the message that came meanwhile.
     raw.publish(&request("q", [in_lane("a")]));
     let some = redrive(&mut raw, "q", "");
@@ -380,10 +394,8 @@ fn a_stream_refuses_lanes_and_priorities_and_takes_no_default_about_them() {
     let broker = Broker::start(&words("--lane-max-messages 7 --lane-rate 5/s --rate 100/s"));
     done(&broker, &words("queue create events --mode stream --max-in-flight 5"));
     let mut raw = Raw::hello(broker.address);
-    let (stream, queue) = (
-        raw.info("events").options.expect("options"),
-        raw.create("q", Default::default()).options.expect("options"),
-    );
+    let stream = raw.info("events").options.expect("options");
+    let queue = raw.create("q", Default::default()).options.expect("options");
     assert_eq!(
         (stream.lane_max_messages(), stream.lane_rate(), stream.rate()),
         (0, "none", "100/s")
@@ -399,11 +411,13 @@ fn a_stream_refuses_lanes_and_priorities_and_takes_no_default_about_them() {
             );
         }
     }
+
     let with = |priority| wire::PublishItem { priority: Some(priority), ..in_lane("") };
     assert_eq!(
         outcomes(&raw.publish(&request("events", [in_lane("a"), with(0), with(4)]))),
         ["wrong-mode", "wrong-mode", "ok"]
     );
+
     let results = raw
         .publish(&request("q", [in_lane(&"a".repeat(129)), with(10), in_lane(&"a".repeat(128))]));
     assert_eq!(outcomes(&results), ["invalid-argument", "invalid-argument", "ok"]);

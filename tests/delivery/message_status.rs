@@ -60,11 +60,13 @@ fn the_status_follows_a_message_to_its_result() {
         format!("{} {} {:?} {}", status.state, status.attempt, status.percent, status.error)
     };
     assert_eq!(now(&mut raw), "waiting 1 None ");
+
     let first = fetch(&mut raw, "q", "g").remove(0);
     assert!(report(&mut raw, &first, 0, ""));
     assert_eq!(now(&mut raw), "in-flight 1 Some(0) ");
     raw.settle(Opcode::Nack, &first, because("busy"));
     assert_eq!(now(&mut raw), "retrying 2 None busy");
+
     let second = fetch(&mut raw, "q", "g").remove(0);
     assert!(!report(&mut raw, &first, 99, "of the first attempt"));
     assert_eq!(now(&mut raw), "in-flight 2 None busy");
@@ -236,6 +238,7 @@ fn a_dead_letter_does_not_hide_what_its_group_does_after_a_seek() {
         Opcode::Done,
     );
     assert_eq!(in_group(&mut raw, &id, "a"), Ok("waiting".to_owned()));
+
     let again = fetch(&mut raw, "q", "a").remove(0);
     raw.settle(Opcode::Ack, &again, with_result("done".into()));
     let ended =

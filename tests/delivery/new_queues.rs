@@ -31,11 +31,13 @@ fn a_thousand_new_queues_do_not_take_a_commit_each() {
     for number in 0..QUEUES {
         raw.send(Opcode::Publish, Some(number), &publish_to(&format!("published.{number}")));
     }
+
     assert!(answers(&mut raw, QUEUES as usize).iter().all(|frame| is(frame, Opcode::PublishAck)));
     for number in 0..QUEUES {
         let create = wire::QueueCreate { name: format!("created.{number}"), options: None };
         raw.send(Opcode::QueueCreate, Some(number), &create);
     }
+
     assert!(
         answers(&mut raw, QUEUES as usize).iter().all(|frame| is(frame, Opcode::QueueInfoResponse))
     );
@@ -103,7 +105,9 @@ fn a_thousand_new_groups_do_not_take_a_commit_each() {
     let commits = broker.metric("qwerq_journal_batch_entries_count");
     let mut frames = Vec::new();
     for number in 0..GROUPS {
-        let (id, queue, group) = (Some(number), "orders".to_owned(), format!("group.{number}"));
+        let id = Some(number);
+        let queue = "orders".to_owned();
+        let group = format!("group.{number}");
         let consume = wire::Consume { subscription: number, ..wire::Consume::default() };
         match number % 4 {
             0 => encode_frame(
@@ -132,6 +136,7 @@ fn a_thousand_new_groups_do_not_take_a_commit_each() {
             ),
         }
     }
+
     assert!(raw.write(&frames));
     assert!(!answers(&mut raw, GROUPS as usize).iter().any(|frame| is(frame, Opcode::Error)));
     let commits = broker.metric("qwerq_journal_batch_entries_count") - commits;
@@ -147,11 +152,14 @@ fn requests_for_new_groups_get_the_answers_that_they_would_get_one_by_one() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let start_at = Some(wire::StartAt { at: Some(wire::start_at::At::End(true)) });
-    let (mut frames, mut ids) = (Vec::new(), 0..);
+    let mut frames = Vec::new();
+    let mut ids = 0..;
+
     // No subscription: a publish.
     let requests = [(1, "a"), (2, "a"), (3, "b"), (3, "number.in.use"), (4, ""), (0, ""), (5, "c")];
     for (subscription, group) in requests {
-        let (queue, group) = ("orders".to_owned(), group.to_owned());
+        let queue = "orders".to_owned();
+        let group = group.to_owned();
         let consume =
             wire::Consume { subscription, queue, group, start_at, ..wire::Consume::default() };
         match subscription {
@@ -159,6 +167,7 @@ fn requests_for_new_groups_get_the_answers_that_they_would_get_one_by_one() {
             _ => encode_frame(&mut frames, Opcode::Consume, ids.next(), &consume),
         }
     }
+
     assert!(raw.write(&frames));
     let replies = std::iter::from_fn(|| raw.next())
         .filter(|frame| frame.request_id.is_some())
@@ -171,11 +180,13 @@ fn requests_for_new_groups_get_the_answers_that_they_would_get_one_by_one() {
         ),
         other => other.name().to_owned(),
     };
-    let (new, old) = ("existed: false", "existed: true");
+    let new = "existed: false";
+    let old = "existed: true";
     assert_eq!(
         replies.map(word).collect::<Vec<_>>(),
         [new, old, new, "subscription-exists", "group-required", "PUBLISH_ACK", new]
     );
+
     let groups = Raw::hello(broker.address).info("orders").groups;
     assert_eq!(
         groups.iter().map(|group| (&*group.name, group.ack_floor)).collect::<Vec<_>>(),

@@ -48,7 +48,8 @@ fn read(raw: &mut Raw, count: usize) -> Vec<Vec<u8>> {
 #[test]
 fn a_tail_follows_the_end_and_creates_nothing() {
     let broker = Broker::start(&[]);
-    let (mut raw, mut publisher) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut raw = Raw::hello(broker.address);
+    let mut publisher = Raw::hello(broker.address);
     raw.send(Opcode::Consume, None, &consume("missing", wire::Role::Tail));
     assert_eq!(raw.expect_error("queue-not-found").subscription, Some(5));
     for mode in ["queue", "stream"] {
@@ -59,6 +60,7 @@ fn a_tail_follows_the_end_and_creates_nothing() {
             (ack.subscription, ack.group.as_str(), ack.group_existed, ack.visibility_timeout_ms),
             (5, "", false, 0)
         );
+
         publisher.publish_payloads(mode, &[b"a", b"b"]);
         assert_eq!(read(&mut raw, 2), [b"a", b"b"]);
         let info = info(&mut publisher, mode);
@@ -70,6 +72,7 @@ fn a_tail_follows_the_end_and_creates_nothing() {
         );
         let _: wire::SubscriptionEnded = raw.expect(Opcode::SubscriptionEnded);
     }
+
     raw.send(Opcode::QueueInfo, None, &wire::QueueName { name: "missing".to_owned() });
     raw.expect_error("queue-not-found");
     let grouped = wire::Consume { group: "g".to_owned(), ..consume("queue", wire::Role::Tail) };
@@ -86,7 +89,8 @@ fn a_tail_follows_the_end_and_creates_nothing() {
 #[test]
 fn a_stream_is_read_without_a_group_from_wherever_the_reader_says() {
     let broker = Broker::start(&[]);
-    let (mut raw, mut publisher) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut raw = Raw::hello(broker.address);
+    let mut publisher = Raw::hello(broker.address);
     create(&mut publisher, "log", "stream");
     publisher.publish_payloads("log", &[b"a", b"b", b"c"]);
     let cases = [
@@ -117,7 +121,8 @@ fn a_stream_is_read_without_a_group_from_wherever_the_reader_says() {
 #[test]
 fn a_reader_gets_as_many_as_its_last_credit_says_and_hears_what_it_missed() {
     let broker = Broker::start(&[]);
-    let (mut raw, mut publisher) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut raw = Raw::hello(broker.address);
+    let mut publisher = Raw::hello(broker.address);
     create(&mut publisher, "log", "stream");
     let start_at = Some(wire::StartAt { at: Some(At::Beginning(true)) });
     publisher.publish_payloads("log", &[b"a", b"b", b"c", b"d", b"e"]);
@@ -127,12 +132,14 @@ fn a_reader_gets_as_many_as_its_last_credit_says_and_hears_what_it_missed() {
     );
     assert_eq!(read(&mut raw, 2), [b"a", b"b"]);
     assert_eq!(info(&mut raw, "log").depth, 5, "and nothing came before this answer");
+
     raw.send(
         Opcode::Credit,
         None,
         &wire::Credit { subscription: 5, prefetch: 1, prefetch_bytes: 0 },
     );
     assert_eq!(read(&mut raw, 1), [b"c"]);
+
     raw.send(Opcode::QueuePurge, None, &wire::QueueName { name: "log".to_owned() });
     let _: wire::Purged = raw.expect(Opcode::QueuePurged);
     raw.send(
@@ -149,7 +156,8 @@ fn a_reader_gets_as_many_as_its_last_credit_says_and_hears_what_it_missed() {
 fn a_reader_works_through_a_backlog_beside_consumers_and_holds_nothing_back() {
     const MESSAGES: usize = 5_000;
     let broker = Broker::start(&[]);
-    let (mut raw, mut other) = (Raw::hello(broker.address), Raw::hello(broker.address));
+    let mut raw = Raw::hello(broker.address);
+    let mut other = Raw::hello(broker.address);
     create(&mut other, "log", "stream");
     let payloads: Vec<_> = (0..MESSAGES).map(|n| n.to_be_bytes().to_vec()).collect();
     other.publish_payloads("log", &payloads.iter().map(Vec::as_slice).collect::<Vec<_>>());
@@ -158,6 +166,7 @@ fn a_reader_works_through_a_backlog_beside_consumers_and_holds_nothing_back() {
     subscribe(&mut raw, &all);
     subscribe(&mut other, &wire::Consume { group: "g".to_owned(), ..all });
     assert_eq!(read(&mut raw, MESSAGES), payloads);
+
     let mut leases = Vec::new();
     while leases.len() < MESSAGES {
         leases.extend(
@@ -168,6 +177,7 @@ fn a_reader_works_through_a_backlog_beside_consumers_and_holds_nothing_back() {
                 .map(|message| message.lease_id),
         );
     }
+
     other.send(
         Opcode::Ack,
         None,
@@ -195,6 +205,7 @@ fn a_reader_ends_with_its_queue() {
             );
         }
     }
+
     let ended = ended.expect("the reader is told");
     assert_eq!(
         (ended.subscription, ended.reason.expect("a reason").name.as_str()),

@@ -57,6 +57,7 @@ fn a_record_has_the_message_its_times_its_consumer_and_the_errors_of_its_attempt
         let delivered = fetch(&mut raw, "q", "billing").remove(0);
         raw.settle(Opcode::Nack, &delivered, because(reason));
     }
+
     let delivered = fetch(&mut raw, "q", "billing").remove(0);
     assert_eq!(records(&mut raw, "q"), []);
     raw.ack(&delivered);
@@ -72,6 +73,7 @@ fn a_record_has_the_message_its_times_its_consumer_and_the_errors_of_its_attempt
         (&*record.group, &*record.outcome, &*record.consumer, record.attempt),
         ("billing", "acknowledged", "test", 3)
     );
+
     let failures: Vec<_> =
         record.failures.iter().map(|failure| (failure.attempt, &*failure.error)).collect();
     assert_eq!((failures, &*record.error), (vec![(1, "the bank is away"), (2, "still away")], ""));
@@ -88,12 +90,14 @@ fn a_record_has_the_message_its_times_its_consumer_and_the_errors_of_its_attempt
         (info.depth, info.records.map(|records| (records.count, records.oldest_ms))),
         (0, Some((1, record.ended_at_ms)))
     );
+
     let got: wire::Records = raw.ask(
         Opcode::RecordGet,
         &wire::RecordName { queue: "q".to_owned(), record: 0 },
         Opcode::Records,
     );
     assert_eq!(&got.records[0], record);
+
     raw.send(
         Opcode::RecordGet,
         None,
@@ -130,6 +134,7 @@ fn each_group_leaves_a_record_for_each_kind_of_ending() {
         "2 b dead-lettered",
     ];
     assert_eq!(endings(&mut raw, "q"), expected);
+
     let all = records(&mut raw, "q");
     let errors: Vec<_> =
         all[2..5].iter().map(|record| (&*record.reason, &*record.error, record.attempt)).collect();
@@ -154,6 +159,7 @@ fn each_group_leaves_a_record_for_each_kind_of_ending() {
         publish_items(&mut raw, "q", vec![expiring()]);
         until("it expires for both groups", || endings(&mut raw, "q").len() == count);
     }
+
     assert_eq!(
         endings(&mut raw, "q")[6..],
         ["4 a expired", "4 b expired", "5 a dead-lettered", "5 b dead-lettered"]
@@ -183,6 +189,7 @@ fn filters_seeks_and_purges_leave_no_record_and_a_filter_finds_records() {
     done(&broker, &["group", "create", "eu", "-q", "q", "--where", regions::EU]);
     regions::publish(&mut raw, "q", 0..6);
     assert_eq!(regions::drain(&mut raw, "q", "eu"), [0, 2, 4]);
+
     until("no group takes the others", || raw.letters("q").len() == 3);
     regions::publish(&mut raw, "q", 6..7);
     run(&broker, "group seek q -g eu --from end");
@@ -196,7 +203,8 @@ fn filters_seeks_and_purges_leave_no_record_and_a_filter_finds_records() {
     let found =
         listed(&mut raw, wire::RecordList { filter: "total_cents > 100".to_owned(), ..of_q() });
     assert_eq!(found.iter().map(|record| message(record).seq).collect::<Vec<_>>(), [2, 4]);
-    let (first, last) = (records(&mut raw, "q")[0].ended_at_ms(), found[1].ended_at_ms());
+    let first = records(&mut raw, "q")[0].ended_at_ms();
+    let last = found[1].ended_at_ms();
     for (since_ms, until_ms, count) in
         [(first, last + 1, 3), (last + 1, u64::MAX, 0), (0, first, 0)]
     {
@@ -222,6 +230,7 @@ fn a_payload_above_16_kib_is_left_out_and_matches_no_filter() {
     };
     let kept: Vec<_> = records(&mut raw, "q").iter().map(sizes).collect();
     assert_eq!(kept, [(16 << 10, 16 << 10, false), (0, (16 << 10) + 1, true), (0, 1 << 20, true)]);
+
     let mut raw = regions::register(broker.address, "q");
     let list = wire::RecordList {
         filter: "total_cents == 0".to_owned(),
@@ -294,6 +303,7 @@ fn records_go_by_bytes_by_a_purge_by_age_with_the_option_and_with_their_queue() 
         update(&mut raw, keeping());
         assert_eq!(records(&mut raw, "q"), []);
     }
+
     finish(&mut raw, "q", b"x", Opcode::Ack);
     assert_eq!(endings(&mut raw, "q"), ["7 g acknowledged"]);
     run(&broker, "queue delete q --yes");
@@ -317,6 +327,7 @@ fn records_are_no_queue_count_for_no_limit_and_make_no_publish_a_duplicate() {
         let delivered = fetch(&mut raw, "q", "g").remove(0);
         raw.ack(&delivered);
     }
+
     assert_eq!(records(&mut raw, "q").len(), 3);
     let list: wire::QueueListResponse =
         raw.ask(Opcode::QueueList, &wire::QueueList::default(), Opcode::QueueListResponse);

@@ -68,6 +68,7 @@ fn the_leases_of_a_fetch_last_until_its_reply_has_arrived() {
     let fetched: wire::Fetched = worker.ask(Opcode::Fetch, &fetch, Opcode::Fetched);
     let lease_ids: Vec<_> = fetched.messages.into_iter().map(|message| message.lease_id).collect();
     assert_eq!(lease_ids.len(), MESSAGES);
+
     let acked: wire::Settled = worker.ask(
         Opcode::Ack,
         &wire::Settle { lease_ids, confirm: true, ..wire::Settle::default() },
@@ -82,7 +83,8 @@ fn a_consumer_that_does_not_read_loses_its_messages_although_it_sends_heartbeats
     let mut deaf = Raw::hello(broker.address);
     deaf.consume("orders", "g", 32);
     let mut other = Raw::hello(broker.address);
-    let (queue, group) = ("orders".to_owned(), "g".to_owned());
+    let queue = "orders".to_owned();
+    let group = "g".to_owned();
     let fetch = wire::Fetch {
         queue,
         group,

@@ -57,6 +57,7 @@ fn a_snooze_of_the_only_attempt_holds_the_key_through_a_restart_until_an_operato
             .map(|state| (state.seq, state.state.as_str(), state.attempt))
             .eq([(0, "snoozed", 1)])
     );
+
     let mut worker = Raw::hello(broker.address);
     worker.consume(QUEUE, "g", 8);
     let name =
@@ -75,6 +76,7 @@ fn a_failure_after_a_snooze_is_the_first_attempt_and_its_dead_letter_has_the_sta
         settled.refused[0].error.as_ref().is_some_and(|error| error.message.contains("365 days")),
         "{settled:?}"
     );
+
     let again =
         raw.settle(Opcode::Nack, &first, snooze(1)).1.pop().unwrap_or_else(|| raw.take_one());
     raw.settle(

@@ -125,6 +125,7 @@ fn replacements_inherit_the_latest_time_of_the_first_publish() {
         assert_eq!(outcomes(&publish(&mut raw, "reports", vec![replacement])), ["replaced"]);
         assert_eq!(waiting(&mut raw).due_at_ms(), latest);
     }
+
     assert_eq!(
         waiting(&mut raw).expires_at_ms(),
         latest + 5,
@@ -149,6 +150,7 @@ fn a_unique_key_makes_duplicates_only_while_its_message_waits_untouched() {
     let first = publish(&mut raw, "jobs", vec![unique("7"), unique("8"), unique("8"), unique("9")]);
     assert_eq!(outcomes(&first), ["new", "new", "duplicate", "queue-full"]);
     assert_eq!((&first[2].id, first[2].seq), (&first[1].id, Some(1)));
+
     let again = publish(&mut raw, "jobs", vec![unique("7")]);
     assert_eq!(
         (outcomes(&again), &again[0].id, again[0].seq),
@@ -165,6 +167,7 @@ fn a_unique_key_makes_duplicates_only_while_its_message_waits_untouched() {
         outcomes(&publish(&mut raw, "jobs", vec![unique("7"), unique("7"), unique("8")])),
         ["new", "duplicate", "duplicate"]
     );
+
     run(&broker, "queue purge other --yes");
     let brief = PublishItem { ttl_ms: Some(1), ..unique("7") };
     assert_eq!(outcomes(&publish(&mut raw, "other", vec![brief.clone()])), ["new"]);
@@ -254,6 +257,7 @@ fn a_message_comes_when_the_named_group_has_ended_each_part_once() {
     run(&broker, "consume pages -g audit -n 3");
     run(&broker, "consume pages -g render -n 1 --nack");
     assert_eq!(ended(&mut raw), (0, 0), "neither another group nor a retry ends a part");
+
     run(&broker, "consume pages -g render -n 1 --reject broken");
     run(&broker, "consume pages -g render -n 1");
     assert_eq!(ended(&mut raw), (1, 1));
@@ -263,6 +267,7 @@ fn a_message_comes_when_the_named_group_has_ended_each_part_once() {
     assert_eq!((outcomes(&repeated), &repeated[0].id), (vec!["duplicate"], &id));
     run(&broker, "consume pages -g render -n 1");
     assert_eq!(tally(&mut raw), "3 2 1 0");
+
     let repeats = vec![part(0, &id), part(1, &id), part(0, &Bytes::new())];
     assert_eq!(
         outcomes(&publish(&mut raw, "pages", repeats)),
@@ -335,6 +340,7 @@ fn dropped_and_expired_parts_fail_and_purged_and_filtered_ones_are_missing() {
     run(&broker, "consume pages -n 1 --reject broken");
     run(&broker, "queue purge pages --yes");
     assert_eq!(ended(&mut raw), (0, 1));
+
     let expiring = |index| vec![PublishItem { ttl_ms: Some(1), ..part(index, &id) }];
     publish(&mut raw, "pages", expiring(1));
     publish(&mut raw, "without-groups", expiring(2));
@@ -388,7 +394,8 @@ fn a_message_comes_at_its_deadline_and_at_once_if_it_has_no_parts() {
 fn one_atomic_publish_has_a_whole_set_and_many_parts_end_in_one_batch() {
     const COUNT: u32 = 2_500;
     let broker = Broker::start(&[]);
-    let (mut raw, id) = (Raw::hello(broker.address), Bytes::from_static(&[7; 16]));
+    let mut raw = Raw::hello(broker.address);
+    let id = Bytes::from_static(&[7; 16]);
     let items = std::iter::once(PublishItem { id: id.clone(), ..opening(COUNT, "") })
         .chain((0..COUNT).map(|index| part(index, &id)))
         .collect();
@@ -461,6 +468,7 @@ fn what_cannot_work_is_refused_with_its_reason() {
             .unwrap_or_else(|| panic!("stored in spite of `{says}`"));
         assert!(error.message.contains(says), "{says}: {}", error.message);
     }
+
     assert_eq!(
         outcomes(&publish(
             &mut raw,
@@ -503,11 +511,13 @@ fn the_dead_letter_of_another_group_ends_no_part_wherever_it_is_redriven() {
     ] {
         run(&broker, line);
     }
+
     publish_set(&mut raw, 2, "default");
     run(&broker, "consume pages -g audit -n 1 --reject broken");
     run(&broker, "dlq redrive pages --to repaired");
     run(&broker, "consume repaired -n 1");
     assert_eq!(ended(&mut raw), (0, 0));
+
     run(&broker, "consume pages -n 1 --reject broken");
     run(&broker, "dlq redrive pages --to repaired");
     run(&broker, "consume repaired -n 1");

@@ -88,7 +88,8 @@ fn plain_clients_are_served_beside_others_while_tls_is_optional() {
 
 #[test]
 fn a_certificate_that_is_not_trusted_is_told_by_subject_reason_and_remedy() {
-    let (certificates, others) = (Certificates::new(), Certificates::new());
+    let certificates = Certificates::new();
+    let others = Certificates::new();
     let broker = certificates.broker(&[]);
     let address = format!("qwerqs://localhost:{}", broker.address.port());
     let list = |ca: &str, name: &str| {
@@ -103,7 +104,8 @@ fn a_certificate_that_is_not_trusted_is_told_by_subject_reason_and_remedy() {
             name,
         ])
     };
-    let (own, foreign) = (certificates.text("ca.pem"), others.text("ca.pem"));
+    let own = certificates.text("ca.pem");
+    let foreign = others.text("ca.pem");
     for (ca, name, said) in [
         (&foreign, "localhost", ["localhost", "QWER-Q private authority", "--tls-ca"]),
         (&own, "elsewhere.test", ["elsewhere.test", "is for broker.test", "--tls-server-name"]),
@@ -112,6 +114,7 @@ fn a_certificate_that_is_not_trusted_is_told_by_subject_reason_and_remedy() {
         assert_eq!(refused.status.code(), Some(3), "{name}");
         contains_all(&stderr(&refused), &said);
     }
+
     let key = certificates.text("broker.test.key");
     for file in ["missing.pem", &key] {
         let unusable = list(file, "broker.test");
@@ -181,10 +184,8 @@ fn new_connections_get_a_renewed_certificate_and_a_bad_one_changes_nothing() {
     )
     .expect("a written file");
     until("the keys are noticed", || metric("qwerq_tls_reload_failures_total") >= 3);
-    let (before, expiry) = (
-        metric("qwerq_tls_reload_failures_total"),
-        "qwerq_tls_certificate_expiry_timestamp_seconds{peers=\"clients\"}",
-    );
+    let before = metric("qwerq_tls_reload_failures_total");
+    let expiry = "qwerq_tls_certificate_expiry_timestamp_seconds{peers=\"clients\"}";
     fs::rename(certificates.path("expired"), certificates.path("broker.test.pem"))
         .expect("a renamed file");
     broker.signal(Signal::HUP);
@@ -200,10 +201,12 @@ fn new_connections_get_a_renewed_certificate_and_a_bad_one_changes_nothing() {
 
 #[test]
 fn files_that_do_not_fit_are_refused_at_the_start() {
-    let (certificates, others) = (Certificates::new(), Certificates::new());
-    let (certificate, key) =
-        (certificates.text("broker.test.pem"), certificates.text("broker.test.key"));
+    let certificates = Certificates::new();
+    let others = Certificates::new();
+    let certificate = certificates.text("broker.test.pem");
+    let key = certificates.text("broker.test.key");
     let other_key = others.text("broker.test.key");
+
     // The same certificate, which says that it is of version 1.
     let pem = fs::read_to_string(&certificate).expect("a certificate");
     let mut der = BASE64_STANDARD
@@ -271,6 +274,7 @@ fn whoever_has_not_shown_a_token_yet_may_take_little_room_and_time() {
         connected().write_all(&record.repeat(1_024)).is_err(),
         "the broker does not read all of it"
     );
+
     let mut hello = Vec::new();
     let talkative = wire::Hello {
         min_protocol: 1,
@@ -329,6 +333,7 @@ fn a_certificate_that_is_not_valid_yet_is_shown_and_named_at_the_start() {
         Patient::new("the broker is ready", broker.stdout.take().expect("stdout is piped"));
     BufReader::new(stdout).read_line(&mut ready).expect("stdout is text");
     assert!(ready.contains("is ready"), "{ready}");
+
     broker.kill().expect("it runs");
     contains_all(
         &stderr(&broker.finish()),
@@ -359,6 +364,7 @@ fn cert_keeps_its_authority_and_signs_only_names_that_clients_accept() {
         assert_eq!(refused.status.code(), Some(2), "{host}");
         contains_all(&stderr(&refused), &[said]);
     }
+
     assert!(cert("broker.test,ca,*.brokers.test,fd00::1").status.success());
     assert_eq!(authority(), before);
     let broker = certificates.broker(&[]);

@@ -74,6 +74,7 @@ fn a_typing_error_in_a_filter_is_counted_and_its_messages_come_back_with_a_redri
         (&preview["dropped"], &preview["removed"], raw.info("orders").depth),
         (&json!(30), &json!(30), 40)
     );
+
     contains_all(&update(&broker, "all", wrong, &[]), &counts);
     await_unmatched(&broker, 40);
     contains_all(
@@ -87,6 +88,7 @@ fn a_typing_error_in_a_filter_is_counted_and_its_messages_come_back_with_a_redri
         &["matches the filter of no group", "stays a dead letter"],
     );
     assert_eq!(unmatched(&broker).len(), 40);
+
     update(&broker, "all", "none", &[]);
     done(&broker, &["dlq", "redrive", "orders"]);
     assert_eq!(drain(&mut raw, "orders", "all"), Vec::from_iter(0..40));
@@ -164,6 +166,7 @@ fn the_wider_filter_takes_the_messages_that_another_group_loses_also_through_a_r
             && !said.contains("no group matches"),
         "{said}"
     );
+
     until_count("eu waits for them", 2, || raw.info("orders").groups[0].lag);
     broker.kill();
     broker.restart();
@@ -225,6 +228,7 @@ fn a_version_that_a_filter_reads_differently_needs_force_and_keeps_what_no_longe
             .status
             .success()
     );
+
     done(&broker, &["publish", "orders", r#"{"discount": 0}"#]);
     raw.send(Opcode::SchemaRegister, None, &version("int32 discount = 1;"));
     contains_all(
@@ -255,6 +259,7 @@ fn a_dead_letter_that_its_group_no_longer_matches_stays() {
         (&answer["redriven"], &answer["refused"], raw.info("orders.dlq").depth),
         (&json!(0), &json!(1), 1)
     );
+
     contains_all(&answer.to_string(), &["does not match the filter of group `eu`"]);
     done(&broker, &["dlq", "redrive", "orders", "--all-groups"]);
     assert_eq!(drain(&mut raw, "orders", "rest"), [0]);

@@ -60,6 +60,7 @@ fn a_consumer_that_dies_on_one_message_sends_only_that_one_to_the_dead_letters()
         while seen.get(&7).map_or(0, Vec::len) < 5 || seen.len() < OTHERS + 1 {
             work_until_death(&broker, prefetch, 7, &mut seen, OTHERS);
         }
+
         until("everything is settled", || admin.info("orders").depth == 0);
         let letters = admin.letters("orders");
         assert_eq!(
@@ -165,6 +166,7 @@ fn a_stopped_consumer_beside_a_healthy_one_dead_letters_nothing() {
             );
         }
     }
+
     seen.sort_unstable();
     assert_eq!(seen, (0..20).map(|seq| (seq, 2)).collect::<Vec<_>>());
     until("everything is settled", || admin.info("orders").depth == 0);
@@ -198,6 +200,7 @@ fn a_held_key_stops_no_other_while_consumers_come_and_go() {
     holder.consume("orders", "g", 1);
     let head = holder.take_one();
     assert_eq!(head.payload, "held 0");
+
     let items = (0..EACH).flat_map(|number| {
         (0..KEYS).map(move |key| keyed(format!("key {key}"), number.to_string()))
     });
@@ -230,10 +233,12 @@ fn a_held_key_stops_no_other_while_consumers_come_and_go() {
             waiting.extend(raw.ack(&delivered));
             acked.entry(delivered.ordering_key).or_default().push(delivered.seq);
         }
+
         if round.is_multiple_of(2) {
             unsubscribe(&mut raw);
         }
     }
+
     for (key, seqs) in &acked {
         assert!(seqs.is_sorted() && seqs.len() == EACH, "{key} was handled in the order {seqs:?}");
     }
@@ -276,6 +281,7 @@ fn a_consumer_that_stops_reading_costs_its_prefetch_and_slows_nobody() {
             healthy.send(Opcode::Ack, None, &wire::Settle { lease_ids, ..wire::Settle::default() });
         }
     }
+
     let grown = resident_kib(broker.pid()).saturating_sub(before);
     // What the stuck group has not settled is on the disk; memory holds its leases, what its socket
     // has not taken, and caches.
@@ -383,6 +389,7 @@ fn an_idempotency_key_is_recorded_with_the_write_and_only_then() {
         raw.publish(&keyed())[0].error.as_ref().map(|error| error.name.as_str()),
         Some("queue-full")
     );
+
     let _: wire::Purged = raw.ask(
         Opcode::QueuePurge,
         &wire::QueueName { name: "orders".to_owned() },
@@ -393,6 +400,7 @@ fn an_idempotency_key_is_recorded_with_the_write_and_only_then() {
         first.error.is_none() && !first.duplicate,
         "a refused publish records nothing: {first:?}"
     );
+
     let again = raw.publish(&keyed()).remove(0);
     assert_eq!((again.duplicate, &again.id, again.seq), (true, &first.id, first.seq));
     broker.kill();

@@ -177,6 +177,7 @@ fn helm_accepts_the_chart_and_kubernetes_knows_each_field() {
             "Chart.yaml has another version than Cargo.toml"
         );
     }
+
     for wrong in ["clusterIp: None", "clusterIP: 1", "clusterIP: None, clusterIP: None"] {
         assert!(
             chart
@@ -218,6 +219,7 @@ fn three_pods_form_a_cluster_that_survives_a_rolling_update_and_a_lost_volume() 
     pods.start(3);
     until("the pod lives", || pods.passes(3, "livenessProbe"));
     assert!(!pods.passes(3, "readinessProbe"));
+
     pods.start(2);
     pods.start(1);
     until_ready(&pods);
@@ -233,6 +235,7 @@ fn three_pods_form_a_cluster_that_survives_a_rolling_update_and_a_lost_volume() 
         pods.start(ordinal);
         until_ready(&pods);
     }
+
     pods.delete(1);
     fs::remove_dir_all(pods.path("claims/data-mq-1")).expect("the pod had a volume");
     pods.start(1);
@@ -254,6 +257,7 @@ fn one_broker_becomes_a_cluster_with_its_messages() {
     else {
         return;
     };
+
     assert_eq!(
         object(&pods.objects, "StatefulSet")["spec"]["template"]["spec"]["enableServiceLinks"],
         false
@@ -272,6 +276,7 @@ fn one_broker_becomes_a_cluster_with_its_messages() {
         !pods.passes(2, "readinessProbe") && !pods.passes(3, "readinessProbe"),
         "they have begun without the data"
     );
+
     pods.delete(1);
     pods.start(1);
     until_ready(&pods);
@@ -298,7 +303,8 @@ fn the_job_keeps_the_newest_whole_backups_and_the_page_restores_one() {
 
     // A job that fails deletes no backup, and no file that another job is writing. It makes room
     // where a killed job has left its file.
-    let (left, written) = (".qwerq-backup-left.part", ".qwerq-backup-written.part");
+    let left = ".qwerq-backup-left.part";
+    let written = ".qwerq-backup-written.part";
     fs::File::create(backups.join(left))
         .and_then(|file| file.set_modified(SystemTime::UNIX_EPOCH))
         .expect("the folder is ours");
@@ -326,10 +332,8 @@ fn the_job_keeps_the_newest_whole_backups_and_the_page_restores_one() {
 fn the_pods_of_backups_get_no_clients_and_do_not_count_as_nodes() {
     let Some(chart) = Chart::new() else { return };
     let objects = chart.render("mq", &everything());
-    let (set, budget) = (
-        &object(&objects, "StatefulSet")["spec"],
-        &object(&objects, "PodDisruptionBudget")["spec"],
-    );
+    let set = &object(&objects, "StatefulSet")["spec"];
+    let budget = &object(&objects, "PodDisruptionBudget")["spec"];
     let backup = &object(&objects, "CronJob")["spec"]["jobTemplate"]["spec"]["template"];
     let services = objects
         .iter()
@@ -434,6 +438,7 @@ fn odd_values_arrive_as_they_are_and_wrong_ones_are_refused() {
     for name in ["a".repeat(46).as_str(), "1st", "a.b"] {
         contains_all(&chart.refusal(name, &json!({})), &["choose a release name"]);
     }
+
     for (values, named) in [
         (json!({ "replicas": 2 }), "replicas"),
         (json!({ "replicaCount": 3 }), "replicaCount"),

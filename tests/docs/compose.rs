@@ -79,11 +79,13 @@ fn the_broker_of_the_compose_file_is_the_one_of_the_image() {
             "clients look for the usual ports"
         );
     }
+
     assert_eq!(ports.len(), 2);
     assert_eq!(values(service, "volumes", "target"), image("VOLUME"));
     assert!(
         root().join(service["build"]["dockerfile"].as_str().expect("it can be built")).is_file()
     );
+
     // Pages run the image by the name that it is built under.
     let name = service["image"].as_str().expect("it has an image");
     for page in ["README.md", "docs/getting-started/quickstart.md", "docs/operations/operating.md"]
@@ -127,6 +129,7 @@ fn the_nodes_of_the_cluster_find_each_other() {
         for variable in environment.keys() {
             assert!(help().contains(&format!("[env: {variable}]")), "`serve` knows no {variable}");
         }
+
         for port in node["ports"].as_array().expect("it publishes ports") {
             assert!(
                 exposed.contains(&port["target"].to_string()),
@@ -136,6 +139,7 @@ fn the_nodes_of_the_cluster_find_each_other() {
             assert!(published.insert(port["published"].to_string()), "two nodes publish {port}");
         }
     }
+
     // One begins the cluster, and names the others.
     let beginners = nodes
         .iter()
@@ -143,6 +147,7 @@ fn the_nodes_of_the_cluster_find_each_other() {
     let [(_, beginner)] = beginners.collect::<Vec<_>>()[..] else {
         panic!("one node begins the cluster")
     };
+
     let peers =
         beginner["environment"]["QWERQ_CLUSTER_PEERS"].as_str().expect("it names the others");
     assert_eq!(peers, "2=node2:9878,3=node3:9878");
@@ -156,13 +161,15 @@ fn the_nodes_of_the_cluster_find_each_other() {
 fn other_services_reach_rest_by_the_service_s_name_and_wait_until_the_broker_is_ready() {
     let Some(project) = project(&["compose.yaml"]) else { return };
     let services = &project["services"];
-    let (broker, cli) = (&services["qwer-q"], &services["cli"]);
+    let broker = &services["qwer-q"];
+    let cli = &services["cli"];
     assert_eq!(cli["depends_on"]["qwer-q"]["condition"], "service_healthy");
     assert_eq!(cli["environment"]["QWERQ_BROKER"], "qwer-q:9876");
     assert_eq!(
         cli["environment"]["QWERQ_HEALTH_ADDRESS"], "qwer-q:9877",
         "the image's variables would name this container"
     );
+
     let check: Vec<&str> = broker["healthcheck"]["test"]
         .as_array()
         .expect("a command")
@@ -175,6 +182,7 @@ fn other_services_reach_rest_by_the_service_s_name_and_wait_until_the_broker_is_
         .map(|(name, value)| (name.as_str(), value.as_str().expect("text")))
         .collect();
     let running = Broker::start_with(&[], &variables);
+
     // As an engine runs it: with the image's variables, too.
     let port = running.http.port().to_string();
     let [kind, _, command] = check[..] else { panic!("{check:?}") };
@@ -235,10 +243,8 @@ fn the_monitoring_finds_its_files_and_the_broker() {
     let mut mounted = BTreeSet::new();
     for (name, service) in services {
         for volume in service["volumes"].as_array().into_iter().flatten() {
-            let (source, target) = (
-                volume["source"].as_str().expect("a source"),
-                volume["target"].as_str().expect("a target"),
-            );
+            let source = volume["source"].as_str().expect("a source");
+            let target = volume["target"].as_str().expect("a target");
             mounted.insert(target);
             match volume["type"].as_str() {
                 Some("bind") => assert!(
@@ -252,6 +258,7 @@ fn the_monitoring_finds_its_files_and_the_broker() {
             }
         }
     }
+
     let value = |file: &str, key: &str| -> String {
         let text = text(file);
         let found = text.lines().find_map(|line| {
@@ -284,6 +291,7 @@ fn the_monitoring_finds_its_files_and_the_broker() {
         is_a_port_of_a_service(&value(source, "url:")),
         "Grafana looks for Prometheus elsewhere"
     );
+
     let home = services["grafana"]["environment"]["GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH"]
         .as_str()
         .expect("a home dashboard");
@@ -296,8 +304,9 @@ fn the_monitoring_finds_its_files_and_the_broker() {
 fn the_relay_of_the_shop_finds_its_tables_and_its_broker_and_passes_the_health_check() {
     let Some(project) = project(&["examples/shop/compose.yaml"]) else { return };
     let services = &project["services"];
-    let (postgres, broker, relay) =
-        (&services["postgres"], &services["qwer-q"], &services["relay"]);
+    let postgres = &services["postgres"];
+    let broker = &services["qwer-q"];
+    let relay = &services["relay"];
     let files = [postgres, broker].map(|service| values(service, "volumes", "source")).concat();
     let files: Vec<String> =
         files.iter().filter(|source| source.starts_with('/')).map(|file| text(file)).collect();
@@ -310,6 +319,7 @@ fn the_relay_of_the_shop_finds_its_tables_and_its_broker_and_passes_the_health_c
         (&relay["image"], &relay["environment"]["QWERQ_BROKER"]),
         (&broker["image"], &Value::from("qwer-q:9876"))
     );
+
     let login = ["POSTGRES_USER", "POSTGRES_PASSWORD", "POSTGRES_USER"]
         .map(|name| postgres["environment"][name].as_str().expect("text"));
     assert_eq!(
@@ -324,6 +334,7 @@ fn the_relay_of_the_shop_finds_its_tables_and_its_broker_and_passes_the_health_c
     for variable in relay["environment"].as_object().expect("it has variables").keys() {
         assert!(help.contains(&format!("{variable}]")), "the relay knows no {variable}");
     }
+
     let Some(database) = Postgres::start() else { return };
     let running = Broker::start(&[]);
     let running = Relay::start(&database.url(), &running.broker(), &[]);

@@ -69,6 +69,7 @@ fn the_consumer_bills_what_the_publisher_sent_and_what_failed_comes_again() {
                 .unwrap_or_else(|| panic!("{line}"));
             assert_eq!(id.len(), 26, "an ULID: {line}");
         }
+
         assert_eq!(
             refused,
             "refused: schema-violation (1101): field `id` (string) has wire type 0 (varint) \
@@ -122,11 +123,13 @@ fn the_desk_answers_whoever_asks_and_finishes_when_it_closes() {
             Program::start(asker.args(args), &broker).rest()
         };
         assert_eq!(ask(&["tea"]), ["the desk is closed"]);
+
         let mut desk = Program::start(
             &mut broker.service(services.join("desk"), &["--serve", "pricing.*"]),
             &broker,
         );
         assert_eq!(desk.line(), "the desk is open");
+
         // It says so just before it serves.
         until("the desk says what tea costs", || ask(&["tea", "2"]) == ["2 x tea: 990 cents"]);
         assert_eq!(ask(&["coffee", "10"]), ["10 x coffee: 8055 cents, bulk discount"]);
@@ -159,6 +162,7 @@ fn two_groups_handle_what_was_ordered_at_the_price_that_a_service_said() {
             &broker,
         );
         assert_eq!(shop.line(), "the shop is open");
+
         let ordered = order(&["tea", "2", "coffee", "10", "milk", "1", "sample", "1"]);
         let [tea, coffee, milk, sample] = &ordered[..] else { panic!("{ordered:?}") };
         let tea = order_id(tea, "ordered tea for 990 cents: ");
@@ -176,6 +180,7 @@ fn two_groups_handle_what_was_ordered_at_the_price_that_a_service_said() {
         ] {
             assert!(said.iter().any(|line| line.starts_with(&expected)), "{expected}: {said:?}");
         }
+
         // The order that is given up is the last of its group; nobody says so but the broker.
         until("every order is handled or given up", || {
             broker.metric("qwerq_queue_depth{queue=\"orders.created\"}") == 0.0
@@ -230,7 +235,8 @@ fn python_reads_the_values_of_a_rust_struct_with_its_own_types() {
 
 #[test]
 fn a_service_that_was_compiled_against_other_contracts_does_not_start() {
-    let (services, broker) = (services("example-shop-consumer"), Broker::start(&[]));
+    let services = services("example-shop-consumer");
+    let broker = Broker::start(&[]);
     let refused = Command::new(services.join("example-shop-consumer"))
         .env("QWERQ_BROKER", broker.broker())
         .finish();
@@ -316,11 +322,13 @@ fn the_pipeline_ships_every_order_though_two_are_too_large() {
                 "{order}: {said:?}"
             );
         }
+
         for (order, pieces) in [("o-5", 5), ("o-6", 6)] {
             let split =
                 format!("split {order} ({pieces} tea do not fit into one parcel) into 2 orders");
             assert!(said.contains(&split.as_str()), "{split}: {said:?}");
         }
+
         // Nothing is left, neither orders nor dead letters.
         for queue in ["orders ", "orders.dlq "] {
             let line = said
@@ -357,6 +365,7 @@ fn code_of_an_older_contract_is_stale() {
     let with_field = proto
         .replace("  int64 total_cents = 4;\n", "  int64 total_cents = 4;\n  string note = 5;\n");
     assert_ne!(proto, with_field);
+
     fs::write(&file, with_field).expect("the copy is writable");
     register(&broker, changed.path());
     let checked = check(&broker, &orders_fixture("rust").join("src/queues"));

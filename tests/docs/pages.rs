@@ -105,16 +105,19 @@ fn the_recipes_of_flow_control_do_what_their_page_shows() {
         return;
     }
     let folder = tempfile::tempdir().expect("a temporary directory");
-    let (broker, mut began) = (Broker::start(&[]), Vec::new());
+    let broker = Broker::start(&[]);
+    let mut began = Vec::new();
     let note = |block: &Block| began.push((block.text.contains("--rate 100/s"), Instant::now()));
     let compared = Page::read("docs/guides/flow-control.md").run(&broker, folder.path(), |_| {});
     assert!(compared >= 3, "the page shows what its commands print, not only {compared} times");
+
     Page::read("docs/guides/rate-limits.md").run(&broker, folder.path(), note);
     let limited = began.iter().position(|(has_rate, _)| *has_rate).expect("a recipe has a rate");
     assert!(
         began[limited + 1].1 - began[limited].1 > Duration::from_secs(1),
         "150 messages have passed in one second"
     );
+
     let fetch = br#"{"group": "crm", "max": 10, "wait_ms": 50000}"#;
     let fetched = ask(
         broker.http,

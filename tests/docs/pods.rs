@@ -70,6 +70,7 @@ impl Pods {
         if !tool::are_installed(&["unshare", "curl"]) || !is_root() {
             return None;
         }
+
         let pods = Pods {
             objects,
             running: BTreeMap::new(),
@@ -205,9 +206,11 @@ impl Pods {
     /// A headless service names each pod. Another service leads to the last pod, which does not
     /// lead a new cluster.
     fn publish_names(&self) {
-        let (set, mut hosts) = (self.set(), String::new());
+        let set = self.set();
+        let mut hosts = String::new();
         for service in self.objects.iter().filter(|object| object["kind"] == "Service") {
-            let (name, spec) = (&service["metadata"]["name"], &service["spec"]);
+            let name = &service["metadata"]["name"];
+            let spec = &service["spec"];
             assert!(selects(&spec["selector"], &set["spec"]["template"]), "{name} has no pods");
             let domain = format!(
                 "{}.{}.svc.cluster.local",
@@ -245,8 +248,8 @@ impl Pods {
     ) -> Command {
         let mut variables = BTreeMap::new();
         for variable in list(&container["env"]) {
-            let (secret, field) =
-                (&variable["valueFrom"]["secretKeyRef"], &variable["valueFrom"]["fieldRef"]);
+            let secret = &variable["valueFrom"]["secretKeyRef"];
+            let field = &variable["valueFrom"]["fieldRef"];
             let value = if secret.is_object() {
                 fs::read_to_string(self.path(&format!(
                     "secrets/{}/{}",
@@ -263,7 +266,8 @@ impl Pods {
             variables.insert(text(&variable["name"]), value);
         }
 
-        let (root, security) = (self.path("root"), &spec["securityContext"]);
+        let root = self.path("root");
+        let security = &spec["securityContext"];
         let group =
             u32::try_from(security["fsGroup"].as_u64().expect("a number")).expect("a group");
         let system = ["/usr", "/bin", "/lib", "/lib64"]
@@ -280,6 +284,7 @@ impl Pods {
             fs::create_dir_all(&target).expect("the folder is ours");
             command.arg(source).arg(target);
         }
+
         command.arg(binary()).arg(root.join("qwer-q")).arg("/dev/null").arg(root.join("dev/null"));
         let user = format!("--userspec={}:{}", security["runAsUser"], security["runAsGroup"]);
         command.args(["--", "chroot", &user, &format!("--groups={group}")]).arg(root);
@@ -292,6 +297,7 @@ impl Pods {
         {
             command.arg(format!("QWERQ_CLUSTER_BIND={address}:9878"));
         }
+
         command.args(container["command"].is_null().then_some("/qwer-q"));
         command.args(
             list(&container["command"])

@@ -17,9 +17,11 @@ fn one_program_uses_the_queues_of_two_clusters() {
     let blocks = Page::read("docs/operations/clustering.md").blocks();
     let at =
         blocks.iter().position(|block| block.language == "python").expect("the page has a program");
-    let (commands, program, printed) =
-        (&blocks[at - 1].text, &blocks[at].text, &blocks[at + 1].text);
-    let (shop, bank) = (Nodes::formed(3), Nodes::formed(3));
+    let commands = &blocks[at - 1].text;
+    let program = &blocks[at].text;
+    let printed = &blocks[at + 1].text;
+    let shop = Nodes::formed(3);
+    let bank = Nodes::formed(3);
     let project = tempfile::tempdir().expect("a temporary directory");
     for (example, file) in [
         ("python-fastapi/proto/shop/v1", "order.proto"),
@@ -28,6 +30,7 @@ fn one_program_uses_the_queues_of_two_clusters() {
         fs::copy(folder(example).join(file), project.path().join(file))
             .expect("the example is there");
     }
+
     let run = |command: &mut Command| {
         command
             .env("SHOP", shop.seeds())

@@ -180,7 +180,8 @@ fn the_shop_bills_what_it_saves_once_also_while_the_broker_is_down_and_its_page_
     ]);
     let link = Link::new();
     link.lead_to(broker.address);
-    let (url, address) = (postgres.url(), link.address.to_string());
+    let url = postgres.url();
+    let address = link.address.to_string();
     let _relay = Relay::start(&url, &address, &[]);
     let mut shop = Shop::start(
         shell(&project, "exec ./run.sh services")
@@ -243,6 +244,7 @@ fn the_ci_of_the_shop_tests_its_services_without_a_broker_and_applies_its_queues
     for message in ["Open the shop", "Change nothing"] {
         git(project.path(), &["commit", "--quiet", "--allow-empty", "--message", message]);
     }
+
     let workflow = fs::read_to_string(project.path().join(".github/workflows/ci.yml"))
         .expect("the example has a workflow");
     let steps = workflow
@@ -254,6 +256,7 @@ fn the_ci_of_the_shop_tests_its_services_without_a_broker_and_applies_its_queues
         let address = if step == "qwer-q apply" { broker.broker() } else { NOBODY.to_owned() };
         said += &succeeds(shell(&project, step).env("QWERQ_BROKER", address));
     }
+
     // A line of each language's tests, and of the plan.
     contains_all(
         &said,

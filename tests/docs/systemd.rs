@@ -76,6 +76,7 @@ fn the_data_directory_of_a_settings_file_wins_over_that_of_the_unit() {
         .expect("it names one");
     let home = tempfile::tempdir().expect("a temporary directory");
     let file = home.path().join("settings.toml");
+
     // No directory can be made below a file, so the broker ends and names its choice.
     for (settings, chosen) in [
         (String::new(), "of-unit"),
@@ -133,7 +134,8 @@ fn the_socket_may_have_an_abstract_name() {
 
 #[test]
 fn a_broker_that_cannot_start_does_not_say_that_it_is_ready() {
-    let ((_folder, socket, path), first) = (socket(), Broker::start(&[]));
+    let (_folder, socket, path) = socket();
+    let first = Broker::start(&[]);
     let mut second = Command::new(binary());
     second
         .args(["serve", "--port", "0", "--metrics-port", "0", "--data-dir"])

@@ -86,7 +86,8 @@ impl Damage {
         let open = || fs::OpenOptions::new().read(true).write(true).open(path).expect("a file");
         match self {
             Damage::Bit { at, mask } => {
-                let (file, mut byte) = (open(), [0]);
+                let file = open();
+                let mut byte = [0];
                 // An empty file has none.
                 if file.read_at(&mut byte, at).expect("readable") == 1 {
                     file.write_all_at(&[byte[0] ^ mask], at).expect("writable");
@@ -154,6 +155,7 @@ impl Original {
                     .is_none()
             );
         }
+
         let mut client = History::new(client, run.rng.next());
         let answered = AtomicU64::new(0);
         let mut work_until = |broker: &Broker, answers| {
@@ -171,6 +173,7 @@ impl Original {
                 broker.metric("qwerq_checkpoint_seconds_count") > 0.5
             });
         }
+
         work_until(&broker, ANSWERS + LATER_ANSWERS);
         let mut raw = Raw::hello(broker.address);
         let names = client
@@ -189,6 +192,7 @@ impl Original {
         } else {
             broker.kill();
         }
+
         let files = files(&folder)
             .into_iter()
             .map(|file| (file.clone(), used(&folder.join(file))))
@@ -257,7 +261,8 @@ struct Difference {
 
 impl Difference {
     fn between(before: &Contents, now: &Contents) -> Difference {
-        let (mut missing, mut is_other) = (0, false);
+        let mut missing = 0;
+        let mut is_other = false;
         for (name, queue) in before {
             let now = now.get(name).cloned().unwrap_or_default();
             let there: BTreeSet<_> = now.messages.iter().collect();
@@ -304,11 +309,13 @@ fn start_as_it_is(original: &Original, data: &Path, file: &Path) -> bool {
         assert!(difference.missing <= messages, "{} are missing: {said}", difference.missing);
         return true;
     }
+
     assert!(
         !difference.is_other,
         "something else than messages has changed: {said}\n{found:?}\n{:?}",
         original.client.contents()
     );
+
     let mut raw = Raw::hello(broker.address);
     until("each missing message is a dead letter", || {
         let letters: usize = found.keys().map(|queue| raw.letters(queue).len()).sum();
@@ -353,6 +360,7 @@ fn repair(original: &Original, data: &Path, damage: Damage) -> bool {
         (Some(0), &report["findings"]),
         "it repairs what it has found"
     );
+
     let (code, after) = doctor(data, &[]);
     assert_eq!((code, after["findings"].as_array().map(Vec::len)), (Some(0), Some(0)), "{after}");
     let broker = Broker::start_by(runner(""), data.to_owned());
@@ -367,6 +375,7 @@ fn repair(original: &Original, data: &Path, damage: Damage) -> bool {
             difference.missing
         );
     }
+
     assert!(
         Raw::hello(broker.address).publish_payloads("new-queue", &[b"first"])[0].error.is_none()
     );
@@ -387,6 +396,7 @@ fn repair(original: &Original, data: &Path, damage: Damage) -> bool {
         }
         missing += u64::from(!payloads.contains_key(&message.id));
     }
+
     println!(
         "   {} findings, {missing} of {} messages are lost",
         findings.len(),
@@ -410,7 +420,10 @@ fn whatever_the_disk_damages_is_found_and_said_and_repaired() {
         copy(&original.folder, &data);
         original.client.check(Broker::start_by(runner(""), data.clone()).address);
     }
-    let (mut refused, mut found, mut failed) = (0, 0, Vec::new());
+
+    let mut refused = 0;
+    let mut found = 0;
+    let mut failed = Vec::new();
     for round in 0..run.rounds {
         let original = &originals[run.rng.below(originals.len())];
         let (file, damage) = original.any_damage(&mut run.rng);
@@ -419,6 +432,7 @@ fn whatever_the_disk_damages_is_found_and_said_and_repaired() {
             copy(&original.folder, &data);
             damage.apply(&data.join(file));
         };
+
         // One damage that is not dealt with leaves the others to be tried.
         let checked = catch_unwind(AssertUnwindSafe(|| {
             damaged();
@@ -441,6 +455,7 @@ fn whatever_the_disk_damages_is_found_and_said_and_repaired() {
             }
         }
     }
+
     println!(
         "{} damages: {refused} refused by the broker, {found} found by the doctor",
         run.rounds

@@ -69,8 +69,8 @@ fn piped(broker: &Broker) -> Vec<u8> {
 }
 
 fn rest(broker: &Broker, token: &str, method: &str, path: &str, body: &Value) -> Answer {
-    let (bearer, body) =
-        (format!("Bearer {token}"), if body.is_null() { String::new() } else { body.to_string() });
+    let bearer = format!("Bearer {token}");
+    let body = if body.is_null() { String::new() } else { body.to_string() };
     let headers = [("content-type", "application/json"), ("authorization", &bearer)];
     ask(broker.http, method, &format!("/api/v1{path}"), &headers, body.as_bytes())
 }
@@ -93,6 +93,7 @@ fn furnished() -> (Broker, String) {
     for id in ["acked", "rejected", "failed", "waiting"] {
         send("POST", "/queues/orders/messages", json!({"body": {"id": id}, "idempotency_key": id}));
     }
+
     for how in ["ack", "reject", "nack"] {
         let fetched = send("POST", "/queues/orders/fetch", json!({"group": "billing", "max": 1}));
         send(
@@ -101,6 +102,7 @@ fn furnished() -> (Broker, String) {
             json!({"lease_ids": [fetched["messages"][0]["lease_id"]]}),
         );
     }
+
     send("POST", "/queues/later/messages", json!({"payload_text": "delayed", "delay_ms": LONG_MS}));
     send("PUT", "/queues/log", json!({"mode": "stream", "max_age_ms": 0}));
     send("POST", "/queues/log/messages", json!({"payload_text": "x".repeat(2_000)}));
@@ -131,15 +133,14 @@ fn restores_whole(file: &[u8]) {
     let get = |path: &str| rest(&broker, ADMIN, "GET", path, &Value::Null).ok();
     let post = |path: &str, body: Value| rest(&broker, ADMIN, "POST", path, &body);
     let fetched = post("/queues/orders/fetch", json!({"group": "billing", "max": 1})).ok();
-    let (first, other) = (
-        &fetched["messages"][0],
-        &post("/queues/orders/fetch", json!({"group": "billing", "wait_ms": 60_000})).ok(),
-    );
+    let first = &fetched["messages"][0];
+    let other = &post("/queues/orders/fetch", json!({"group": "billing", "wait_ms": 60_000})).ok();
     let mut delivered = [first, &other["messages"][0]]
         .map(|message| format!("{} {}", message["body"]["id"], message["attempt"]));
     delivered.sort();
     assert_eq!(delivered, ["\"failed\" 2", "\"waiting\" 1"]);
     assert_eq!(get("/queues/orders")["depth"], 2);
+
     contains_all(&get("/queues/orders/dlq").to_string(), &["rejected", "billing"]);
     assert_eq!(
         post("/queues/orders/messages", json!({"body": {"id": "x"}, "idempotency_key": "acked"}))
@@ -152,6 +153,7 @@ fn restores_whole(file: &[u8]) {
         (&json!(1), &json!(2_000))
     );
     assert_eq!(get("/tokens/shop")["name"], "shop");
+
     contains_all(
         &get("/audit").to_string(),
         &["contract.register", "token.create", "backup.begin", "backup.restore"],
@@ -191,16 +193,19 @@ fn a_file_appears_whole_and_private_and_the_time_of_it_outlives_a_restart() {
     let file = home.path().join("shop.qwerq");
     Raw::hello(broker.address).publish_payloads("orders", &[b"one"]);
     assert_eq!(broker.metric(LAST_BACKUP), 0.0);
+
     contains_all(
         &done(&broker, &["backup", "--to", text(&file)]),
         &["1 queue with 1 message", "shop.qwerq"],
     );
     assert_eq!(fs::metadata(&file).expect("it is there").permissions().mode() & 0o777, 0o600);
+
     contains_all(
         &done(&broker, &["restore", "--from", text(&file), "--check"]),
         &["1 message", "0 messages will expire", "is whole"],
     );
-    let (at, whole) = (broker.metric(LAST_BACKUP), fs::read(&file).expect("it is there"));
+    let at = broker.metric(LAST_BACKUP);
+    let whole = fs::read(&file).expect("it is there");
     assert!(at > 1.7e9, "{at}");
 
     // Somebody else's backup runs, so this one fails. It leaves nothing, and the last file stays.
@@ -218,6 +223,7 @@ fn a_file_appears_whole_and_private_and_the_time_of_it_outlives_a_restart() {
         ),
         (1, whole)
     );
+
     contains_all(&fails(&broker, 2, &["backup", "--to", text(home.path())]), &["is a directory"]);
     contains_all(
         &fails(&broker, 1, &["backup", "--to", text(&file.join("x"))]),
@@ -279,6 +285,7 @@ fn restore_and_compact_leave_other_files_where_they_are() {
             .and_then(|()| fs::write(folder.join("notes"), "mine"))
             .expect("writable");
     }
+
     fs::set_permissions(&folders[0], fs::Permissions::from_mode(0o700)).expect("it is ours");
     let compact = || Command::new(binary()).arg("compact").args(into).finish();
     assert_eq!(compact().status.code(), Some(1), "there is no data yet");
@@ -322,6 +329,7 @@ fn a_damaged_message_is_listed_and_becomes_a_dead_letter_and_one_flipped_bit_is_
             .into_iter()
             .for_each(|(path, at)| spoil(&path, at as u64, mask));
     }
+
     broker.restart();
     let backup = broker.run(&["backup", "--to", "-"]);
     assert!(backup.status.success(), "{}", stderr(&backup));
@@ -339,6 +347,7 @@ fn a_damaged_message_is_listed_and_becomes_a_dead_letter_and_one_flipped_bit_is_
         "a cluster can begin only without damage"
     );
     assert_eq!(fs::read_dir(home.path()).expect("a folder").count(), 2, "no old files stay");
+
     let restored = Broker::start_by(Vec::new(), home.path().to_owned());
     let mut raw = Raw::hello(restored.address);
     assert_eq!(
@@ -399,7 +408,8 @@ fn restored_data_takes_what_the_check_has_said_and_little_more_than_the_backup()
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     (0..8).for_each(|_| drop(raw.publish_payloads("orders", &[&[7_u8; 16 << 10][..]; 128])));
-    let (file, home) = (piped(&broker), tempfile::tempdir().expect("a temporary directory"));
+    let file = piped(&broker);
+    let home = tempfile::tempdir().expect("a temporary directory");
     let said = contents(&file, &["--check"])["disk_bytes"].as_u64().expect("a size");
     contents(&file, &["--data-dir", text(home.path())]);
     let taken = |folder: &str| -> u64 {

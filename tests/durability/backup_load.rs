@@ -108,7 +108,8 @@ fn judge(mut run: Run, address: &str, last_flags: &str) {
         clients.spawn(consume(connect(), queue, Arc::clone(&log)));
         log
     });
-    let (file, data) = (run.folder().join("backup.qwerq"), run.folder().join("restored"));
+    let file = run.folder().join("backup.qwerq");
+    let data = run.folder().join("restored");
     for round in 1..=run.rounds {
         for (log, (_, _, backlog)) in logs.iter().zip(QUEUES) {
             let wanted = with(log, |log| log.settled.len()) + 1 + run.rng.below(backlog / 2);
@@ -140,6 +141,7 @@ fn judge(mut run: Run, address: &str, last_flags: &str) {
                 );
                 found.insert(number);
             }
+
             let lost: Vec<_> = before
                 .acknowledged
                 .difference(&settling)

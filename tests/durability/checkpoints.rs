@@ -43,6 +43,7 @@ fn publishes_that_wait_for_a_checkpoint_are_answered_in_order() {
             }
             sent += 1;
         }
+
         let ack: wire::PublishAck = raw.expect(Opcode::PublishAck);
         assert_eq!(
             ack.results[ITEMS - 1].seq,
@@ -56,6 +57,7 @@ fn publishes_that_wait_for_a_checkpoint_are_answered_in_order() {
             );
         }
     }
+
     broker.kill();
     broker.restart();
     let mut raw = Raw::hello(broker.address);

@@ -36,10 +36,12 @@ fn a_kill_at_any_step_of_a_compaction_loses_nothing() {
     }
     let mut broker = Broker::start(&[]);
     use_everything(&broker);
+
     // More than is copied in one step.
     let scan = vec![7; 1 << 20];
     Raw::hello(broker.address).publish_payloads("scans", &[&scan[..1_000_000]; 5]);
-    let (mut scans, mut step) = (5, 0);
+    let mut scans = 5;
+    let mut step = 0;
     loop {
         // Each compaction finds something in the journal.
         Raw::hello(broker.address).publish_payloads("scans", &[b"one more"]);
@@ -49,6 +51,7 @@ fn a_kill_at_any_step_of_a_compaction_loses_nothing() {
         let is_killed = killed_at(broker.data(), step);
         broker.restart();
         assert_eq!(small_queues(&broker), before, "killed at step {step}");
+
         let stored = Raw::hello(broker.address).stored("scans");
         assert!(
             stored.len() == scans
@@ -64,6 +67,7 @@ fn a_kill_at_any_step_of_a_compaction_loses_nothing() {
         }
         step += 1;
     }
+
     assert!(step >= 5, "it has {step} steps");
     broker.kill();
     assert_eq!(findings(&doctor(broker.data(), &[], 0)), &[] as &[Value]);
@@ -88,6 +92,7 @@ fn a_compaction_writes_the_oldest_format_that_holds_the_data() {
         (&compacted["format"], &compacted["needs"][0]["what"]),
         (&Value::from(2), &Value::from("token shop"))
     );
+
     broker.restart();
     as_admin(&broker, &["token", "revoke", "shop", "--yes"]);
     broker.kill();
@@ -98,6 +103,7 @@ fn a_compaction_writes_the_oldest_format_that_holds_the_data() {
     let stored = snapshot(&open, |_| true);
     open.kill();
     assert_eq!(compact(&data)["format"], 1);
+
     // `cargo xtask older` names a released binary.
     let older = std::env::var(OLDER).map(|older| instead(&older, "")).unwrap_or_default();
     assert_eq!(snapshot(&Broker::start_by(older, data), |_| true), stored);
@@ -160,9 +166,10 @@ fn a_start_compacts_a_store_that_is_mostly_empty_if_there_is_room_for_a_copy() {
     Raw::hello(broker.address).publish_payloads("orders", &[b"stays"]);
     broker.kill();
     let home = tempfile::tempdir().expect("a temporary directory");
+
     // LMDB resolves links, and the way to the small disk has one that must not be resolved.
-    let (inside, outside) =
-        (disk.data_outside().join("store/data.mdb"), home.path().join("store/data.mdb"));
+    let inside = disk.data_outside().join("store/data.mdb");
+    let outside = home.path().join("store/data.mdb");
     fs::create_dir(home.path().join("store")).expect("a temporary directory");
     fs::copy(&inside, &outside).expect("a copy");
     bloat(home.path());
@@ -185,7 +192,8 @@ fn a_start_compacts_a_store_that_is_mostly_empty_if_there_is_room_for_a_copy() {
 
 /// Publishes until the broker refuses; how many messages it has taken.
 fn fill(raw: &mut Raw, bytes: usize) -> u64 {
-    let (payload, mut taken) = (vec![b'.'; bytes], 0);
+    let payload = vec![b'.'; bytes];
+    let mut taken = 0;
     loop {
         let results = raw.publish_payloads("orders", &vec![&payload[..]; (1 << 20) / bytes]);
         taken += results.iter().filter(|result| result.error.is_none()).count() as u64;

@@ -138,6 +138,7 @@ fn a_damaged_message_becomes_a_dead_letter_and_all_others_are_delivered() {
     );
     assert!(letter.payload.is_empty(), "a wrong payload is not shown as if it were right");
     assert!((broker.metric("qwerq_messages_damaged_total") - 1.0).abs() < 0.1);
+
     contains_all(&done(&broker, &["explain", "-q", "sick", "--seq", "50"]), &["damaged"]);
     // Nobody knows what it was, so it does not go back by itself.
     contains_all(&fails_with_output(&broker, &["dlq", "redrive", "-q", "sick"]), &["damaged"]);
@@ -155,6 +156,7 @@ fn one_bit_that_flips_in_the_journal_while_the_broker_runs_is_corrected_and_two_
     for number in 0..300 {
         assert!(raw.publish_payloads("orders", &[&payload(number)])[0].error.is_none());
     }
+
     for (number, mask) in [(2, 0x04), (3, 0x06)] {
         let (segment, at) = places(&broker.data().join("journal"), &payload(number)).remove(0);
         spoil(&segment, at as u64 + 30_000, mask);
@@ -219,6 +221,7 @@ fn a_journal_that_was_cut_short_is_refused_and_repaired_without_what_is_gone() {
     else {
         panic!("in one segment")
     };
+
     fs::OpenOptions::new()
         .write(true)
         .open(segment)
@@ -235,12 +238,14 @@ fn a_journal_that_was_cut_short_is_refused_and_repaired_without_what_is_gone() {
             .any(|finding| finding["file"].as_str().is_some_and(|file| file.ends_with(name))),
         "{report}"
     );
+
     let aside = PathBuf::from(report["set_aside"].as_str().expect("the old files are kept"));
     assert_eq!(
         fs::metadata(aside.join("journal").join(name)).expect("it is kept").len(),
         *at as u64
     );
     assert_eq!(findings(&doctor(broker.data(), &[], 0)), [] as [Value; 0]);
+
     broker.restart();
     // Whole writes of 20 messages came before the cut.
     assert_eq!(take_all(&broker, "orders", 100), (0..100).collect::<Vec<_>>());
@@ -278,6 +283,7 @@ fn a_journal_that_is_gone_as_a_whole_is_missed() {
         if empty {
             fs::create_dir(&journal).expect("as a new volume is");
         }
+
         contains_all(
             &refusal(broker.data()),
             &["this store had a journal there", "qwer-q doctor --data-dir"],
@@ -332,6 +338,7 @@ fn a_store_that_is_gone_or_empty_is_missed_and_made_anew_of_the_journal() {
                 .is_some_and(|file| file.ends_with("store/data.mdb")),
             "{before}"
         );
+
         contains_all(
             &refusal(broker.data()),
             &["store/data.mdb is missing or empty", "qwer-q doctor --data-dir"],
@@ -362,6 +369,7 @@ fn a_store_that_was_cut_short_is_refused_by_name_and_made_anew_of_the_journal() 
         &["data.mdb is damaged at byte", "qwer-q doctor --data-dir"],
     );
     assert!(!findings(&doctor(broker.data(), &["--repair"], 0)).is_empty());
+
     broker.restart();
     // The commit before the last one is whole, and the journal has what came after it.
     assert_eq!(take_all(&broker, "orders", MESSAGES).len() as u64, MESSAGES);
@@ -390,6 +398,7 @@ fn any_flipped_bit_is_found_and_put_right() {
     publish(&broker, "later");
     done(&broker, &["group", "create", "-q", "orders", "billing"]);
     assert_eq!(broker.terminate().code(), Some(0));
+
     let whole = doctor(broker.data(), &[], 0);
     let messages = 2 * MESSAGES;
     assert_eq!(whole["messages"], messages, "{whole}");
@@ -418,6 +427,7 @@ fn any_flipped_bit_is_found_and_put_right() {
         assert!(round % 2 == 1 || !findings(&report).is_empty(), "{place}");
         spoil(path, at, mask);
     }
+
     assert_eq!(doctor(data, &[], 0), whole);
     broker.restart();
     assert_eq!(json_lines(&broker, &["queue", "info", "later", "--json"])[0]["depth"], MESSAGES);

@@ -30,6 +30,7 @@ fn check(queue_flags: &[&str], acks: usize, finder: &Finder) {
     done(&broker, &[&["queue", "create", "q"], queue_flags].concat());
     let mut raw = Raw::hello(broker.address);
     assert!(GROUPS.iter().all(|group| fetch(&mut raw, "q", group).is_empty()));
+
     let id = raw.publish_payloads("q", &[PAYLOAD]).remove(0).id;
     for group in &GROUPS[..acks] {
         let delivered = fetch(&mut raw, "q", group);
@@ -44,6 +45,7 @@ fn check(queue_flags: &[&str], acks: usize, finder: &Finder) {
     if *finder == Finder::Doctor {
         doctor(broker.data(), &["--repair"], 0);
     }
+
     broker.restart();
     let mut raw = Raw::hello(broker.address);
     until("it is a dead letter", || raw.stored("q").is_empty() && !raw.letters("q").is_empty());

@@ -20,8 +20,8 @@ fn check(broker: &Broker) {
 #[test]
 fn the_option_survives_a_kill_a_backup_a_compaction_and_a_repair_and_needs_format_8_while_it_is_set()
  {
-    let (mut broker, home) =
-        (Broker::start(&[]), tempfile::tempdir().expect("a temporary directory"));
+    let mut broker = Broker::start(&[]);
+    let home = tempfile::tempdir().expect("a temporary directory");
     done(&broker, &["queue", "create", "failed"]);
     done(&broker, &["queue", "create", "orders", "--dead-letter-queue", "failed"]);
     Raw::hello(broker.address).publish_payloads("orders", &[b"a payload that gets damaged"]);
@@ -29,7 +29,8 @@ fn the_option_survives_a_kill_a_backup_a_compaction_and_a_repair_and_needs_forma
     broker.restart();
     check(&broker);
 
-    let (backup, data) = (home.path().join("backup"), home.path().join("data"));
+    let backup = home.path().join("backup");
+    let data = home.path().join("data");
     done(&broker, &["backup", "--to", backup.to_str().expect("a plain name")]);
     let restored = Command::new(binary())
         .args(["restore", "--from"])

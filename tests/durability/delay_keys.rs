@@ -39,6 +39,7 @@ fn keys_and_cancels_survive_a_kill_a_checkpoint_a_backup_and_a_repair() {
     for (days, key) in (1..).zip(["first", "b", "c", "a", "a"]) {
         run(&broker, &format!("publish q {key}{days} --delay {days}d --delay-key {key}"));
     }
+
     run(&broker, "publish other a-payload-that-is-damaged-later");
     broker.kill();
     broker.restart();
@@ -51,6 +52,7 @@ fn keys_and_cancels_survive_a_kill_a_checkpoint_a_backup_and_a_repair() {
     run(&broker, "cancel q --delay-key first");
     run(&broker, "publish q earlier --delay 1h");
     assert!(broker.run(&["backup", "--to", &path("after")]).status.success());
+
     broker.kill();
     broker.restart();
     check(&broker, &["earlier", "b2", "a5"]);
@@ -60,6 +62,7 @@ fn keys_and_cancels_survive_a_kill_a_checkpoint_a_backup_and_a_repair() {
     for (file, at) in places(&restored.join("store"), b"a-payload-that-is-damaged-later") {
         spoil(&file, at as u64, 0xff);
     }
+
     offline(&["doctor", "--repair", "--data-dir", &path("restored")]);
     let repaired = Broker::start_by(crate::run::runner(""), restored);
     contains_all(&run(&repaired, "dlq list other"), &["damaged"]);

@@ -46,11 +46,14 @@ fn a_filter_survives_a_kill() {
 
 #[test]
 fn a_filter_survives_a_checkpoint_a_backup_and_a_compaction() {
-    let (mut broker, home) = (furnished(), tempfile::tempdir().expect("a temporary directory"));
-    let (backup, data) = (home.path().join("backup"), home.path().join("data"));
+    let mut broker = furnished();
+    let home = tempfile::tempdir().expect("a temporary directory");
+    let backup = home.path().join("backup");
+    let data = home.path().join("data");
     done(&broker, &["backup", "--to", backup.to_str().expect("a plain name")]);
     broker.kill();
     assert_eq!(compact(broker.data())["format"], 5);
+
     has_the_filter(broker.data());
     let restored = Command::new(binary())
         .args(["restore", "--from"])

@@ -74,7 +74,8 @@ fn lanes_and_priorities_survive_a_kill() {
 
 #[test]
 fn lanes_and_priorities_survive_a_checkpoint_and_a_backup() {
-    let (mut broker, home) = (furnished(), tempfile::tempdir().expect("a temporary directory"));
+    let mut broker = furnished();
+    let home = tempfile::tempdir().expect("a temporary directory");
     // A backup waits for a checkpoint.
     back_up(&broker, &home.path().join("backup"));
     broker.kill();
@@ -102,10 +103,8 @@ fn a_repair_finds_lanes_and_priorities_in_the_messages_and_makes_the_row_of_the_
         places(&broker.data().join("store"), &key_hash(lanes::STORED_ONLY).to_le_bytes()).remove(0);
     spoil(&file, at as u64, 0xff);
     let store = store(broker.data());
-    let (rows, applied) = (
-        vec![RowChange::Delete { key: Format::ROW.to_vec() }],
-        store.applied().expect("it is sound"),
-    );
+    let rows = vec![RowChange::Delete { key: Format::ROW.to_vec() }];
+    let applied = store.applied().expect("it is sound");
     store
         .checkpoint(Checkpoint { rows, applied, ..Checkpoint::default() }, &NoPayloads)
         .expect("writable");
@@ -126,6 +125,7 @@ fn a_repair_drops_the_pause_of_a_lost_group_and_keeps_the_others() {
         done(&broker, &["group", "create", "-q", "orders", group]);
         done(&broker, &["group", "pause", group, "-q", "orders"]);
     }
+
     lanes::publish(&mut Raw::hello(broker.address), "orders", vec![item("", 4)]);
     broker.kill();
     compact(broker.data());
@@ -155,8 +155,8 @@ fn a_repair_drops_the_pause_of_a_lost_group_and_keeps_the_others() {
 
 #[test]
 fn a_broker_that_uses_none_of_it_keeps_the_first_format() {
-    let (mut broker, home) =
-        (Broker::start(&[]), tempfile::tempdir().expect("a temporary directory"));
+    let mut broker = Broker::start(&[]);
+    let home = tempfile::tempdir().expect("a temporary directory");
     use_everything(&broker);
     // The default priority is none.
     lanes::publish(&mut Raw::hello(broker.address), "orders", vec![item("", 4)]);
@@ -197,6 +197,7 @@ fn a_compaction_leaves_format_4_when_the_last_use_of_it_is_gone() {
         broker.restart();
         end(&broker);
     }
+
     let stored = snapshot(&broker, |_| true);
     broker.kill();
     assert_eq!(compact(broker.data())["format"], 1);
@@ -224,6 +225,7 @@ fn an_older_version_refuses_format_4_and_changes_nothing() {
             "Skipped: it needs a release from before format 4; `cargo xtask older BINARY` runs it",
         );
     };
+
     let mut broker = furnished();
     broker.kill();
     let has_doctor = Command::new(&older).args(["doctor", "--help"]).finish().status.success();

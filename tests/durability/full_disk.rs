@@ -97,13 +97,15 @@ fn messages_that_expire_for_three_groups_wait_for_room_and_status_says_so() {
             wire::PublishItem { ttl_ms: Some(4_000), ..item(number, 200 << 10) }
         ));
     }
+
     fill(&disk, 30 * MIB);
     until("dead letters wait", || status(&broker).contains("wait for disk space"));
     broker.kill();
     broker.restart();
     until("they wait again after a start", || status(&broker).contains("wait for disk space"));
     disk.empty();
-    let (mut raw, mut dead_letters) = (Raw::hello(broker.address), 0);
+    let mut raw = Raw::hello(broker.address);
+    let mut dead_letters = 0;
     until("each group has made its dead letters", || {
         let listed =
             wire::DeadLetters { queue: "orders".to_owned(), ..wire::DeadLetters::default() };
@@ -141,6 +143,7 @@ fn an_ack_without_room_is_confirmed_and_its_missing_record_is_counted() {
     let mut raw = Raw::hello(broker.address);
     raw.create("orders", keeping());
     assert!((0..3).all(|number| publish(&mut raw, "orders", item(number, 100))));
+
     let messages = fetch(&mut raw, "orders", "g");
     assert_eq!(settle(&mut raw, Opcode::Ack, &messages[0]), None);
     fill(&disk, 0);
@@ -151,6 +154,7 @@ fn an_ack_without_room_is_confirmed_and_its_missing_record_is_counted() {
         "{}",
         status(&broker)
     );
+
     disk.empty();
     until("the broker sees the room", || broker.metric("qwerq_storage_full") < 0.5);
     assert_eq!(settle(&mut raw, Opcode::Ack, &messages[2]), None);
@@ -167,6 +171,7 @@ fn the_oldest_records_of_all_queues_make_way_for_new_messages() {
     let broker = disk.broker();
     let mut raw = Raw::hello(broker.address);
     QUEUES.into_iter().for_each(|queue| drop(raw.create(queue, keeping())));
+
     // The records take 76 MiB, and less than that is free above the reserve.
     fill(&disk, 100 * MIB);
     for number in 0..MESSAGES {
@@ -223,14 +228,17 @@ fn with_no_byte_free_a_broker_starts_and_a_purge_gives_the_room_back() {
 #[test]
 fn on_a_disk_that_fills_at_random_the_broker_never_ends_and_loses_nothing() {
     let Some(disk) = SmallDisk::mount() else { return };
-    let (mut run, mut broker) = (Run::begin("QWERQ_FULL_DISK_ROUNDS", 12), disk.broker());
+    let mut run = Run::begin("QWERQ_FULL_DISK_ROUNDS", 12);
+    let mut broker = disk.broker();
     succeeds(&broker, "queue create work --on-expiry dlq --max-deliveries 2");
     ["a", "b"]
         .into_iter()
         .for_each(|group| succeeds(&broker, &format!("group create {group} -q work")));
     succeeds(&broker, "queue create other");
     succeeds(&broker, "schedule create tick -q other --every 1s --body tick");
-    let (mut raw, mut count) = (Raw::hello(broker.address), 0);
+    let mut raw = Raw::hello(broker.address);
+    let mut count = 0;
+
     // What each group has neither acknowledged nor made a dead letter.
     let mut open: BTreeSet<(&str, u64)> = BTreeSet::new();
     fill(&disk, u64::MAX);
@@ -250,6 +258,7 @@ fn on_a_disk_that_fills_at_random_the_broker_never_ends_and_loses_nothing() {
                 open.extend([("a", count), ("b", count)]);
             }
         }
+
         if rng.percent(60) {
             fill(&disk, rng.pick(&[0, 0, MIB, 28 * MIB, 40 * MIB]));
         }
@@ -258,6 +267,7 @@ fn on_a_disk_that_fills_at_random_the_broker_never_ends_and_loses_nothing() {
             broker.restart();
             raw = Raw::hello(broker.address);
         }
+
         for group in ["a", "b"] {
             for message in fetch(&mut raw, "work", group) {
                 let opcode = rng.pick(&[Opcode::Ack, Opcode::Nack, Opcode::Reject]);
@@ -268,6 +278,7 @@ fn on_a_disk_that_fills_at_random_the_broker_never_ends_and_loses_nothing() {
                 }
             }
         }
+
         for command in [
             "queue create q#",
             "group create g -q q#",
@@ -277,6 +288,7 @@ fn on_a_disk_that_fills_at_random_the_broker_never_ends_and_loses_nothing() {
         ] {
             succeeds(&broker, &command.replace('#', &round.to_string()));
         }
+
         let redrive = broker.run(&["dlq", "redrive", "work"]);
         assert!(
             redrive.status.success()
@@ -289,6 +301,7 @@ fn on_a_disk_that_fills_at_random_the_broker_never_ends_and_loses_nothing() {
             until("publishes have room again", || publish(&mut raw, "other", item(0, 50)));
         }
     }
+
     disk.empty();
     until("each group has got each message", || {
         broker.run(&["dlq", "redrive", "work"]);

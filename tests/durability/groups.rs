@@ -15,11 +15,12 @@ use crate::support::raw::Raw;
 
 #[test]
 fn both_survive_a_kill_a_backup_a_compaction_and_a_repair() {
-    let (mut broker, home) =
-        (Broker::start(&[]), tempfile::tempdir().expect("a temporary directory"));
+    let mut broker = Broker::start(&[]);
+    let home = tempfile::tempdir().expect("a temporary directory");
     Raw::hello(broker.address).publish_payloads("other", &[b"a payload that gets damaged"]);
     furnish(broker.address);
-    let (backup, data) = (home.path().join("backup"), home.path().join("data"));
+    let backup = home.path().join("backup");
+    let data = home.path().join("data");
     broker.kill();
     broker.restart();
     check(broker.address);
@@ -66,6 +67,7 @@ fn each_needs_format_6_only_while_it_is_used() {
     let _: wire::Done =
         connected(broker.address, OPS).ask(Opcode::TokenRotate, &rotate, Opcode::Done);
     assert_eq!(format(&mut broker), 6);
+
     let revoke = wire::TokenRevoke { name: "mailer".to_owned() };
     let _: wire::Done =
         connected(broker.address, OPS).ask(Opcode::TokenRevoke, &revoke, Opcode::Done);

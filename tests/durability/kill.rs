@@ -29,6 +29,7 @@ fn nothing_acknowledged_is_lost_and_nothing_settled_returns_at_any_moment() {
         broker = Broker::start_by(runner(&format!("--durability {durability}")), data.clone());
         load.check(broker.address);
     }
+
     load.finish(broker.address);
     println!(
         "{} kills, {} answers: nothing lost, nothing twice, nothing out of order",

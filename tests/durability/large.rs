@@ -33,6 +33,7 @@ fn large_messages_outlive_a_kill_in_the_journal_and_one_that_is_damaged_there_co
     for number in 0..MESSAGES {
         assert!(raw.publish_payloads("files", &[&payload(number)])[0].error.is_none());
     }
+
     let checkpoints = || broker.metric("qwerq_checkpoint_seconds_count");
     let before = checkpoints();
     raw.publish_payloads("files", &[&payload(MESSAGES)]);
@@ -61,6 +62,7 @@ fn large_messages_outlive_a_kill_in_the_journal_and_one_that_is_damaged_there_co
         "{finding}"
     );
     assert!(finding["file"].as_str().is_some_and(|file| file.ends_with(".seg")), "{finding}");
+
     broker.restart();
     assert_eq!(stored(&broker), (0..=MESSAGES).filter(|seq| *seq != 7).collect::<Vec<_>>());
     let letters = || Raw::hello(broker.address).letters("files");

@@ -28,6 +28,7 @@ fn finish(broker: &Broker) {
             &["the part is known"],
         );
     }
+
     run(broker, "publish edits later --delay 9d --delay-key doc");
     let edit = &json_lines(broker, &["peek", "edits", "--delayed"])[0];
     assert_eq!(edit["due_at"], edit["latest_due_at"]);
@@ -51,6 +52,7 @@ fn a_set_survives_a_kill_a_checkpoint_a_backup_and_a_repair() {
     for index in 0..4 {
         run(&broker, &format!("publish pages page --part-of reports/may --part {index}"));
     }
+
     run(&broker, "consume pages -n 1");
     broker.kill();
     broker.restart();

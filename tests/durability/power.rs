@@ -30,6 +30,7 @@ fn nothing_acknowledged_is_lost_when_the_power_goes() {
         broker = disk.broker(runner(""));
         load.check(broker.address);
     }
+
     load.finish(broker.address);
     println!(
         "{} power cuts, {} answers: nothing lost, nothing twice, nothing out of order",

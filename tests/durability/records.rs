@@ -51,13 +51,14 @@ fn damage(folder: &Path, text: &str) {
 
 #[test]
 fn records_survive_a_kill_a_backup_and_a_compaction_and_need_format_9_while_they_are_kept() {
-    let ((mut broker, mut raw), home) =
-        (with_records(), tempfile::tempdir().expect("a temporary directory"));
+    let (mut broker, mut raw) = with_records();
+    let home = tempfile::tempdir().expect("a temporary directory");
     let before = records(&mut raw, "q");
     broker.kill();
     assert_eq!((records(&mut restarted(&mut broker), "q"), before.len()), (before.clone(), 3));
 
-    let (backup, data) = (home.path().join("backup"), home.path().join("data"));
+    let backup = home.path().join("backup");
+    let data = home.path().join("data");
     back_up(&broker, &backup);
     let restored = Command::new(binary())
         .args(["restore", "--from"])
@@ -74,6 +75,7 @@ fn records_survive_a_kill_a_backup_and_a_compaction_and_need_format_9_while_they
     broker.kill();
     assert!(findings(&doctor(broker.data(), &[], 0)).is_empty());
     assert_eq!(compact(broker.data())["format"], 9);
+
     let mut raw = restarted(&mut broker);
     let after = records(&mut raw, "q");
     assert_eq!(

@@ -211,6 +211,7 @@ fn a_repair_that_loses_the_tokens_leaves_the_broker_closed_and_says_how_to_get_i
         if is_in_store {
             compact(broker.data());
         }
+
         damage(broker.data());
         let report = doctor(broker.data(), &["--repair"], 0);
         contains_all(

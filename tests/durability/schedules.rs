@@ -72,9 +72,11 @@ fn schedules_go_on_after_kills_and_from_a_backup_and_publish_each_time_once() {
         }
         broker.restart();
     }
+
     goes_on(&broker);
     let folder = tempfile::tempdir().expect("a folder");
-    let (file, data) = (folder.path().join("backup"), folder.path().join("data"));
+    let file = folder.path().join("backup");
+    let data = folder.path().join("data");
     fs::write(&file, broker.run(&["backup", "--to", "-"]).stdout).expect("writable");
     let restored = Command::new(binary())
         .args(["restore", "--from"])
@@ -83,6 +85,7 @@ fn schedules_go_on_after_kills_and_from_a_backup_and_publish_each_time_once() {
         .arg(&data)
         .finish();
     assert!(restored.status.success(), "{restored:?}");
+
     let restored = Broker::start_by(Vec::new(), data);
     goes_on(&restored);
     assert_eq!(info(&restored, "rare"), rare);
@@ -100,6 +103,7 @@ fn a_repair_of_another_row_leaves_a_schedule_as_it_is() {
     for (file, at) in places(&broker.data().join("store"), b"a rare message") {
         (0..4).for_each(|byte| spoil(&file, (at + byte) as u64, 0xff));
     }
+
     let report = doctor(broker.data(), &["--repair"], 0).to_string();
     assert!(report.contains("a schedule; create it again"), "{report}");
     broker.restart();

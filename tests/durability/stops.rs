@@ -121,6 +121,7 @@ fn stopped_before_ready(broker: &mut Broker, folder: &str) -> bool {
             .filter_map(|link| fs::read_link(link.path()).ok())
             .any(|path| path.parent() == Some(&folder))
     };
+
     // It has caught signals since before that.
     until(&format!("the broker has opened a file of {}", folder.display()), || {
         assert!(
@@ -145,6 +146,7 @@ fn a_broker_that_is_told_to_stop_while_its_disk_is_full_ends_with_0_and_keeps_wh
     for result in raw.publish_payloads("orders", &[b"first", b"second"]) {
         assert!(result.error.is_none(), "{result:?}");
     }
+
     disk.fill_but(LEFT_FREE);
     wait_until_full(&broker);
     refuses(&mut raw);
@@ -152,6 +154,7 @@ fn a_broker_that_is_told_to_stop_while_its_disk_is_full_ends_with_0_and_keeps_wh
     raw.consume("orders", "billing", 1);
     let first = raw.take_one();
     assert_eq!(first.payload, b"first".as_slice());
+
     raw.ack(&first);
     drop(raw);
     assert_eq!(broker.terminate().code(), Some(0));
@@ -162,6 +165,7 @@ fn a_broker_that_is_told_to_stop_while_its_disk_is_full_ends_with_0_and_keeps_wh
     refuses(&mut raw);
     raw.consume("orders", "billing", 1);
     assert_eq!(raw.take_one().payload, b"second".as_slice());
+
     drop(raw);
     disk.empty();
     until("the broker sees that there is room again", || !is_full(&broker));

@@ -85,6 +85,7 @@ pub(crate) fn snapshot(broker: &Broker, wants: fn(&str) -> bool) -> String {
                 write!(contents, "{} ", message[field]).expect("memory");
             }
         }
+
         let mut groups: Vec<_> = queue["groups"].as_array().expect("a list").iter().collect();
         groups.sort_by_key(|group| group["name"].to_string());
         let groups: Vec<_> = groups
@@ -94,7 +95,9 @@ pub(crate) fn snapshot(broker: &Broker, wants: fn(&str) -> bool) -> String {
         let facts = ["depth", "bytes", "delayed", "first_seq", "next_seq", "created_at"]
             .map(|field| queue[field].to_string());
         let contract = &queue["contract"];
-        let (name, facts, groups) = (digest_if_long(name), facts.join(" "), groups.join(", "));
+        let name = digest_if_long(name);
+        let facts = facts.join(" ");
+        let groups = groups.join(", ");
         writeln!(
             text,
             "{name}: {facts}; {} messages {:016x}; groups {groups}; contract {} {}",
@@ -150,6 +153,7 @@ fn what_released_versions_have_stored_opens_whole() {
             if older.is_some() {
                 fs::write(&expected, &found).expect("writable");
             }
+
             assert_eq!(
                 found,
                 fs::read_to_string(&expected).expect("it says what was stored"),
@@ -158,6 +162,7 @@ fn what_released_versions_have_stored_opens_whole() {
             );
             // What today's version writes is read again, too.
             assert_eq!(broker.terminate().code(), Some(0));
+
             broker.restart();
             assert_eq!(
                 snapshot(&broker, |_| true),
@@ -194,6 +199,7 @@ pub(crate) fn use_everything(broker: &Broker) {
             );
         }
     }
+
     done(
         broker,
         &[
@@ -213,6 +219,7 @@ pub(crate) fn use_everything(broker: &Broker) {
         "{\"payload_text\": \"a\", \"idempotency_key\": \"k\", \"ordering_key\": \"o\"}\n",
     );
     assert!(keyed.status.success(), "{keyed:?}");
+
     raw.consume("orders", "billing", 1);
     let mut message = raw.take_one();
     for _ in 0..5 {
@@ -242,6 +249,7 @@ fn an_older_version_opens_what_this_one_has_stored_with_its_features() {
         } else {
             assert_eq!(broker.terminate().code(), Some(0));
         }
+
         let mut broker = Broker::start_by(instead(&older, ""), data.clone());
         assert_eq!(snapshot(&broker, |_| true), stored, "killed: {kill}");
         assert_eq!(broker.terminate().code(), Some(0));
@@ -285,6 +293,7 @@ fn add_optional_data(data: &Path) {
     let mut journal = Journal::open(files, options, applied, &mut |_| Ok(())).expect("it is sound");
     let mut batch = Batch::new();
     batch.begin_record(0, 48);
+
     // An entry begins with its version and its time.
     batch.buffer().extend([1, 0].iter().chain(LATER));
     batch.end_record();

@@ -88,6 +88,7 @@ fn a_pull_request_is_checked_by_one_job_that_asks_no_broker() {
     let clone = change("string note", "int32 note");
     let refused = shell(clone.path(), &broker, check);
     assert_eq!(refused.status.code(), Some(1), "it breaks whoever reads orders");
+
     contains_all(
         &stdout(&refused),
         &[

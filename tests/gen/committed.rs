@@ -73,6 +73,7 @@ fn the_code_and_locks_of_the_examples_are_current() {
     ] {
         check_lock(&broker_with_contract(), &example);
     }
+
     check_lock(
         &Broker::start(&[
             "--apply",
@@ -114,7 +115,8 @@ fn the_code_of_an_example_is_what_its_broker_gives() {
 
 #[test]
 fn the_code_of_the_conversation_is_current() {
-    let (broker, out) = (conversation::broker(), conversation::data("rust/queues"));
+    let broker = conversation::broker();
+    let out = conversation::data("rust/queues");
     let arguments = ["gen", "--lang", "rust", "--out", out.to_str().expect("a path in UTF-8")];
     if bless() {
         done(&broker, &arguments);

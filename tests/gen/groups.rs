@@ -29,7 +29,8 @@ fn from_proto(config: &str) -> Project {
 fn the_lock_has_the_groups_in_comments_and_check_sees_a_changed_list() {
     let project = from_proto(RUST_FROM_PROTO);
     project.ok(NOBODY, &[]);
-    let (before, lock) = (project.files(), project.read("qwerq.lock"));
+    let before = project.files();
+    let lock = project.read("qwerq.lock");
 
     project.write("qwerq.toml", &format!("{RUST_FROM_PROTO}{}", tables(&["mailer", "billing"])));
     contains_all(
@@ -41,6 +42,7 @@ fn the_lock_has_the_groups_in_comments_and_check_sees_a_changed_list() {
     let added = "\n# The declared consumer groups:\n# group billing of queue orders\n# group \
         mailer of queue orders\n";
     assert_eq!(project.read("qwerq.lock"), lock + added);
+
     project.ok(NOBODY, &["--check"]);
     project.ok(NOBODY, &["--locked", "--lang", "rust", "--out", "other"]);
     assert_eq!(project.read("other/clients.rs"), project.read("src/queues/clients.rs"));
@@ -54,11 +56,13 @@ fn the_lock_has_the_groups_in_comments_and_check_sees_a_changed_list() {
 
 #[test]
 fn a_broker_gives_the_groups_of_queues_with_declared_groups_unless_the_file_names_its_own() {
-    let (broker, project) = (broker_with_orders(), Project::new(RUST));
+    let broker = broker_with_orders();
+    let project = Project::new(RUST);
     register(&broker, "mails", "", &[]);
     for queue in ["orders", "mails"] {
         done(&broker, &["group", "create", "billing", "-q", queue]);
     }
+
     done(&broker, &["queue", "update", "orders", "--groups", "declared"]);
     let groups = || {
         project
@@ -79,6 +83,7 @@ fn a_broker_gives_the_groups_of_queues_with_declared_groups_unless_the_file_name
     project.ends(1, NOBODY, &["--check"]);
     project.ok(&broker.broker(), &[]);
     assert_eq!(groups(), "# group audit of queue orders");
+
     project.write("qwerq.toml", RUST);
     project.ends(1, NOBODY, &["--check"]);
     project.ok(&broker.broker(), &[]);
@@ -103,6 +108,7 @@ fn a_constant_never_stands_for_another_group_than_before() {
             .read("src/queues/clients.rs")
             .contains("pub const BILLING_EU: &str = \"billing.eu\";")
     );
+
     project.write(
         "qwerq.toml",
         &format!("{RUST_FROM_PROTO}{}", tables(&["billing.eu", "billing-eu"])),

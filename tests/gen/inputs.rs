@@ -184,6 +184,7 @@ fn an_image_gives_the_same_code_as_its_sources() {
         // buf adds field 8042, here with `is_import: false`.
         file.extend([0xd2, 0xf6, 0x03, 0x02, 0x08, 0x00]);
     }
+
     fs::write(project.path("image.bin"), image.encode_to_vec()).expect("the folder is writable");
     project.ok(NOBODY, &[]);
     for file in ["qwerq.lock", "queues/shop/order_pb.ts"] {

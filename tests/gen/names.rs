@@ -48,12 +48,14 @@ fn a_new_queue_takes_no_name_away_whatever_is_left_to_remember_it_by() {
             Some(file) => fs::remove_file(project.path(file)).expect("it was written"),
             None => {}
         }
+
         add(&project, "orders-created");
         contains_all(
             &project.ends(0, NOBODY, &[]),
             &["queue orders-created is emitted as `orders_created_queue`"],
         );
         assert_eq!(members(&project), expected, "without {forgotten:?}");
+
         project.ends(0, NOBODY, &["--check"]);
         // The names stand in the lock now, since the queues alone would give others.
         contains_all(
@@ -87,11 +89,13 @@ fn a_checkout_with_other_line_ends_or_byte_order_marks_is_up_to_date() {
     save_all(&project, |text| format!("\u{feff}{text}").into_bytes());
     project.ends(0, NOBODY, &["--check"]);
     contains_all(&project.ends(0, NOBODY, &[]), &["0 written, 0 removed"]);
+
     // What differs in more than that is still seen, and nothing else is shown.
     project.edit("src/queues/shop/v1/mod.rs", "pub id:", "pub nr:");
     let said = project.ends(1, NOBODY, &["--check"]);
     contains_all(&said, &["-    pub nr:", "+    pub id:"]);
     assert!(!said.contains("clients.rs"), "{said}");
+
     // No compiler reads UTF-16.
     let clients = project.read("src/queues/clients.rs");
     let utf16: Vec<u8> = clients.encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -142,6 +146,7 @@ fn names_survive_another_folder_and_a_lock_that_was_merged_badly() {
     fs::remove_dir_all(project.path("src/queues")).expect("it was written");
     fs::rename(project.path("src/other"), project.path("src/queues")).expect("it was written");
     assert_eq!(members(&project), expected, "in another folder");
+
     contains_all(
         &project.read("qwerq.lock"),
         &["# orders_created is queue orders.created in src/other\n"],

@@ -194,6 +194,7 @@ async fn a_version_in_another_order_matches_a_fresh_client() {
     project.run_in(".", 0, &["apply", "--dry-run", "--broker", &address]);
     project.ends(0, &address, &["push"]);
     assert_eq!(project.ends(0, &address, &["verify"]), "orders: the same, version 1\n");
+
     let history = json_lines(&broker, &["contract", "history", "orders", "--json"]);
     assert_eq!(history.len(), 1, "{history:?}");
     assert_eq!(history[0]["fingerprint"], stored.as_str());

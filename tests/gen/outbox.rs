@@ -58,7 +58,8 @@ fn project(lang: &str) -> Project {
 #[test]
 fn only_a_program_that_uses_an_outbox_with_unchecked_rules_is_warned() {
     for (lang, clients, checker, source, publish) in LANGUAGES {
-        let (project, clients) = (project(lang), format!("queues/{clients}"));
+        let project = project(lang);
+        let clients = format!("queues/{clients}");
         project.write(source, &publish.replace("QUEUE", "notes"));
         project.write(&format!("node_modules/{source}"), &publish.replace("QUEUE", "orders"));
         project.ok(NOBODY, &[]);

@@ -81,6 +81,7 @@ fn check_shows_what_is_stale_line_by_line_and_writes_nothing() {
         &["would change src/queues/shop/v1/mod.rs\n", "would write web/queues/queues.ts\n"],
     );
     assert_eq!(project.files(), before);
+
     project.ok(NOBODY, &["--locked"]);
     assert_eq!(project.ok(NOBODY, &["--dry-run", "--locked"]), "nothing would change\n");
     register(&broker, "orders", "  string note = 2;\n", &[]);
@@ -133,6 +134,7 @@ fn a_lock_that_was_edited_merged_badly_or_is_missing_is_refused_with_the_next_st
         &project.ends(1, NOBODY, &["--check"]),
         &["is not the one that it was written with"],
     );
+
     // Asking the broker heals it.
     project.ok(&broker.broker(), &[]);
     project.ok(NOBODY, &["--check"]);
@@ -163,6 +165,7 @@ fn verify_tells_same_from_compatible_from_breaking_by_its_exit_code() {
         (&newer["standing"], &newer["lock_version"], &newer["broker_version"]),
         (&"compatible".into(), &1.into(), &2.into())
     );
+
     let said = project.ends(4, &broker.broker(), &["verify"]);
     contains_all(
         &said,
@@ -182,6 +185,7 @@ fn verify_tells_same_from_compatible_from_breaking_by_its_exit_code() {
         (&breaking["standing"], &breaking["breaks"][0]["path"]),
         (&"breaking".into(), &"shop.v1.Order.note".into())
     );
+
     let said = project.ends(5, &broker.broker(), &["verify"]);
     contains_all(
         &said,
@@ -231,11 +235,13 @@ fn verify_tells_of_queues_that_came_and_went() {
     for project in [&all, &some] {
         project.ok(&broker.broker(), &[]);
     }
+
     register(&broker, "stock", "", &[]);
     contains_all(&all.ends(4, &broker.broker(), &["verify"]), &["stock: not in the lock yet"]);
     some.ok(&broker.broker(), &["verify"]);
     some.ok(&broker.broker(), &[]);
     assert!(!some.read("qwerq.lock").contains("stock"));
+
     done(&broker, &["schema", "delete", "-q", "orders"]);
     contains_all(
         &some.ends(5, &broker.broker(), &["verify"]),
@@ -261,6 +267,7 @@ fn a_schema_first_repository_needs_no_broker_and_pushes_what_it_has() {
         project.ok(&broker.broker(), &["push", "--check"]),
         "orders: shop.v1.Order would be version 1 (new)\n"
     );
+
     contains_all(&project.ends(5, &broker.broker(), &["verify"]), &["not registered yet"]);
     let permissive = Broker::start(&[]);
     contains_all(&project.ends(4, &permissive.broker(), &["verify"]), &["not registered yet"]);
@@ -340,6 +347,7 @@ fn a_pull_request_that_forgets_to_generate_or_would_break_somebody_is_stopped() 
             ],
         );
     }
+
     let said = project.ends(5, &broker.broker(), &["verify"]);
     contains_all(
         &said,
@@ -366,6 +374,7 @@ fn the_same_contracts_can_be_had_as_proto_files() {
     );
     again.write("order.proto", &fs::read_to_string(proto).expect("it is text"));
     again.ok(NOBODY, &[]);
+
     // A folder that holds its own lock and descriptors gives the same again.
     contains_all(&again.ok(NOBODY, &[]), &["0 written, 0 removed"]);
     assert_eq!(again.ok(&broker.broker(), &["verify"]), "orders: the same, version 1\n");
@@ -436,6 +445,7 @@ fn check_warns_of_code_that_no_output_names() {
         );
         assert_eq!(said.matches("warning: ").count(), unnamed.len(), "{said}");
     }
+
     // That of another qwerq.toml is checked there.
     project.write("src/qwerq.toml", "");
     fs::remove_dir_all(project.path("web")).expect("it was written");
@@ -540,7 +550,8 @@ fn a_broker_without_contracts_gives_untyped_clients_and_types_come_later() {
 
 #[test]
 fn a_broker_that_has_lost_its_contracts_takes_no_types_away() {
-    let (broker, empty) = (broker_with_orders(), Broker::start(&[]));
+    let broker = broker_with_orders();
+    let empty = Broker::start(&[]);
     let project = Project::new(TWO_OUTPUTS);
     project.ok(&broker.broker(), &[]);
     let before = project.files();
@@ -557,6 +568,7 @@ fn a_broker_that_has_lost_its_contracts_takes_no_types_away() {
         );
         assert!(project.files() == before, "{args:?} changes files");
     }
+
     // Whoever wants it so can have it.
     fs::remove_dir_all(project.path("src/queues")).expect("it was written");
     fs::remove_dir_all(project.path("web/queues")).expect("it was written");

@@ -74,6 +74,7 @@ fn unchanged_files_are_not_rewritten() {
     let before = times(&project);
     contains_all(&project.ok(NOBODY, &[]), &["0 written, 0 removed"]);
     assert_eq!(times(&project), before);
+
     // What did change takes nothing along that did not.
     project.write(
         "proto/shop/v1/order.proto",
@@ -99,6 +100,7 @@ fn what_is_not_ours_is_neither_deleted_nor_overwritten() {
     for file in own {
         project.write(file, "mine");
     }
+
     project.ok(NOBODY, &[]);
     fs::remove_file(project.path("proto/shop/v1/order.proto")).expect("it was written");
     project.write("proto/stock/v1/order.proto", &order("").replace("shop.v1", "stock.v1"));
@@ -107,6 +109,7 @@ fn what_is_not_ours_is_neither_deleted_nor_overwritten() {
     for file in own {
         assert_eq!(project.read(file), "mine");
     }
+
     // Also where a file of somebody's stands in the way.
     fs::remove_file(project.path("web/queues/queues.ts")).expect("it was written");
     project.write("web/queues/queues.ts", "mine");
@@ -155,11 +158,13 @@ fn code_and_lock_say_which_runtime_they_work_with() {
     // The oldest runtime that fits the code, which need not be that of this version.
     contains_all(&project.read("qwerq.lock"), &["runtime = \">=0.1.0, <0.2"]);
     contains_all(&project.read("src/queues/mod.rs"), &[">=0.1.2, <0.2"]);
+
     // The other two bring their runtime along; what they need besides is stated.
     for out in &OUTPUTS[1..] {
         assert!(project.path(out).join("qwerq").is_dir());
     }
     contains_all(&project.read("go/queues/shop/v1/order.pb.go"), &["protoimpl.EnforceVersion"]);
+
     // The manifest alone tells the tool's version, so that an upgrade of the tool changes no other
     // file that stays the same.
     for (path, text) in OUTPUTS.iter().flat_map(|out| texts(&project, out)) {
@@ -195,6 +200,7 @@ console.log(JSON.stringify(toJson(OrderSchema, order)));
         String::from_utf8_lossy(&said.stdout),
         "{\"id\":\"o-1\",\"totalCents\":\"1152921504606846976\"}\n"
     );
+
     let page = fs::read_to_string(
         Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/clients/typescript.md"),
     )
@@ -302,6 +308,7 @@ fn a_legal_schema_never_gives_code_that_does_not_compile() {
     if go::is_missing() {
         return;
     }
+
     let Some(modules) = node::node_modules() else { return };
     let words = [
         "type",
@@ -326,6 +333,7 @@ fn a_legal_schema_never_gives_code_that_does_not_compile() {
              {word}_e {{ {word}_zero = 0; }} }}\n"
         ));
     }
+
     let project = project();
     project.write("proto/words.proto", &text);
     for word in words {
@@ -347,6 +355,7 @@ fn a_legal_schema_never_gives_code_that_does_not_compile() {
         fs::create_dir_all(to.parent().expect("a parent")).expect("writable");
         fs::rename(project.path(from), to).expect("it was written");
     }
+
     node::compile(&modules, folder.path());
     let vet = Command::new("go")
         .args(["vet", "./..."])
@@ -395,6 +404,7 @@ fn all_clients_are_made_from_one_schema() {
     for file in ["web/queues/queues.ts", "go/queues/queues.go"] {
         assert!(project.read(file).contains(fingerprint), "{file}");
     }
+
     // And the broker that is given the same text has the same contract.
     let broker = Broker::start(&[]);
     project.ok(&broker.broker(), &["push"]);

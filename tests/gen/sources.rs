@@ -27,6 +27,7 @@ fn a_text_and_a_descriptor_set_may_come_from_a_pipe() {
             (format!("{queue}: shop.v1.Order is version 1 (new)\n"), String::new())
         );
     }
+
     let listed = json_lines(&broker, &["schema", "list", "--json"]);
     assert!(
         listed.len() == 2
@@ -76,6 +77,7 @@ fn a_service_keeps_its_unary_rpcs_when_another_one_streams() {
         .expect("it can be written");
     let output = with_stdin(&broker, &register, "");
     assert_eq!(stdout(&output), "pricing.quote: shop.A is version 1 (new)\n");
+
     contains_all(&stderr(&output), &["warning: rpc Watch of shop.Pricing streams"]);
     fs::write(&path, service("rpc Watch (A) returns (stream B);")).expect("it can be written");
     contains_all(&fails(&broker, 1, &register), &["rpc Watch of shop.Pricing streams"]);
@@ -95,6 +97,7 @@ fn a_character_that_protobuf_does_not_know_is_refused_with_its_place() {
         "-m",
         "Order",
     ];
+
     // The first is what copying from a web page leaves.
     for (line, place) in [
         ("reserved 2,\u{a0}3;", "3:14"),
@@ -171,6 +174,7 @@ fn text_that_is_not_utf_8_is_refused_with_the_cause_whatever_its_file_is_called(
             contains_all(&said, &[cause, "save it as UTF-8"]);
         }
     }
+
     let path = folder.path().join("empty.proto");
     fs::write(&path, "").expect("it can be written");
     let said = fails(

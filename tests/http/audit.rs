@@ -10,7 +10,8 @@ use crate::support::http::ask;
 
 /// The whole trail, the newest first.
 fn trail(broker: &Broker) -> Vec<Value> {
-    let (mut records, mut before) = (Vec::new(), String::new());
+    let mut records = Vec::new();
+    let mut before = String::new();
     loop {
         let page = request(
             broker,
@@ -108,6 +109,7 @@ fn a_refused_request_of_the_protocol_is_recorded_under_its_action() {
         send(&mut raw, opcode, 1);
         answer(&mut raw, 1).expect_err("it has no right");
     }
+
     raw.send(
         Opcode::ClusterChange,
         Some(1),
@@ -188,6 +190,7 @@ fn a_flood_of_records_pushes_out_no_change_of_another_token() {
         flooder.send(Opcode::TokenCreate, Some(1), &create);
         answer(&mut flooder, 1).expect("an admin creates tokens");
     }
+
     let trail = trail(&broker);
     let rights_of = |name: &str| {
         let records = trail.iter().filter(|record| record["subject"] == name);

@@ -40,6 +40,7 @@ fn bundle(broker: &Broker, page: &str) -> String {
         out.to_str().expect("a path in UTF-8"),
     ]);
     assert!(generated.status.success(), "{generated:?}");
+
     fs::copy(root().join("tests/data/typescript").join(page), project.path().join(page))
         .expect("copied");
     let esbuild = browser::folder().join("node_modules/.bin/esbuild");
@@ -64,7 +65,8 @@ fn serve_page(listener: TcpListener, script: String) {
     let script: Arc<str> = script.into();
     std::thread::spawn(move || {
         for stream in listener.incoming() {
-            let (stream, script) = (stream.expect("a connection"), Arc::clone(&script));
+            let stream = stream.expect("a connection");
+            let script = Arc::clone(&script);
             // A browser opens connections that it does not use, and leaves them open: each is
             // waited for by itself.
             std::thread::spawn(move || answer(stream, &script));
@@ -80,6 +82,7 @@ fn answer(stream: TcpStream, script: &str) {
     if stream.read_line(&mut line).unwrap_or(0) == 0 {
         return;
     }
+
     let (kind, body) = if line.starts_with("GET /page.js ") {
         ("text/javascript", script)
     } else {
@@ -102,9 +105,10 @@ fn the_generated_client_works_in_a_page() {
     }
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let port = listener.local_addr().expect("a bound address").port();
+
     // The same page by two names, which are two origins.
-    let (allowed, foreign) =
-        (format!("http://127.0.0.1:{port}"), format!("http://localhost:{port}"));
+    let allowed = format!("http://127.0.0.1:{port}");
+    let foreign = format!("http://localhost:{port}");
     let broker = Broker::start(&["--allowed-origins", &allowed]);
     register(&broker, &["-q", "everything", "-m", "kitchen.v1.Everything"]);
     register(

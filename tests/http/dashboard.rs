@@ -125,6 +125,7 @@ fn each_message_is_counted_listed_and_found_in_its_state() {
             json!({"body": {"customer": format!("{customer}@shop")}, "delay_ms": delay_ms}),
         );
     }
+
     let held = post("fetch", json!({"group": "payouts", "max": 3}));
     post(
         "reject",
@@ -149,6 +150,7 @@ fn each_message_is_counted_listed_and_found_in_its_state() {
         assert_eq!(shown(&format!("?q={customer}%40")), [customer]);
         assert_eq!(shown(&format!("?q=customer+%3D%3D+'{customer}%40shop'")), [customer]);
     }
+
     assert_eq!(shown("?q=%40SHOP").len(), all.len());
     assert_eq!(
         [shown("?q=partner"), shown("?q=closed"), shown("?q=nobody")],

@@ -123,6 +123,7 @@ fn a_watcher_sees_a_snapshot_and_then_what_happens() {
         (&json!(3), &json!(1))
     );
     assert!(orders["rates"]["delivered"].as_f64().expect("a rate") > 0.0, "{orders}");
+
     let trouble =
         json!([{"kind": "dead-letters", "severity": "bad", "text": "1 dead letter, 1 in 10 s"}]);
     // Nobody has ever consumed the quiet one.
@@ -154,6 +155,7 @@ fn what_a_stream_keeps_is_no_backlog_of_a_group_that_has_read_it() {
         });
         assert_eq!(event["totals"]["backlog"], json!(backlog));
     };
+
     // A reader may have all of it, and nobody waits for it.
     becomes(3, 0, 3);
     let end = wire::StartAt { at: Some(wire::start_at::At::End(true)) };
@@ -175,6 +177,7 @@ fn a_watcher_chooses_what_it_sees() {
     for name in ["a", "b", "c"] {
         raw.create(name, wire::QueueOptions::default());
     }
+
     raw.send(
         Opcode::GroupCreate,
         None,
@@ -183,6 +186,7 @@ fn a_watcher_chooses_what_it_sees() {
     let _: wire::Done = raw.expect(Opcode::Done);
     let mut watcher = Watcher::open(&broker);
     assert_eq!(watcher.next().expect("a snapshot")["queues"].as_array().map(Vec::len), Some(3));
+
     watcher.ask(&json!({"watch": {"top": 1, "queues": ["c"], "groups": ["b", "gone"]}}));
     let snapshot = watcher.until("all anew", |event| event["type"] == "snapshot");
     let names: Vec<_> = snapshot["queues"]
@@ -194,6 +198,7 @@ fn a_watcher_chooses_what_it_sees() {
     assert_eq!(names, ["b", "c", "a"]);
     assert_eq!(queue(&snapshot, "b").expect("it is shown")["groups"][0]["name"], "g");
     assert!(queue(&snapshot, "c").expect("it is shown").get("groups").is_none());
+
     watcher.ask(&json!({"watch": {"top": 1_000}}));
     let error = watcher.until("an error", |event| event["type"] == "error");
     assert!(error["message"].as_str().expect("text").contains("at most 200"), "{error}");
@@ -227,17 +232,20 @@ fn a_contract_that_changes_is_told_to_watchers_and_to_clients_that_asked() {
     );
     let ack: wire::HelloAck = listener.expect(Opcode::HelloAck);
     assert_eq!(ack.features, ["schema-events"]);
+
     let mut watcher = Watcher::open(&broker);
     assert_eq!(
         queue(&watcher.next().expect("a snapshot"), "orders").expect("it is shown")["schema_version"],
         1
     );
+
     register("string id = 1; int64 cents = 2;", &[]);
     let changed: wire::SchemaChanged = listener.expect(Opcode::SchemaChanged);
     let version = changed.version.expect("a version");
     assert_eq!((version.queue.as_str(), version.version), ("orders", 2));
     let event = watcher.until("that a contract has changed", |event| event["type"] == "schema");
     assert_eq!(event, json!({"type": "schema", "queue": "orders", "version": 2, "before": 1}));
+
     // Known content becomes active again: a version that is not new.
     register("string id = 1;", &["--force"]);
     assert_eq!(
@@ -329,6 +337,7 @@ fn the_totals_count_the_groups_that_a_token_may_see() {
         admin(&["queue", "create", queue]);
         admin(&["group", "create", "billing", "-q", queue]);
     }
+
     let bearer = format!("Bearer {}", admin(&["token", "create", "team", "--look", "mine"]).trim());
     let snapshot = Watcher::connect(&broker, &[("authorization", &bearer)])
         .expect("the token is valid")
@@ -377,6 +386,7 @@ fn the_example_in_the_docs_has_the_fields_that_are_sent() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.consume("orders", "billing", 1);
+
     // A group that nobody consumes for is trouble once there is a message.
     let unattended =
         wire::GroupRequest { queue: "orders".to_owned(), group: "late".to_owned(), start_at: None };
@@ -390,7 +400,8 @@ fn the_example_in_the_docs_has_the_fields_that_are_sent() {
     watcher.next().expect("a snapshot");
     watcher.ask(&json!({"watch": {"groups": ["orders"]}}));
     let sent = watcher.until("all anew", |event| event["type"] == "snapshot");
-    let (mut documented, mut found) = (BTreeSet::new(), BTreeSet::new());
+    let mut documented = BTreeSet::new();
+    let mut found = BTreeSet::new();
     paths(&example, "", &mut documented);
     paths(&sent, "", &mut found);
     assert_eq!(documented, found);

@@ -110,6 +110,7 @@ fn it_reads_nothing_without_a_group_even_with_all_groups() {
     {
         refusal(&mut raw, &wire::Consume { role: role.into(), ..consume("orders", group) });
     }
+
     let mut mailer = connected(&broker, &token(&broker, "mailer", &[("consume", "orders:mailer")]));
     contains_all(
         &refusal(&mut mailer, &consume("orders", "")),
@@ -150,6 +151,7 @@ fn it_settles_no_lease_of_another_group_even_with_its_id() {
             "{opcode:?}"
         );
     }
+
     post("fetch", json!({"group": "billing"})).problem(403, "forbidden");
     for verb in ["ack", "nack", "reject", "release", "extend"] {
         post(verb, json!({"lease_ids": [foreign_id]})).problem(403, "forbidden");
@@ -160,6 +162,7 @@ fn it_settles_no_lease_of_another_group_even_with_its_id() {
         (&both["settled"], &both["refused"][0]["lease_id"]),
         (&json!(1), &json!(foreign_id))
     );
+
     admin.ack(&foreign);
     until("the audit trail has the refusal", || {
         request(&broker, ADMIN, "GET", "/api/v1/audit", &Value::Null)

@@ -62,6 +62,7 @@ fn used_broker() -> Broker {
         "Order",
     ]);
     assert!(done.status.success(), "{done:?}");
+
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads("orders", &[b"", b"", b"\x08\x01"]);
     let item = |key: &str| wire::PublishItem {
@@ -86,6 +87,7 @@ fn used_broker() -> Broker {
         &messages[1],
         wire::Settle { reason: "hopeless".to_owned(), ..wire::Settle::default() },
     );
+
     // A lease that nobody has.
     let settle = wire::Settle {
         lease_ids: vec![Bytes::from_static(&[7; 24])],
@@ -95,6 +97,7 @@ fn used_broker() -> Broker {
     raw.send(Opcode::Ack, None, &settle);
     let settled: wire::Settled = raw.expect(Opcode::Settled);
     assert_eq!(settled.refused.len(), 1);
+
     raw.send(Opcode::QueueInfo, None, &wire::QueueName { name: "nothing".to_owned() });
     raw.expect_error("queue-not-found");
     broker
@@ -124,6 +127,7 @@ fn what_happened_is_counted() {
     ] {
         assert_eq!(sample(&page, name), value, "{name}");
     }
+
     assert!(sample(&page, "qwerq_deliver_seconds_count") >= 4.0);
     for positive in [
         "qwerq_memory_resident_bytes",
@@ -234,7 +238,8 @@ fn panels_show_the_queues_of_a_cluster_as_its_leader_has_them() {
     let expressions = targets
         .filter_map(|target| target["expr"].as_str())
         .filter(|text| names_in(text).iter().any(is_of_queues));
-    let (mut names, mut checks) = (BTreeSet::new(), Vec::new());
+    let mut names = BTreeSet::new();
+    let mut checks = Vec::new();
     for expression in expressions {
         names.extend(names_in(expression).into_iter().filter(is_of_queues));
         let of =
@@ -242,6 +247,7 @@ fn panels_show_the_queues_of_a_cluster_as_its_leader_has_them() {
         let differs = format!("absent(({}) == ({}))", of("leader|follower"), of("alone"));
         checks.push(json!({"expr": differs, "eval_time": "0m", "exp_samples": []}));
     }
+
     assert!(checks.len() > 10, "{checks:?}");
     let mut series = Vec::new();
     for (instance, leads, value) in
@@ -259,6 +265,7 @@ fn panels_show_the_queues_of_a_cluster_as_its_leader_has_them() {
             );
         }
     }
+
     let file = tempfile::NamedTempFile::new().expect("a temporary file");
     let tests =
         json!({"tests": [{"interval": "1m", "input_series": series, "promql_expr_test": checks}]});
@@ -301,6 +308,7 @@ fn dashboard_rules_and_docs_speak_of_metrics_that_there_are() {
     assert!(
         self::families(&scrape(&used_broker())).keys().all(|family| families.contains_key(family))
     );
+
     let dashboard: serde_json::Value =
         serde_json::from_str(&docs("grafana-dashboard.json")).expect("the dashboard is JSON");
     let mut expressions = Vec::new();
@@ -315,6 +323,7 @@ fn dashboard_rules_and_docs_speak_of_metrics_that_there_are() {
             targets.iter().map(|target| target["expr"].as_str().expect("an expression").to_owned()),
         );
     }
+
     for expression in &expressions {
         assert!(!names_in(expression).is_empty(), "{expression} asks for nothing of the broker");
     }
@@ -332,6 +341,7 @@ fn dashboard_rules_and_docs_speak_of_metrics_that_there_are() {
             );
         }
     }
+
     let described: BTreeSet<_> = names_in(&docs("operations/monitoring.md"))
         .iter()
         .filter_map(|name| family_of(name, &families))
@@ -359,6 +369,7 @@ fn many_queues_are_a_small_page() {
         // Answers are read as they come, so that neither side's buffers fill.
         let _: wire::QueueInfo = raw.expect(Opcode::QueueInfoResponse);
     }
+
     let page = scrape(&broker);
     assert!(page.len() < 1_000_000, "{} bytes", page.len());
     assert_eq!(sample(&page, "qwerq_queues"), 20_000.0);
@@ -407,6 +418,7 @@ fn a_deleted_queue_leaves_no_series() {
             ..wire::Publish::default()
         });
     }
+
     let series = |queue: &str| {
         scrape(&broker)
             .lines()

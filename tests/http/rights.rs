@@ -117,7 +117,8 @@ fn needed(allowed: &[&str]) -> String {
 /// Sends each request that clients may send, about the queue `orders`, and gives its name; says
 /// which are only the broker's.
 pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
-    let (queue, group) = ("orders".to_owned(), "billing".to_owned());
+    let queue = "orders".to_owned();
+    let group = "billing".to_owned();
     let id = Some(id);
     let named = wire::QueueName { name: queue.clone() };
     let of_group =
@@ -301,6 +302,7 @@ fn requests(
             let of_opcode = allowed.entry(opcode as u8).or_default();
             of_opcode.extend(refusal.is_none().then_some(*name));
         }
+
         let serve = wire::Consume {
             subscription: 9,
             queue: "orders".to_owned(),
@@ -311,6 +313,7 @@ fn requests(
         let is_refused = answer(&mut raw, 1_000).is_err_and(|error| error.name == "forbidden");
         serving.extend((!is_refused).then_some(*name));
     }
+
     let named = allowed.into_iter().map(|(opcode, names)| {
         (Opcode::from_u8(opcode).expect("it was one").name().to_owned(), names)
     });
@@ -357,6 +360,7 @@ fn routes(broker: &Broker, secrets: &[(&'static str, String)]) -> Vec<(String, V
         else {
             continue;
         };
+
         let filled = path
             .replace("{queue}", "orders")
             .replace("{group}", "billing")
@@ -430,6 +434,7 @@ fn table(
             });
         }
     }
+
     let mut text =
         "| needs | requests of the protocol | routes under `/api/v1` |\n|---|---|---|\n".to_owned();
     for (row, [requests, routes]) in rows {
@@ -454,6 +459,7 @@ fn every_request_and_every_route_needs_the_right_that_the_docs_say() {
         std::fs::write(file, format!("{before}{fresh}\n{after}")).expect("docs/ is writable");
         return;
     }
+
     let kept = format!("| needs | requests of the protocol |{kept}\n");
     assert!(
         kept == fresh,
@@ -484,6 +490,7 @@ fn a_queue_that_a_token_may_not_see_is_nowhere() {
             &schedule,
         )
         .ok();
+
         // It breaks the contract, which is counted by queue.
         let broken = request(
             &broker,
@@ -494,6 +501,7 @@ fn a_queue_that_a_token_may_not_see_is_nowhere() {
         );
         assert_eq!(broken.status, 422, "{}", broken.text());
     }
+
     let mut worker = connected(&broker, ADMIN);
     worker.send(
         Opcode::Consume,
@@ -529,6 +537,7 @@ fn a_queue_that_a_token_may_not_see_is_nowhere() {
         let shows = !["/api/v1/stats", "/streams"].contains(&path);
         assert_eq!(all.text().contains("secret.plans"), shows, "{path}: {}", all.text());
     }
+
     assert_eq!(request(&broker, &secret, "GET", "/api/v1/stats", &Value::Null).ok()["queues"], 1);
     // Whether there is such a queue makes no difference.
     for verb in ["", "/messages", "/explain", "/dlq", "/lanes"] {
@@ -585,6 +594,7 @@ fn a_revoked_token_ends_its_connections_and_its_login() {
     assert!(error.message.contains("`billing` was revoked"), "{}", error.message);
     assert!(worker.next().is_none(), "the connection is closed");
     assert_eq!(by_cookie(), 401);
+
     request(&broker, &secret, "GET", "/api/v1/queues", &Value::Null).problem(401, "unauthorized");
     assert!(send(&mut other, Opcode::Publish, 5));
     answer(&mut other, 5).expect("others go on");
@@ -663,6 +673,7 @@ fn a_page_offers_what_its_visitor_may_do() {
         assert!(!offers(&reader, path, what), "{path} offers {what} to a reader");
         assert!(offers(&owner, path, what), "{path} offers {what} to its owner");
     }
+
     let blind = token(&broker, "blind", &[("publish", "invoices.*")]);
     assert!(
         offers(&blind, "/", "Your token may look at no queue")
@@ -719,7 +730,8 @@ fn the_right_to_publish_shows_state_and_progress_but_neither_results_nor_errors(
         wire::Settle { reason: "card 1234".to_owned(), ..wire::Settle::default() },
     );
     for (raw, sees) in [(&mut publisher, false), (&mut caller, true), (&mut looker, true)] {
-        let (good, bad) = (status(raw, "q", &good), status(raw, "q", &bad));
+        let good = status(raw, "q", &good);
+        let bad = status(raw, "q", &bad);
         assert_eq!(
             (&*good.outcome, good.withheld, good.result),
             ("acknowledged", !sees, sees.then(|| billed("inv-1")))

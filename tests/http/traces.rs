@@ -62,20 +62,24 @@ fn a_traced_message_is_followed_from_publish_to_ack() {
     for message in raw.take(3) {
         raw.ack(&message);
     }
+
     drop(raw);
     // A stop sends what has not been sent.
     assert!(broker.terminate().success());
     let spans: Vec<Span> = spans.try_iter().collect();
     assert!(spans.iter().all(|span| span.service == "qwer-q"), "{spans:#?}");
+
     let named = |trace: &str, name: &str| -> Span {
         let found: Vec<_> =
             spans.iter().filter(|span| span.trace_id == trace && span.name == name).collect();
         assert_eq!(found.len(), 1, "{name} in {spans:#?}");
         found[0].clone()
     };
-    let (publish, validate, commit) =
-        (named(TRACE, "publish orders"), named(TRACE, "validate"), named(TRACE, "commit"));
-    let (deliver, ack) = (named(TRACE, "deliver orders"), named(TRACE, "ack orders"));
+    let publish = named(TRACE, "publish orders");
+    let validate = named(TRACE, "validate");
+    let commit = named(TRACE, "commit");
+    let deliver = named(TRACE, "deliver orders");
+    let ack = named(TRACE, "ack orders");
     assert_eq!((publish.parent.as_str(), deliver.parent.as_str()), (PUBLISHER, PUBLISHER));
     assert_eq!(
         (&validate.parent, &commit.parent, &ack.parent),
@@ -93,6 +97,7 @@ fn a_traced_message_is_followed_from_publish_to_ack() {
             && deliver.start <= ack.start
             && ack.start <= ack.end
     );
+
     let id = hex::encode(&results[0].id);
     for span in [&publish, &commit, &deliver, &ack] {
         assert_eq!(span.attributes["messaging.message.id"], id, "{span:?}");
@@ -102,9 +107,11 @@ fn a_traced_message_is_followed_from_publish_to_ack() {
             ("orders", false)
         );
     }
+
     assert_eq!(deliver.attributes["qwerq.attempt"], "1");
     // What was refused has a trace that ends there.
-    let (refused, checked) = (named(&other, "publish orders"), named(&other, "validate"));
+    let refused = named(&other, "publish orders");
+    let checked = named(&other, "validate");
     assert!(refused.failed && checked.failed);
     assert_eq!(refused.attributes["error.type"], "schema-violation");
     assert_eq!(spans.len(), 7, "{spans:#?}");

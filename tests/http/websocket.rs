@@ -140,6 +140,7 @@ fn the_same_frames_run_over_websocket() {
         let ack = client.next().expect("PUBLISH_ACK");
         assert_eq!((ack.opcode, ack.request_id), (Opcode::PublishAck as u8, Some(request_id)));
     }
+
     let consume = wire::Consume {
         subscription: 1,
         queue: "orders".to_owned(),
@@ -148,6 +149,7 @@ fn the_same_frames_run_over_websocket() {
     };
     client.send(&[frame(Opcode::Consume, None, &consume)]);
     assert_eq!(client.next().expect("CONSUME_ACK").opcode, Opcode::ConsumeAck as u8);
+
     let mut payloads = Vec::new();
     let mut leases = Vec::new();
     while payloads.len() < 3 {
@@ -156,6 +158,7 @@ fn the_same_frames_run_over_websocket() {
         leases.extend(deliver.messages.iter().map(|message| message.lease_id.clone()));
         payloads.extend(deliver.messages.into_iter().map(|message| message.payload));
     }
+
     assert_eq!(payloads, [Bytes::from_static(b"small"), large.clone().into(), large.into()]);
     client.send(&[frame(
         Opcode::Ack,
@@ -166,6 +169,7 @@ fn the_same_frames_run_over_websocket() {
         wire::Settled::decode(client.next().expect("SETTLED").payload).expect("a SETTLED");
     assert_eq!(settled.settled, 3);
     assert_eq!(broker.metric("qwerq_connections{transport=\"websocket\"}"), 1.0);
+
     // A client that leaves in order is left in order.
     client.socket.close(None).expect("the broker is there");
     assert_eq!(client.next().map(|frame| frame.opcode), Err(Some((1000, String::new()))));

@@ -72,6 +72,7 @@ fn queue_and_group_come_in_either_order() {
             contains_all(&run(&format!("group {verb}"), flags), &[group]);
         }
     }
+
     for (line, said) in [
         ("group info orders", "`QUEUE -g GROUP`"),
         ("group info a -q orders -g b", "one name too many"),

@@ -31,8 +31,8 @@ async fn connect(broker: &Broker) -> Client {
 /// Registers the contract that the lock holds.
 fn register(broker: &Broker) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(CONTRACTS).join("proto");
-    let (include, file) =
-        (folder.display().to_string(), folder.join("shop/v1/order.proto").display().to_string());
+    let include = folder.display().to_string();
+    let file = folder.join("shop/v1/order.proto").display().to_string();
     done(
         broker,
         &[
@@ -120,6 +120,7 @@ async fn a_service_does_not_start_on_contracts_that_the_broker_does_not_have() {
             &["schema", "register", "-q", "orders.paid", "-p", &file, "-m", "shop.v1.Payment"],
         );
         assert_eq!(differences(contracts).await, [BrokerContract::Other { active: 1 }]);
+
         register(&broker);
         assert_eq!(contracts.check(&client).await.expect("it is active"), []);
         client.activate_schema("orders.paid", 1, false).await.expect("the rule allows it");
@@ -129,6 +130,7 @@ async fn a_service_does_not_start_on_contracts_that_the_broker_does_not_have() {
             differences(contracts).await,
             [BrokerContract::Retired { version: 2, active: 1 }]
         );
+
         let warned = contracts
             .policy(ContractPolicy::Warn)
             .check(&client)

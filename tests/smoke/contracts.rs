@@ -67,6 +67,7 @@ fn check_cases(mode: &str) {
                         error.message
                     );
                 }
+
                 if let Some(offset) = case["offset"].as_u64() {
                     assert_eq!(
                         error.details["offset"],
@@ -79,6 +80,7 @@ fn check_cases(mode: &str) {
             (verdict, error) => panic!("{name}: {mode} should {verdict}, got {error:?}"),
         }
     }
+
     assert!(cases.len() >= 60 && !accepted.is_empty(), "the cases are there");
     for queue in ["t.Order", "t2.R"] {
         let expected: Vec<_> = accepted
@@ -98,6 +100,7 @@ fn check_cases(mode: &str) {
             let deliver: wire::Deliver = raw.expect(Opcode::Message);
             consumed.extend(deliver.messages.into_iter().map(|message| message.payload));
         }
+
         assert_eq!(consumed, expected, "{queue}");
         raw.send(Opcode::Unsubscribe, None, &wire::Unsubscribe::default());
         let _: wire::SubscriptionEnded = raw.expect(Opcode::SubscriptionEnded);
@@ -122,6 +125,7 @@ fn strict_mode_refuses_a_queue_without_a_contract_and_says_what_to_do() {
     let error = result.error.expect("refused");
     assert_eq!(error.name, "contract-required");
     assert!(error.message.contains("qwer-q contract register -q untyped"), "{}", error.message);
+
     // Nor does whoever would consume it make the queue.
     raw.send(
         Opcode::Consume,
@@ -158,6 +162,7 @@ fn one_bad_item_does_not_fail_its_neighbours_unless_the_publish_is_atomic() {
         .collect();
     assert_eq!(codes, [None, Some("schema-violation"), None]);
     assert_eq!((results[0].seq, results[2].seq), (Some(0), Some(1)));
+
     let item = |payload: &[u8]| wire::PublishItem {
         payload: Bytes::copy_from_slice(payload),
         ..wire::PublishItem::default()
@@ -195,6 +200,7 @@ fn the_same_content_is_the_same_version_and_survives_a_restart() {
     };
     let before = list(&broker);
     assert_eq!(before["version"], 1);
+
     broker.kill();
     broker.restart();
     assert_eq!(list(&broker), before);
@@ -220,6 +226,7 @@ fn the_same_content_is_the_same_version_and_survives_a_restart() {
         version,
         "what schema get returns registers as the same version"
     );
+
     let error = raw
         .publish_payloads("orders", &[&[0x08, 1]])
         .remove(0)
@@ -243,7 +250,8 @@ fn sixty_four_parallel_registrations_make_one_version() {
     };
     let threads: Vec<_> = (0..64)
         .map(|_| {
-            let (set, address) = (set.clone(), broker.address);
+            let set = set.clone();
+            let address = broker.address;
             std::thread::spawn(move || {
                 let mut raw = Raw::hello(address);
                 let register = wire::SchemaRegister {
@@ -308,6 +316,7 @@ fn messages_of_a_contract_that_was_never_registered_are_counted() {
             atomic: false,
         });
     }
+
     let call =
         wire::Call { queue: "pricing".to_owned(), contract: unknown, ..wire::Call::default() };
     raw.send(Opcode::Call, Some(1), &call);

@@ -39,6 +39,7 @@ fn settled_messages_stay_and_every_group_reads_from_where_it_wants() {
     for delivered in raw.take(5) {
         raw.ack(&delivered);
     }
+
     assert_eq!(raw.info("events").depth, 5);
     let mut other = Raw::hello(broker.address);
     other.consume_as(&wire::Consume {
@@ -62,6 +63,7 @@ fn a_stream_drops_its_oldest_and_the_next_delivery_says_how_many_were_missed() {
     until("the stream has dropped its oldest", || raw.info("events").depth <= 10);
     let info = raw.info("events");
     assert_eq!((info.first_seq, info.next_seq), (15, 25));
+
     raw.consume("events", "slow", 1);
     let first = raw.take_one();
     assert_eq!((first.seq, first.skipped), (15, 15));
@@ -70,6 +72,7 @@ fn a_stream_drops_its_oldest_and_the_next_delivery_says_how_many_were_missed() {
     publish_numbers(&mut publisher, "events", 25..40);
     until("the stream has dropped its oldest again", || publisher.info("events").depth <= 11);
     assert_eq!(publisher.info("events").first_seq, 15);
+
     let meanwhile = raw.ack(&first);
     let next = meanwhile.into_iter().next().unwrap_or_else(|| raw.take_one());
     assert_eq!((next.seq, next.skipped), (30, 14));
@@ -89,6 +92,7 @@ fn a_stream_whose_messages_are_all_leased_keeps_what_is_published_and_lets_the_o
     publish_numbers(&mut publisher, "events", 2..4);
     taken.extend(raw.take(2));
     assert_eq!(publisher.info("events").depth, 4, "the two newest, and two that are worked on");
+
     publish_numbers(&mut publisher, "events", 4..5);
     until("the oldest has gone", || publisher.info("events").first_seq == 1);
     assert_eq!(publisher.info("events").depth, 4);
@@ -141,16 +145,19 @@ fn seek_moves_a_group_and_voids_its_leases() {
         again.iter().map(|delivered| (delivered.seq, delivered.attempt)).collect::<Vec<_>>(),
         [(0, 1), (1, 1), (2, 1), (3, 1), (4, 1)]
     );
+
     let (settled, _) = raw.settle(Opcode::Ack, &delivered[1], wire::Settle::default());
     assert_eq!(
         settled.refused[0].error.as_ref().map(|error| error.name.as_str()),
         Some("stale-lease")
     );
+
     seek(&mut admin, "g", At::End(true));
     publish_numbers(&mut admin, "events", 5..6);
     assert_eq!(raw.take_one().seq, 5);
     seek(&mut admin, "g", At::Offset(4));
     assert_eq!(raw.take(2).iter().map(|delivered| delivered.seq).collect::<Vec<_>>(), [4, 5]);
+
     let published = again[2].published_at_ms;
     seek(&mut admin, "g", At::TimeMs(published));
     assert!(raw.expect::<wire::Deliver>(Opcode::Message).messages[0].published_at_ms >= published);
@@ -175,6 +182,7 @@ fn a_committed_offset_settles_everything_up_to_it() {
     let commit =
         |offset| wire::CommitOffset { queue: "events".to_owned(), group: "g".to_owned(), offset };
     raw.send(Opcode::CommitOffset, None, &commit(3));
+
     // The leases below it end, so the rest comes.
     let mut seen = Vec::new();
     let mut done = false;
@@ -190,6 +198,7 @@ fn a_committed_offset_settles_everything_up_to_it() {
             other => panic!("{other:?}"),
         }
     }
+
     assert_eq!(seen, [4, 5]);
     raw.send(Opcode::CommitOffset, None, &commit(6));
     raw.expect_error("invalid-argument");

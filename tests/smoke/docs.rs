@@ -33,13 +33,15 @@ fn every_error_code_has_a_page_and_every_page_a_code() {
         .collect();
     assert!(names.remove("README"));
     for code in ErrorCode::ALL {
-        let (name, number) = (code.name(), *code as u32);
+        let name = code.name();
+        let number = *code as u32;
         assert!(names.remove(name), "docs/errors/{name}.md is missing");
         let page = fs::read_to_string(folder.join(format!("{name}.md"))).expect("just listed");
         assert!(
             page.starts_with(&format!("# {name} ({number})\n\n{}\n", code.summary())),
             "{name}: title and first sentence"
         );
+
         let class = match code.class() {
             Class::Rejection => "rejection",
             Class::Unavailable => "unavailable",

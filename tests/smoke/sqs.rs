@@ -92,6 +92,7 @@ fn a_wrong_message_is_refused() {
     ] {
         assert_eq!(queue.refused("SendMessage", json!({"MessageBody": body})), code);
     }
+
     let eleven: Map<String, Value> =
         (0..11).map(|at| (format!("a{at}"), text("String", "v"))).collect();
     let of = |name: &str, attribute: Value| ("MessageAttributes", json!({name: attribute}));
@@ -134,6 +135,7 @@ fn an_entry_of_a_batch_fails_alone() {
         outcome(&result(&sqs.call_with("SendMessageBatch", &[], request.as_bytes()))),
         "a d b:InvalidMessageContents c:InvalidParameterValue"
     );
+
     let got = queue.receive();
     assert_eq!(bodies(&got), ["first", "last"]);
     let entry = |id, handle: &Value, seconds| json!({"Id": id, "ReceiptHandle": handle, "VisibilityTimeout": seconds});
@@ -185,6 +187,7 @@ fn a_wrong_batch_fails_as_a_whole() {
             assert_eq!(queue.refused(action, batch(ids, "x")), code, "{action}");
         }
     }
+
     assert_eq!(
         queue.refused("SendMessageBatch", batch("ab", &"m".repeat(MIB / 2 + 1))),
         "BatchRequestTooLong"

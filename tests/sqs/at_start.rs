@@ -28,7 +28,8 @@ fn folder() -> TempDir {
 
 #[test]
 fn a_broker_with_tokens_and_tls_has_the_queues_and_contracts_when_it_is_ready() {
-    let (folder, certificates) = (folder(), Certificates::new());
+    let folder = folder();
+    let certificates = Certificates::new();
     std::fs::write(
         folder.path().join("order.proto"),
         "syntax = \"proto3\"; message Order { string id = 1; }",
@@ -60,6 +61,7 @@ fn each_start_applies_the_file_unless_it_is_wrong_or_would_remove_messages() {
     let (mut broker, sqs) = start(&["--apply", &file]);
     sqs.queue("orders").send("a");
     sqs.queue("orders").send("b");
+
     // The start needs no token, also if the broker has only stored ones.
     let secret = stdout(&broker.run(&["token", "create", "ops", "--admin"]));
     broker.kill();
@@ -73,6 +75,7 @@ fn each_start_applies_the_file_unless_it_is_wrong_or_would_remove_messages() {
         contains_all(&stdout(&status), &[says, "apply-skipped"]);
         broker.kill();
     }
+
     for (text, exit, says) in [
         (format!("{ORDERS}schedule = [{{ name = 's', cron = '0 25 * * *' }}]\n"), 1, "25"),
         (format!("{ORDERS}visibilty = 1\n"), 2, "visibilty"),
@@ -90,6 +93,7 @@ fn each_start_applies_the_file_unless_it_is_wrong_or_would_remove_messages() {
         );
         contains_all(&stderr(&output), &[says, "--apply"]);
     }
+
     write(&folder, &ORDERS.replace("77s", "88s"));
     broker.restart();
     let queue = Sqs::of(&broker).with_key(&secret).queue("orders");

@@ -32,12 +32,14 @@ fn a_follower_answers_as_the_leader_and_a_lease_and_its_handle_outlive_the_leade
         421,
         "a request makes one hop at most"
     );
+
     result(&Sqs::at(nodes.sqs(leader)).call_with(
         "CreateQueue",
         &forged,
         br#"{"QueueName": "forged"}"#,
     ));
     assert!(!nodes.get(leader, "/api/v1/audit").text().contains("192.0.2.1"));
+
     let mut client = connect(sqs.address);
     write!(client, "POST /?Action=CreateQueue&QueueName=audited HTTP/1.1\r\n\r\n")
         .expect("it is sent");
@@ -46,7 +48,8 @@ fn a_follower_answers_as_the_leader_and_a_lease_and_its_handle_outlive_the_leade
         nodes.get(leader, "/api/v1/audit").text().contains(&from)
     });
 
-    let (queue, idle) = (sqs.queue("orders"), sqs.create("idle", json!({})));
+    let queue = sqs.queue("orders");
+    let idle = sqs.create("idle", json!({}));
     assert_eq!(sqs.ok("CreateQueue", json!({"QueueName": "orders"}))["QueueUrl"], queue.url);
     assert_eq!(sqs.queue("missing").refused("ReceiveMessage", json!({})), "NonExistentQueue");
     let done = thread::scope(|scope| {
@@ -88,7 +91,8 @@ fn a_follower_answers_as_the_leader_and_a_lease_and_its_handle_outlive_the_leade
 /// The nodes know neither the authority of the certificate for clients, nor a name in it.
 #[test]
 fn a_follower_reaches_a_leader_that_speaks_only_tls_and_has_tokens() {
-    let (for_clients, for_nodes) = (Certificates::new(), Certificates::new());
+    let for_clients = Certificates::new();
+    let for_nodes = Certificates::new();
     let others = PORT.into_iter().chain(["--auth-token", "admin"]).map(str::to_owned).collect();
     let mut nodes = Nodes::new(3, 3);
     nodes.set(&[for_clients.flags(), for_nodes.flags_of_node(), others].concat());

@@ -32,6 +32,7 @@ fn a_dead_letter_keeps_its_id_attributes_group_and_count_along_a_chain() {
     let queue = sqs.create("orders", dead.as_target(2));
     assert_eq!(queue.attributes()["RedrivePolicy"], dead.as_target(2)["RedrivePolicy"]);
     assert_eq!(dead.ok("ListDeadLetterSourceQueues", json!({})), json!({"queueUrls": [queue.url]}));
+
     let attributes = json!({"n": text("Number", "1")});
     let sent =
         queue.send_with("poison", json!({"MessageAttributes": attributes, "MessageGroupId": "g"}));
@@ -51,6 +52,7 @@ fn a_dead_letter_keeps_its_id_attributes_group_and_count_along_a_chain() {
         assert_eq!(system, [json!("g"), json!(count), json!(source)]);
         at.hide(&got, 0);
     }
+
     queue.set(json!({"RedrivePolicy": ""}));
     assert_eq!(
         (&queue.attributes()["RedrivePolicy"], dead.ok("ListDeadLetterSourceQueues", json!({}))),
@@ -104,6 +106,7 @@ fn a_task_moves_dead_letters_to_their_sources_or_to_another_queue() {
         sqs.refused("StartMessageMoveTask", json!({"SourceArn": other.arn})),
         "InvalidParameterValue"
     );
+
     let nowhere = json!({"SourceArn": dead.arn, "DestinationArn": sqs.queue("missing").arn});
     assert_eq!(sqs.refused("StartMessageMoveTask", nowhere), "ResourceNotFoundException");
     sqs.ok("StartMessageMoveTask", json!({"SourceArn": dead.arn}));
@@ -112,6 +115,7 @@ fn a_task_moves_dead_letters_to_their_sources_or_to_another_queue() {
         (&done["ApproximateNumberOfMessagesMoved"], &done["ApproximateNumberOfMessagesToMove"]),
         (&json!(3), &json!(3))
     );
+
     let back = first.receive();
     assert_eq!((bodies(&back), bodies(&second.receive())), (vec!["a", "b"], vec!["c"]));
     assert_eq!(
@@ -127,6 +131,7 @@ fn a_task_moves_dead_letters_to_their_sources_or_to_another_queue() {
     assert!(task(&sqs, &dead, "FAILED")["FailureReason"].is_string());
     sqs.ok("StartMessageMoveTask", json!({"SourceArn": dead.arn, "DestinationArn": other.arn}));
     assert_eq!(other.one()["Body"], "without a source");
+
     let tasks = sqs.ok("ListMessageMoveTasks", json!({"SourceArn": dead.arn, "MaxResults": 10}));
     assert_eq!(
         (&tasks["Results"][0]["DestinationArn"], &tasks["Results"][2]),
@@ -158,6 +163,7 @@ fn a_task_with_a_rate_runs_alone_until_it_is_cancelled() {
     let started = sqs.ok("StartMessageMoveTask", slowly.clone());
     assert_eq!(sqs.refused("StartMessageMoveTask", slowly), "InvalidParameterValue");
     assert_eq!(task(&sqs, &dead, "RUNNING")["TaskHandle"], started["TaskHandle"]);
+
     sqs.ok("CancelMessageMoveTask", started.clone());
     let moved = task(&sqs, &dead, "CANCELLED")["ApproximateNumberOfMessagesMoved"]
         .as_u64()

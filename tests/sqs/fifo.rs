@@ -18,12 +18,14 @@ fn a_receive_gives_a_run_of_a_group_and_the_group_waits_until_it_ends() {
     let numbers: Vec<u128> =
         sent.iter().filter_map(|sent| sent["SequenceNumber"].as_str()?.parse().ok()).collect();
     assert!(numbers.len() == 4 && numbers.is_sorted_by(|a, b| a < b), "{numbers:?}");
+
     let run = queue.receive_with(json!({"MaxNumberOfMessages": 2}));
     assert_eq!(
         (bodies(&run), &run[1]["Attributes"]["SequenceNumber"]),
         (vec!["a1", "a2"], &sent[1]["SequenceNumber"])
     );
     assert_eq!((bodies(&queue.receive()), queue.counts()), (vec!["b1"], [1, 3, 0]));
+
     queue.delete(&run[1]);
     assert_eq!(bodies(&queue.receive()), [""; 0]);
     queue.delete(&run[0]);
@@ -40,6 +42,7 @@ fn the_first_of_a_group_comes_again_at_once_and_a_restart_keeps_the_group_waitin
     queue.hide(&first[0], 0);
     let again = queue.receive();
     assert_eq!(bodies(&again), ["a1"]);
+
     broker.kill();
     broker.restart();
     let queue = Sqs::of(&broker).queue("a.fifo");
@@ -79,6 +82,7 @@ fn a_duplicate_is_accepted_and_dropped_within_its_scope() {
             (expected, &json!("d"))
         );
     }
+
     let queue = sqs.create_fifo("content.fifo", json!({}));
     send(&queue, &["abc", "abc"]);
     let [got] = &queue.receive()[..] else { panic!("one message") };
@@ -100,6 +104,7 @@ fn a_message_needs_its_ids_and_has_no_delay() {
         queue.refused("SendMessage", json!({"MessageBody": "x", "MessageGroupId": "g"})),
         "InvalidParameterValue"
     );
+
     let delayed = json!({"MessageBody": "x", "MessageGroupId": "g", "MessageDeduplicationId": "d", "DelaySeconds": 1});
     assert_eq!(queue.refused("SendMessage", delayed), "InvalidParameterValue");
     assert_eq!(

@@ -29,7 +29,9 @@ fn settings(queue: &Queue<'_>) -> (Value, Value) {
 
 #[test]
 fn export_and_apply_carry_attributes_and_tags() {
-    let ((old, from), (new, to), project) = (start(&[]), start(&[]), empty_project());
+    let (old, from) = start(&[]);
+    let (new, to) = start(&[]);
+    let project = empty_project();
     let failed = from.create_fifo("failed.fifo", json!({}));
     let orders = from.create_fifo("orders.fifo", failed.as_target(3));
     orders.ok("TagQueue", json!({"Tags": {"team": "a \"shop\"\n", "cost center": ""}}));
@@ -44,6 +46,7 @@ fn export_and_apply_carry_attributes_and_tags() {
             project.read("qwerq.toml")
         );
     }
+
     to.queue("orders.fifo").send_with("one", json!({"MessageGroupId": "g"}));
     ends(0, &old, &project, &["apply", "--dry-run"]);
     ends(0, &new, &project, &["apply", "--dry-run", "--prune"]);
@@ -51,8 +54,9 @@ fn export_and_apply_carry_attributes_and_tags() {
 
 #[test]
 fn a_file_declares_attributes_and_tags_and_prune_removes_them() {
-    let ((broker, sqs), project, bare) =
-        (start(&[]), empty_project(), "[[queue]]\nname = \"jobs\"\n");
+    let (broker, sqs) = start(&[]);
+    let project = empty_project();
+    let bare = "[[queue]]\nname = \"jobs\"\n";
     let wait = || sqs.queue("jobs").attributes()["ReceiveMessageWaitTimeSeconds"].take();
     project.write("qwerq.toml", &format!("{bare}sqs_attributes = {{ DelaySeconds = 5 }}\n"));
     contains_all(&ends(1, &broker, &project, &["apply"]), &["set `delay` instead"]);
@@ -73,6 +77,7 @@ fn a_file_declares_attributes_and_tags_and_prune_removes_them() {
         (wait(), &settings(&sqs.queue("jobs")).1["Tags"]["team"]),
         (json!("5"), &json!("shop"))
     );
+
     ends(0, &broker, &project, &["apply", "--prune"]);
     assert_eq!(
         (wait(), &settings(&sqs.queue("jobs")).1["Tags"]["team"]),
@@ -82,7 +87,9 @@ fn a_file_declares_attributes_and_tags_and_prune_removes_them() {
 
 #[test]
 fn dump_and_load_carry_the_attributes_of_a_message() {
-    let ((old, from), (new, to), project) = (start(&[]), start(&[]), empty_project());
+    let (old, from) = start(&[]);
+    let (new, to) = start(&[]);
+    let project = empty_project();
     let attributes = json!({"count": text("Number", "7"), "logo": {"DataType": "Binary.png", "BinaryValue": "AAEC/w=="}});
     from.create("jobs", json!({})).send_with("one", json!({"MessageAttributes": attributes}));
     let copy = to.create("jobs", json!({}));

@@ -51,6 +51,7 @@ fn an_sqs_publisher_and_a_typed_consumer_share_a_queue() {
             answer.text()
         );
     }
+
     assert!(done(&broker, &["queue", "refusals", "orders"]).contains("total_cents"));
     let body = r#"{ "total_cents":990, "id": "o-1" }"#;
     let sent =
@@ -60,6 +61,7 @@ fn an_sqs_publisher_and_a_typed_consumer_share_a_queue() {
         (&delivered.payload[..], delivered.headers.len(), &*delivered.headers[0].value),
         (ORDER, 1, "shop")
     );
+
     let id = hex::encode(&delivered.id);
     assert_eq!(sent["MessageId"].as_str().expect("an id").replace('-', ""), id);
     assert_eq!(bodies(&queue.receive()), [body]);
@@ -120,8 +122,10 @@ fn a_payload_that_is_no_text_of_sqs_comes_in_base64() {
 fn a_native_queue_keeps_its_options_and_its_dead_letter_queue() {
     let (broker, sqs) = start(&[]);
     done(&broker, &["queue", "create", "orders", "--max-deliveries", "1"]);
-    let (queue, dead) = (sqs.create("orders", json!({})), sqs.queue("orders.dlq"));
+    let queue = sqs.create("orders", json!({}));
+    let dead = sqs.queue("orders.dlq");
     assert_eq!(queue.attributes()["RedrivePolicy"], dead.as_target(1)["RedrivePolicy"]);
+
     queue.set(dead.as_target(1));
     queue.send("poison");
     queue.hide(&queue.one(), 0);
@@ -131,6 +135,7 @@ fn a_native_queue_keeps_its_options_and_its_dead_letter_queue() {
     assert_eq!(dead.ok("ListDeadLetterSourceQueues", json!({})), json!({"queueUrls": [queue.url]}));
     assert_eq!(dead.attributes()["RedrivePolicy"], Value::Null);
     assert_eq!(dead.refused("SendMessage", json!({"MessageBody": "x"})), "UnsupportedOperation");
+
     sqs.ok("StartMessageMoveTask", json!({"SourceArn": dead.arn}));
     assert_eq!(queue.one()["Body"], "poison");
     done(&broker, &["queue", "create", "drops", "--on-failure", "drop", "--max-deliveries", "3"]);
@@ -147,11 +152,13 @@ fn each_group_has_its_own_url_and_gets_every_message() {
         billing.url
     );
     assert_eq!((billing.receive(), shipping.receive()), (vec![], vec![]));
+
     queue.send("a");
     let got = billing.one();
     assert_eq!(code(&shipping.try_delete(&got)), "ReceiptHandleIsInvalid");
     billing.delete(&got);
     assert_eq!((billing.counts(), shipping.counts()), ([0, 0, 0], [1, 0, 0]));
+
     shipping.delete(&shipping.one());
     assert_eq!(
         queue.counts(),
@@ -164,6 +171,7 @@ fn each_group_has_its_own_url_and_gets_every_message() {
         billing.refused("SetQueueAttributes", json!({"Attributes": {"DelaySeconds": "1"}})),
         "UnsupportedOperation"
     );
+
     billing.ok("PurgeQueue", json!({}));
     assert_eq!(billing.counts(), [0, 0, 0]);
     billing.ok("DeleteQueue", json!({}));
@@ -175,7 +183,8 @@ fn each_group_has_its_own_url_and_gets_every_message() {
 #[test]
 fn a_typed_message_comes_as_json_along_a_chain_and_after_a_move_and_a_held_one_does_not_move() {
     let (broker, sqs) = start(&[]);
-    let (last, other) = (sqs.create("last", json!({})), sqs.create("other", json!({})));
+    let last = sqs.create("last", json!({}));
+    let other = sqs.create("other", json!({}));
     let dead = sqs.create("dead", last.as_target(1));
     let queue = sqs.create("orders", dead.as_target(1));
     register(&broker, "orders");
@@ -183,6 +192,7 @@ fn a_typed_message_comes_as_json_along_a_chain_and_after_a_move_and_a_held_one_d
     for at in [&queue, &queue, &dead, &dead] {
         at.hide(&at.one(), 0);
     }
+
     let held = last.one();
     sqs.ok("StartMessageMoveTask", json!({"SourceArn": last.arn, "DestinationArn": other.arn}));
     for message in [&held, &other.one()] {
@@ -227,6 +237,7 @@ fn json_that_breaks_the_contract_becomes_a_dead_letter_if_the_queue_says_so() {
     wrong.iter().for_each(|body| drop(queue.send(body)));
     let one = rest(&broker, "queues/orders/messages", &json!({"body": {"totl": 1}}));
     assert!(one["dead_lettered"].to_string().contains("totl"), "{one}");
+
     let many = rest(
         &broker,
         "queues/orders/messages",
@@ -258,6 +269,7 @@ fn a_longer_retention_period_reaches_waiting_and_delayed_messages_and_dead_lette
             .into_iter()
             .for_each(|queue| queue.set(json!({"MessageRetentionPeriod": seconds})));
     }
+
     broker.kill();
     broker.restart();
     assert_eq!(Sqs::of(&broker).queue("orders").counts(), [1, 0, 1]);

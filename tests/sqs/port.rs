@@ -53,6 +53,7 @@ fn the_access_key_id_is_the_token_and_each_action_needs_its_right() {
         code(&ask(stranger.address, "POST", "/", &[], b"Action=ListQueues")),
         "InvalidClientTokenId"
     );
+
     let admin = stranger.with_key(ADMIN);
     let [orders, dead] = ["orders", "dead"].map(|name| admin.create(name, json!({})));
     let shop = admin.with_key(&token(&broker, "shop", &["--publish", "orders"]));
@@ -77,6 +78,7 @@ fn the_access_key_id_is_the_token_and_each_action_needs_its_right() {
             );
         }
     }
+
     let billing = admin.with_key(&token(&broker, "billing", &["--consume", "orders:billing"]));
     assert_eq!(billing.queue("orders").refused("ReceiveMessage", json!({})), "AccessDenied");
     let got = billing.queue("orders~billing").one();
@@ -118,12 +120,14 @@ fn no_web_page_can_use_the_port() {
     for method in ["GET", "HEAD", "OPTIONS", "PUT"] {
         assert_eq!(ask(sqs.address, method, purge, &[], b"").status, 405);
     }
+
     for origin in ["http://page.test", "null", ""] {
         assert_eq!(
             code(&sqs.post(purge, &[("Host", "page.test"), ("Origin", origin)], b"")),
             "AccessDenied"
         );
     }
+
     assert_eq!(queue.counts(), [1, 0, 0]);
     assert_eq!(
         (sqs.post(purge, &[("Host", "page.test")], b"").status, queue.counts()),
@@ -150,6 +154,7 @@ fn get_works_for_actions_that_only_read() {
     for path in ["/", "/000000000000/orders?Action=ReceiveMessage"] {
         assert_eq!(get(path, &[]).status, 405);
     }
+
     assert_eq!(
         get("/000000000000/orders?Action=ListQueues", &[("X-Amz-Target", "AmazonSQS.PurgeQueue")])
             .status,

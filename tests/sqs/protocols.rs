@@ -37,6 +37,7 @@ fn the_query_protocol_has_forms_with_numbered_fields_and_answers_in_xml() {
         format!("<QueueUrl>{}</QueueUrl>", sqs.queue("a").url)
     );
     assert_eq!(Some(within(&made, "RequestId")), made.header("x-amzn-requestid"));
+
     let at_queue = |form: &str| query(&sqs, "/000000000000/a", form);
     let attribute = at_queue("Action=GetQueueAttributes&AttributeName.1=VisibilityTimeout");
     assert_eq!(within(&attribute, "Attribute"), "<Name>VisibilityTimeout</Name><Value>7</Value>");
@@ -62,12 +63,14 @@ fn the_query_protocol_has_forms_with_numbered_fields_and_answers_in_xml() {
         (within(&sent, "Code"), within(&sent, "SenderFault")),
         ("InvalidMessageContents", "true")
     );
+
     let got = at_queue("Action=ReceiveMessage&MaxNumberOfMessages=1&MessageAttributeName.1=All");
     assert_eq!(within(&got, "Body"), "&lt;a&gt; &amp;+&#xD;");
     assert_eq!(
         within(&got, "MessageAttribute"),
         "<Name>raw</Name><Value><BinaryValue>AP8=</BinaryValue><DataType>Binary</DataType></Value>"
     );
+
     let deleted = at_queue(&format!(
         "Action=DeleteMessage&ReceiptHandle={}",
         within(&got, "ReceiptHandle").replace('+', "%2B")
@@ -88,6 +91,7 @@ fn an_error_has_its_new_name_in_json_and_its_old_one_in_a_header_and_in_xml() {
         json.header("x-amzn-query-error"),
         Some("AWS.SimpleQueueService.NonExistentQueue;Sender")
     );
+
     let xml = query(&sqs, "/", "Action=GetQueueUrl&QueueName=%3C%00");
     assert_eq!(
         (xml.status, within(&xml, "Code"), within(&xml, "Type")),
@@ -125,6 +129,7 @@ fn a_request_that_cannot_be_read_gets_a_short_error() {
             answer.text()
         );
     }
+
     for (form, expected) in [
         ("", "MissingAction"),
         ("Action=%3C", "InvalidAction"),

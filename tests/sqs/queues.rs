@@ -13,6 +13,7 @@ fn a_new_queue_has_the_defaults_of_sqs_and_no_group() {
         sqs.ok("CreateQueue", json!({"QueueName": "orders"})),
         json!({"QueueUrl": queue.url})
     );
+
     let mut attributes = queue.attributes();
     assert_eq!(attributes["CreatedTimestamp"].take(), attributes["LastModifiedTimestamp"].take());
     let expected = json!({
@@ -22,6 +23,7 @@ fn a_new_queue_has_the_defaults_of_sqs_and_no_group() {
         "VisibilityTimeout": "30",
     });
     assert_eq!(attributes, expected);
+
     let info = json_lines(&broker, &["queue", "info", "orders", "--json"]).remove(0);
     let options = ["on_failure", "retry_backoff_max_ms", "message_ttl_ms"]
         .map(|name| info["options"][name].clone());
@@ -39,6 +41,7 @@ fn a_new_name_keeps_both_rules_and_only_create_queue_creates() {
             "{name}"
         );
     }
+
     assert_eq!(
         sqs.refused("CreateQueue", json!({"QueueName": "a", "Attributes": {"FifoQueue": "true"}})),
         "InvalidParameterValue"
@@ -77,6 +80,7 @@ fn creating_a_queue_again_changes_nothing() {
     ] {
         assert_eq!(sqs.create("orders", again).counts(), [1, 0, 0]);
     }
+
     assert_eq!(
         sqs.refused(
             "CreateQueue",
@@ -110,6 +114,7 @@ fn attributes_and_tags_survive_a_crash() {
         attributes
     );
     assert_eq!(queue.ok("ListQueueTags", json!({})), json!({"Tags": {"team": "b", "Team": ""}}));
+
     queue.set(json!({"Policy": "", "SqsManagedSseEnabled": "true"}));
     let left = queue.ok(
         "GetQueueAttributes",
@@ -141,6 +146,7 @@ fn wrong_attributes_and_tags_change_nothing() {
         assert_eq!(code(&answer), expected, "{}", answer.text());
         assert!(answer.body.len() < 1_000, "{}", answer.text());
     }
+
     assert_eq!(queue.attributes(), before);
     let longest: Map<String, Value> =
         (0..50).map(|at| (format!("{at:𝄞>128}"), "𝄞".repeat(256).into())).collect();
@@ -196,6 +202,7 @@ fn a_purge_and_a_delete_take_effect_at_once() {
         assert_eq!(queue.counts(), [0, 0, 0]);
         queue.delete(&hidden);
     }
+
     queue.send("old");
     let old = queue.one();
     queue.ok("DeleteQueue", json!({}));
@@ -212,6 +219,7 @@ fn a_permission_is_a_statement_of_the_policy() {
         json!({"Label": "shop", "AWSAccountIds": ["111111111111"], "Actions": ["SendMessage"]});
     queue.ok("AddPermission", permission.clone());
     assert_eq!(queue.refused("AddPermission", permission), "InvalidParameterValue");
+
     let policy: Value =
         serde_json::from_str(queue.attributes()["Policy"].as_str().expect("a policy"))
             .expect("JSON");
@@ -220,6 +228,7 @@ fn a_permission_is_a_statement_of_the_policy() {
         policy["Statement"],
         json!([{"Sid": "shop", "Effect": "Allow", "Principal": principal, "Action": "SQS:SendMessage", "Resource": queue.arn}])
     );
+
     queue.ok("RemovePermission", json!({"Label": "shop"}));
     assert_eq!(queue.attributes()["Policy"], Value::Null);
     assert_eq!(

@@ -58,6 +58,7 @@ fn the_sdk_for_java_sends_receives_and_redrives() {
     else {
         return;
     };
+
     let classes = tempfile::tempdir().expect("a temporary directory");
     let class_path = format!(
         "{}:{}",

@@ -63,14 +63,13 @@ fn a_handle_deletes_unless_a_later_receive_exists() {
     let (_broker, sqs) = start(&[]);
     let queue = sqs.create("orders", json!({}));
     queue.send("a");
-    let (older, newer) = (
-        queue.one_with(json!({"VisibilityTimeout": 0})),
-        queue.one_with(json!({"VisibilityTimeout": 1})),
-    );
+    let older = queue.one_with(json!({"VisibilityTimeout": 0}));
+    let newer = queue.one_with(json!({"VisibilityTimeout": 1}));
     queue.delete(&older);
     until("the timeout has passed", || queue.counts() == [1, 0, 0]);
     queue.hide(&newer, 60);
     assert_eq!((queue.receive(), queue.counts()), (vec![], [0, 1, 0]));
+
     queue.hide(&newer, 0);
     queue.delete(&newer);
     assert_eq!(queue.counts(), [0, 0, 0]);
@@ -89,6 +88,7 @@ fn a_changed_handle_or_that_of_another_queue_is_invalid() {
     let got = queue.one();
     other.one();
     assert_eq!(code(&other.try_delete(&got)), "ReceiptHandleIsInvalid");
+
     let handle = got["ReceiptHandle"].as_str().expect("a handle");
     for at in (0..handle.len()).step_by(7) {
         let changed = format!(
@@ -117,11 +117,13 @@ fn a_message_stays_hidden_through_a_kill_and_a_stop_and_its_handle_works() {
     broker.restart();
     let queue = Sqs::of(&broker).queue("orders");
     assert_eq!((queue.receive(), queue.counts()), (vec![], [0, 2, 0]));
+
     queue.delete(&got[0]);
     assert!(broker.terminate().success());
     broker.restart();
     let queue = Sqs::of(&broker).queue("orders");
     assert_eq!((queue.receive(), queue.counts()), (vec![], [0, 1, 0]));
+
     queue.hide(&got[1], 0);
     let again = queue.one();
     assert_eq!(
@@ -146,9 +148,11 @@ fn a_retry_by_an_operator_after_a_restart_keeps_the_handle_and_the_time_of_the_f
             204
         );
     }
+
     let queue = Sqs::of(&broker).queue("orders");
     queue.delete(&got[0]);
-    let (again, time) = (queue.receive(), "ApproximateFirstReceiveTimestamp");
+    let again = queue.receive();
+    let time = "ApproximateFirstReceiveTimestamp";
     assert_eq!(bodies(&again), ["again"]);
     assert_eq!(again[0]["Attributes"][time], got[1]["Attributes"][time]);
 }
@@ -159,7 +163,8 @@ fn a_change_of_the_visibility_works_after_a_restart_and_outlives_the_next_one() 
     let queue = sqs.create("orders", json!({"VisibilityTimeout": "3600"}));
     queue.send("shorter");
     queue.send("longer");
-    let (shorter, longer) = (queue.one(), queue.one_with(json!({"VisibilityTimeout": 1})));
+    let shorter = queue.one();
+    let longer = queue.one_with(json!({"VisibilityTimeout": 1}));
     broker.kill();
     broker.restart();
     let queue = Sqs::of(&broker).queue("orders");
@@ -168,6 +173,7 @@ fn a_change_of_the_visibility_works_after_a_restart_and_outlives_the_next_one() 
     broker.kill();
     broker.restart();
     let queue = Sqs::of(&broker).queue("orders");
+
     // It comes after the first deadline of the other one.
     assert_eq!(queue.one()["Body"], "shorter");
     assert_eq!(queue.counts(), [0, 2, 0]);

@@ -146,6 +146,7 @@ impl Broker {
         let mut child =
             command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("the binary starts");
         let stdout = child.stdout.take().expect("stdout is piped");
+
         // Stdout stays silent while the demo seeds its history, so disk writes count as progress.
         let mut wait = Wait::default();
         while !is_readable(&stdout, Duration::ZERO) {

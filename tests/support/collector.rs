@@ -160,6 +160,7 @@ pub fn collector() -> (SocketAddr, Receiver<Span>) {
                 head.to_ascii_lowercase().contains("content-type: application/x-protobuf\r\n"),
                 "{head}"
             );
+
             stream
                 .write_all(
                     b"HTTP/1.1 200 OK\r\nContent-Type: application/x-protobuf\r\n\

@@ -43,6 +43,7 @@ pub fn broker() -> Broker {
         register(&format!("again.{language}"), &[]);
         register(&format!("ask.{language}"), &["--reply", "conversation.v1.Everything"]);
     }
+
     register("from.future", &[]);
     // What every group has acknowledged is gone; so all groups are there before anything is
     // published.

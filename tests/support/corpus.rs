@@ -86,6 +86,7 @@ impl Package {
                 collect(root, &mut folders);
             }
         }
+
         for files in &mut folders {
             files.sort_by_key(|path| shuffled(path, seed));
             files.reverse();

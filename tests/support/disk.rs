@@ -154,13 +154,15 @@ impl CutDisk {
         if !tool::are_installed(MOUNTING) || !tool::are_installed(&["mkfs.ext4"]) {
             return None;
         }
-        let (image, at) = (folder.join("disk"), folder.join("mounted"));
+        let image = folder.join("disk");
+        let at = folder.join("mounted");
         File::create(&image)
             .and_then(|file| file.set_len(CUT_SIZE))
             .expect("a temporary directory");
         fs::create_dir(&at).expect("a temporary directory");
         let made = Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image).finish();
         assert!(made.status.success(), "{made:?}");
+
         let mount = CutDisk::mounted(&image, &at);
         if mount.is_none() {
             say("Skipped: this user cannot mount an ext4 file system in a file");

@@ -37,7 +37,8 @@ pub fn copy_sources(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("the copy's folder can be made");
     for entry in fs::read_dir(from).expect("the folder is there") {
         let name = entry.expect("the folder can be listed").file_name();
-        let (from, to) = (from.join(&name), to.join(&name));
+        let from = from.join(&name);
+        let to = to.join(&name);
         if from.is_file() {
             fs::copy(&from, &to).expect("the file can be copied");
         } else if !LEFT_OUT.iter().any(|left_out| name == *left_out) {

@@ -59,6 +59,7 @@ fn ask_on(
     for (name, value) in headers {
         head.push_str(&format!("{name}: {value}\r\n"));
     }
+
     if !body.is_empty() || !matches!(method, "GET" | "HEAD" | "DELETE" | "OPTIONS") {
         head.push_str(&format!("Content-Length: {}\r\n", body.len()));
     }

@@ -64,6 +64,7 @@ pub fn furnish(broker: SocketAddr) {
             1
         );
     }
+
     let delayed = |item| wire::PublishItem { delay_ms: Some(1_000), ..item };
     publish(
         &mut raw,

@@ -85,12 +85,13 @@ impl Link {
             let _ = near.shutdown(Shutdown::Both);
             return;
         };
+
         for stream in [&near, &far] {
             stream.set_nodelay(true).expect("TCP");
         }
         self.state.lock().expect("no panic").streams.push(far.try_clone().expect("a handle"));
-        let (near_reads, far_writes) =
-            (near.try_clone().expect("a handle"), far.try_clone().expect("a handle"));
+        let near_reads = near.try_clone().expect("a handle");
+        let far_writes = far.try_clone().expect("a handle");
         let link = self.clone();
         let there = thread::spawn(move || link.pump(near_reads, far_writes));
         self.pump(far, near);

@@ -266,7 +266,9 @@ impl Nodes {
             address_in(&line, name)
                 .unwrap_or_else(|| panic!("node {id} is ready, not {line:?}\n{}", self.log(id)))
         };
-        let (client, http, raft) = (address("broker"), address("http"), address("cluster"));
+        let client = address("broker");
+        let http = address("http");
+        let raft = address("cluster");
         for ((_, to), link) in &self.links {
             if *to == id {
                 link.lead_to(raft);

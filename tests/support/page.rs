@@ -132,6 +132,7 @@ impl Page {
                 _ => {}
             }
         }
+
         if let Some(running) = running {
             running.stop(self.name);
         }
@@ -145,6 +146,7 @@ impl Page {
         let refused = shown.is_some_and(|shown| {
             shown.lines().any(|line| line.starts_with("error: ") || line.contains(": error TS"))
         });
+
         // A pipeline has the exit code of its last command.
         let refused = refused && !block.text.contains("| grep");
         assert_eq!(ran.status.success(), !refused, "{}:{}: {printed}", self.name, block.line);
@@ -249,6 +251,7 @@ pub fn without_ids_and_times(text: &str) -> String {
         out.push_str(&behind[..one]);
         rest = &behind[one..];
     }
+
     // `last seen 2 s ago`
     let mut parts = out.split("last seen ");
     let mut text = parts.next().unwrap_or_default().to_owned();

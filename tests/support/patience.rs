@@ -102,7 +102,8 @@ pub fn until_count(what: &str, wanted: u64, mut count: impl FnMut() -> u64) {
 
 /// Waits for a future, such as all of a test. That something wakes it is progress.
 pub async fn awaited<T>(what: &str, wanted: impl Future<Output = T>) -> T {
-    let (mut wanted, mut silence) = (pin!(wanted), pin!(tokio::time::sleep(patience())));
+    let mut wanted = pin!(wanted);
+    let mut silence = pin!(tokio::time::sleep(patience()));
     poll_fn(|context| {
         // A poll that takes long, because it compiles a program, is no silence.
         let was_silent = silence.is_elapsed();

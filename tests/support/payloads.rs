@@ -179,6 +179,7 @@ impl Container {
             if piece.broken {
                 place = Some(Place { path: path.clone(), offset });
             }
+
             match &piece.body {
                 Body::Bytes(bytes) => out.extend_from_slice(bytes),
                 Body::Container(inner) if inner.group => {
@@ -420,6 +421,7 @@ impl Maker {
         let Some(address) = self.choose(root, fits) else {
             return self.bad_tag(root, "cut");
         };
+
         let container = root.at(&address);
         let fields: Vec<&Known> =
             container.known.iter().filter(|field| field.delimited()).collect();

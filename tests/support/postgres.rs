@@ -69,6 +69,7 @@ impl Postgres {
             .arg(folder.path("data"))
             .finish();
         assert!(made.status.success(), "initdb: {}", String::from_utf8_lossy(&made.stderr));
+
         // No test cuts the power, so the disk need not be waited for.
         let mut postgres = Postgres {
             programs,
@@ -179,7 +180,9 @@ pub struct PgBouncer {
 impl PgBouncer {
     /// Starts one. Without PgBouncer the test is skipped.
     pub fn before(postgres: &Postgres) -> Option<PgBouncer> {
-        let (program, folder, port) = (program("pgbouncer")?, Folder::new(), free_port());
+        let program = program("pgbouncer")?;
+        let folder = Folder::new();
+        let port = free_port();
         let users = folder.write("users", &format!("\"shop\" \"{PASSWORD}\"\n"));
         let settings = format!(
             "[databases]\nshop = host=127.0.0.1 port={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\n\

@@ -91,6 +91,7 @@ impl Raw {
                 self.write(&heartbeat);
                 continue;
             }
+
             if !wait.until_readable(&self.stream) {
                 give_up(what);
             }

@@ -94,7 +94,8 @@ impl Relay {
 
     /// A sample of /metrics, by its name after `qwerq_relay_`.
     pub fn metric(&self, name: &str) -> f64 {
-        let (body, start) = (self.get("/metrics").1, format!("qwerq_relay_{name} "));
+        let body = self.get("/metrics").1;
+        let start = format!("qwerq_relay_{name} ");
         body.lines()
             .find_map(|line| line.strip_prefix(&start)?.parse().ok())
             .unwrap_or_else(|| panic!("{name} is in {body}"))

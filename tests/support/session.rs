@@ -51,7 +51,8 @@ impl Session {
     fn greet(stream: Box<dyn Stream>, features: &[&str], token: &str) -> Result<Session, Ended> {
         let mut session = Session { stream, buffer: BytesMut::new() };
         let features = features.iter().map(|feature| (*feature).to_owned()).collect();
-        let (client_name, token) = ("checker".to_owned(), token.to_owned());
+        let client_name = "checker".to_owned();
+        let token = token.to_owned();
         let hello = wire::Hello {
             min_protocol: 1,
             max_protocol: 1,

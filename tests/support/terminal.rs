@@ -23,6 +23,7 @@ pub fn shown(mut command: Command, columns: u16) -> Vec<String> {
     grantpt(&ours).expect("it is ours");
     unlockpt(&ours).expect("it is ours");
     let name = ptsname(&ours, Vec::new()).expect("it has a name");
+
     // Only the command may hold it, and nobody that another thread starts meanwhile.
     let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
     let theirs = rustix::fs::open(name, flags, Mode::empty()).expect("it is unlocked");
@@ -35,6 +36,7 @@ pub fn shown(mut command: Command, columns: u16) -> Vec<String> {
         .stderr(errors)
         .spawn()
         .expect("the command starts");
+
     // Our copy of the other end; when the last one closes, reading ends with an error or with
     // nothing.
     drop(command);
@@ -44,7 +46,8 @@ pub fn shown(mut command: Command, columns: u16) -> Vec<String> {
 }
 
 fn all_of(terminal: OwnedFd) -> String {
-    let (mut file, mut text) = (Patient::new("the command ends", File::from(terminal)), Vec::new());
+    let mut file = Patient::new("the command ends", File::from(terminal));
+    let mut text = Vec::new();
     let mut chunk = [0; 4096];
     while let Ok(read @ 1..) = file.read(&mut chunk) {
         text.extend_from_slice(&chunk[..read]);

@@ -274,6 +274,7 @@ mod tests {
             sorted(AREAS.iter().flat_map(|area| area.broker_modules).copied()),
             sorted(modules)
         );
+
         let folder = root().join("broker/tests");
         let tests = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
         let tests = tests.filter(|path| {

@@ -55,6 +55,7 @@ pub(crate) fn run() -> Result<()> {
             steps.push(Step::new("mdBook", "cargo", &arguments));
         }
     }
+
     steps.push(Step::new("book", &program, &["build"]).directory(&book));
     run_all(steps)?;
     println!("open {}", book.join("html/index.html").display());
@@ -67,7 +68,8 @@ fn copy(from: &Path, to: &Path, place: &str) -> Result<()> {
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        let (from, to) = (entry.path(), to.join(&name));
+        let from = entry.path();
+        let to = to.join(&name);
         if from.is_dir() {
             copy(&from, &to, &format!("{place}/{name}"))?;
         } else if name.ends_with(".md") {

@@ -17,6 +17,7 @@ pub(crate) fn run() -> Result<()> {
         // The step that needs it says so again, and fails in CI; the others run.
         eprintln!("xtask: {error:#}");
     }
+
     let deny = python::tool("cargo-deny");
     let mut steps = vec![
         Step::cargo("format", &["fmt", "--all", "--check"]),

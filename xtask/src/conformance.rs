@@ -72,6 +72,7 @@ pub(crate) fn suite(tally: &mut Tally) -> Result<()> {
         .args(["--strict_message", "--strict_error", "--timeout", "10m"])
         .arg(target_dir().join("debug/examples/conformance"));
     let output = command.stdin(Stdio::null()).output().context("the harness")?;
+
     // Its exit code is the number of failures, which wraps at 256.
     let report = String::from_utf8_lossy(&output.stderr);
     let last = report.lines().last().unwrap_or_default();

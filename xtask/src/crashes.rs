@@ -82,6 +82,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
             failed.push(name);
         }
     }
+
     ensure!(
         failed.is_empty(),
         "the broker did not survive all {}: see above",

@@ -44,6 +44,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         !faults.is_empty(),
         "no fault has such a name; `ls broker/tests/faults broker/core/tests/faults` lists them"
     );
+
     // One copy for all of them: cargo then compiles only what a patch touches.
     let copy = target_dir().join("faults").join("sources");
     copy_sources(&copy).with_context(|| format!("copying the sources to {}", copy.display()))?;
@@ -55,6 +56,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         }
         apply(fault, &copy, &["--reverse"])?;
     }
+
     fs::remove_dir_all(&copy)?;
     println!("{} of {} planted faults noticed", faults.len() - unnoticed.len(), faults.len());
     ensure!(unnoticed.is_empty(), "no test noticed: {}", unnoticed.join(", "));
@@ -79,6 +81,7 @@ fn all() -> Result<Vec<Fault>> {
         }
         ensure!(faults.len() > before, "no *.patch in {}", folder.display());
     }
+
     // Folder by folder: after each fault of the core, the broker would be compiled again.
     faults.sort_by(|a, b| a.patch.cmp(&b.patch));
     Ok(faults)
@@ -177,6 +180,7 @@ mod tests {
                 let _ = fs::copy(root().join(file), copy);
             }
         }
+
         let stale = faults.iter().filter_map(|fault| {
             Some(format!(
                 "{}: {}",

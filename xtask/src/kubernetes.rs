@@ -37,6 +37,7 @@ pub(crate) fn install() -> Result<()> {
             outcome => ensure!(outcome == Outcome::Skipped, "{HELM} cannot be installed"),
         }
     }
+
     let decoder = target_dir().join("kubernetes/decode");
     let build =
         Step::new("decoder of manifests", "go", &["build", "-o", &decoder.to_string_lossy(), "."]);

@@ -152,10 +152,12 @@ pub(crate) fn twine() -> PathBuf {
 /// An environment below `target` that has nothing but these packages.
 fn install_alone(name: &Path, packages: &[&str]) -> Result<()> {
     let folder = target_dir().join(name);
-    let (stamp, wanted) = (folder.join("is-complete"), packages.join("\n"));
+    let stamp = folder.join("is-complete");
+    let wanted = packages.join("\n");
     if fs::read_to_string(&stamp).is_ok_and(|installed| installed == wanted) {
         return Ok(());
     }
+
     let python = folder.join("bin/python");
     succeed(Command::new("python3").args(["-m", "venv", "--clear", "--without-pip"]).arg(&folder))?;
     let mut pip = Command::new(self::folder().join("bin/pip"));
@@ -171,17 +173,19 @@ fn install_alone(name: &Path, packages: &[&str]) -> Result<()> {
 
 /// Installs a set beside that of the clients, which pins what the sets share.
 fn install(set: &str, packages: &[&str]) -> Result<()> {
-    let (stamp, packages) =
-        (folder().join(format!("qwerq-{set}.txt")), [CLIENTS, packages].concat());
+    let stamp = folder().join(format!("qwerq-{set}.txt"));
+    let packages = [CLIENTS, packages].concat();
     let wanted = packages.join("\n");
     if fs::read_to_string(&stamp).is_ok_and(|installed| installed == wanted) {
         return Ok(());
     }
+
     if !is_installed("python3") {
         ensure!(!in_ci(), "tests need `python3` for tools from PyPI, and it is not installed");
         println!("==> python: Skipped: `python3` is not installed");
         return Ok(());
     }
+
     let mut pip = Command::new(environment()?.join("bin/pip"));
     succeed(
         pip.args(["install", "--quiet", "--disable-pip-version-check", "--no-compile"])

@@ -20,11 +20,13 @@ fn copy_folder(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
-        let (name, kind) = (entry.file_name(), entry.file_type()?);
+        let name = entry.file_name();
+        let kind = entry.file_type()?;
         if LEFT_OUT.iter().any(|left_out| name == *left_out) {
             continue;
         }
-        let (from, to) = (entry.path(), to.join(name));
+        let from = entry.path();
+        let to = to.join(name);
         if kind.is_dir() {
             copy_folder(&from, &to)?;
         } else if kind.is_file() {

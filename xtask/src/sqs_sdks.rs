@@ -12,7 +12,8 @@ use crate::step::{Outcome, Step, root, target_dir};
 /// # Errors
 /// When one of them cannot be installed.
 pub(crate) fn install() -> Result<()> {
-    let (sources, built) = (root().join("tests/sqs/sdks"), target_dir().join("sqs-sdks"));
+    let sources = root().join("tests/sqs/sdks");
+    let built = target_dir().join("sqs-sdks");
     npm::install("SQS SDK for JavaScript", &sources.join("javascript"))?;
     let go = Step::new(
         "SQS SDK for Go",

@@ -191,6 +191,7 @@ impl Step {
             // group.
             self.command.process_group(0);
         }
+
         let mut child = self.command.stdout(file.try_clone()?).stderr(file.try_clone()?).spawn()?;
         let group = format!("-{}", child.id());
         let (sender, ended) = mpsc::channel();
@@ -202,6 +203,7 @@ impl Step {
                 "killing group {group}"
             );
         }
+
         let mut bytes = Vec::new();
         file.rewind()?;
         file.read_to_end(&mut bytes)?;

@@ -22,8 +22,8 @@ fn main() -> Fallible<()> {
     let mut input = Vec::new();
     io::stdin().read_to_end(&mut input)?;
     let request = Request::decode(input.as_slice())?;
-    let (files, pool) =
-        (StoredFiles::of_set(request.fdset.clone())?, descriptor_pool(&request.fdset)?);
+    let files = StoredFiles::of_set(request.fdset.clone())?;
+    let pool = descriptor_pool(&request.fdset)?;
     let mut response = Response::default();
     for (name, case) in request.cases {
         let verdict = judge(&files, &pool, &case)
@@ -39,6 +39,7 @@ fn judge(files: &StoredFiles, pool: &DescriptorPool, case: &Any) -> Fallible<Ver
     if let Some(senseless) = contract.value_rules().senseless().first() {
         return Ok(Verdict::CompilationError(senseless.to_string()));
     }
+
     let violations = violations(&contract, &case.value)?;
     let root = pool.get_message_by_name(name).ok_or("the descriptors lack the type")?;
     let mut listed = Vec::new();
@@ -59,6 +60,7 @@ fn judge(files: &StoredFiles, pool: &DescriptorPool, case: &Any) -> Fallible<Ver
             )?,
         });
     }
+
     Ok(if listed.is_empty() {
         Verdict::Success(true)
     } else {
@@ -108,12 +110,14 @@ fn path(
                 .and_then(|message| message.get_field_by_name(name))
                 .map(|field| (field.field_descriptor_proto().clone(), field.kind())),
         };
+
         // A name that is no field is that of a oneof.
         let mut element = Element { field_name: Some(name.to_owned()), ..Element::default() };
         if let Some((field, kind)) = field {
             (element.field_number, element.field_type, message) =
                 (field.number, field.r#type, kind.as_message().cloned());
         }
+
         if let Some(rest) = text.strip_prefix('[') {
             let subscript;
             (subscript, text) = rest.split_at(
@@ -128,8 +132,8 @@ fn path(
             element.subscript =
                 Some(match message.clone().filter(MessageDescriptor::is_map_entry) {
                     Some(entry) => {
-                        let (key, value) =
-                            (entry.map_entry_key_field(), entry.map_entry_value_field());
+                        let key = entry.map_entry_key_field();
+                        let value = entry.map_entry_value_field();
                         (element.key_type, element.value_type) = (
                             key.field_descriptor_proto().r#type,
                             value.field_descriptor_proto().r#type,

@@ -89,6 +89,7 @@ impl Form<'_> {
             fields.sort_unstable_by_key(|field| field.number);
             self.list(fields, |form, field| form.field(message, field));
         }
+
         self.ranges(&message.extension_ranges);
         self.ranges(&message.reserved_ranges);
         self.names(&message.reserved_names);
@@ -123,6 +124,7 @@ impl Form<'_> {
                 self.blob(&canonical_default(field.kind, default));
             }
         }
+
         let short = field.name.rsplit('.').next().unwrap_or_default();
         let json_name = field.json_name.as_deref().filter(|name| *name != default_json_name(short));
         self.optional(json_name);
@@ -266,6 +268,7 @@ fn canonical_options(
     for field in fields.by_ref() {
         by_number.entry(field.number).or_default().push(field.value);
     }
+
     let mut out = Vec::with_capacity(bytes.len());
     for (number, values) in by_number {
         let Some(field) = message.and_then(|message| types.field(message, number)) else {
@@ -367,6 +370,7 @@ fn unescaped(text: &str) -> Vec<u8> {
             out.push(byte);
             break;
         };
+
         rest = after;
         let digits = |rest: &mut &[u8], first: Option<u8>, radix: u32, max: usize| {
             let mut value = first.map_or(0, u32::from);

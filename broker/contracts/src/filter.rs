@@ -107,7 +107,9 @@ impl Contract {
 
 /// The fields on a path in two versions, as far as both have them.
 fn fields_on(before: &Tables, after: &Tables, path: &str) -> Vec<[u32; 2]> {
-    let (mut old_message, mut new_message, mut fields) = (0, 0, Vec::new());
+    let mut old_message = 0;
+    let mut new_message = 0;
+    let mut fields = Vec::new();
     for name in path.split('.') {
         let (Some(old), Some(new)) =
             (before.field_named(old_message, name), after.field_named(new_message, name))
@@ -115,7 +117,8 @@ fn fields_on(before: &Tables, after: &Tables, path: &str) -> Vec<[u32; 2]> {
             break;
         };
         fields.push([old, new]);
-        let (old, new) = (before.field(element(before, old)), after.field(element(after, new)));
+        let old = before.field(element(before, old));
+        let new = after.field(element(after, new));
         if !old.is_message() || !new.is_message() {
             break;
         }
@@ -143,7 +146,8 @@ fn is_encoded_differently(before: &Tables, after: &Tables, path: &str) -> bool {
     };
     fields_on(before, after, path).into_iter().any(|[old, new]| {
         let is_renumbered = before.field(old).number != after.field(new).number;
-        let (old, new) = (before.field(element(before, old)), after.field(element(after, new)));
+        let old = before.field(element(before, old));
+        let new = after.field(element(after, new));
         let renumbers_a_value = || {
             let numbers: HashMap<&str, i32> =
                 before.declarations.enums[old.target as usize].values().collect();

@@ -47,7 +47,9 @@ impl Contract {
     /// There is no such field, or it cannot give a lane.
     pub fn lane_field<'a>(&'a self, path: &'a str) -> Result<LaneField<'a>, NoLaneField<'a>> {
         let tables: &Tables = self.tables();
-        let (mut steps, mut message, mut at) = (Vec::new(), 0, 0);
+        let mut steps = Vec::new();
+        let mut message = 0;
+        let mut at = 0;
         for name in path.split('.') {
             let field = fields_of(tables, message).find(|field| tables.field_name(field) == name);
             let is_last = at + name.len() == path.len();
@@ -255,6 +257,7 @@ impl NoLaneField<'_> {
         if paths.is_empty() {
             paths = lane_paths(self.tables, String::new(), 0);
         }
+
         // The JSON name of a field differs from its name only in capitals and underscores.
         let plain = |path: &str| path.replace('_', "").to_lowercase();
         let wanted = plain(self.path);
@@ -281,8 +284,9 @@ impl NoLaneField<'_> {
 
 /// The paths below a message that give a lane, the shallow ones first.
 fn lane_paths(tables: &Tables, prefix: String, message: u32) -> Vec<String> {
-    let (mut paths, mut open, mut left) =
-        (Vec::new(), VecDeque::from([(prefix, message)]), LOOKED_AT_MAX);
+    let mut paths = Vec::new();
+    let mut open = VecDeque::from([(prefix, message)]);
+    let mut left = LOOKED_AT_MAX;
     while let Some((prefix, message)) = open.pop_front() {
         for field in fields_of(tables, message).take(left) {
             left -= 1;

@@ -56,7 +56,8 @@ pub(crate) enum Value {
 /// The rules in the options of a field or a message. `kind` is `FieldRules` or `MessageRules`.
 /// Early versions of validate.proto say `Constraints` for `Rules`.
 pub(crate) fn stated(schema: &LinkedFiles, kind: &str, options: &[u8]) -> Vec<Stated> {
-    let (rules, mut found) = (parts(options, RULES_OPTION).concat(), Vec::new());
+    let rules = parts(options, RULES_OPTION).concat();
+    let mut found = Vec::new();
     if !rules.is_empty()
         && let Some(message) = [kind, &kind.replace("Rules", "Constraints")]
             .iter()
@@ -125,6 +126,7 @@ fn read(schema: &LinkedFiles, message: u32, bytes: &[u8], path: &[&str], found: 
         if !is_repeated {
             values = Vec::from_iter(values.pop());
         }
+
         let name = if field.extension { format!("({})", field.name) } else { field.name.clone() };
         found.push(Stated {
             id: [path, &[name.as_str()]].concat().join("."),

@@ -66,6 +66,7 @@ fn features_are_printed_where_the_contract_brings_a_descriptor_proto_without_the
             .into(),
         ..FileDescriptorProto::default()
     };
+
     // Two encoded sets in a row are one set.
     let set = [FileDescriptorSet { file: vec![old] }.encode_to_vec(), EDITIONS.to_vec()].concat();
     let files = print(&set).expect("text can say it");

@@ -67,6 +67,7 @@ fn a_valid_payload_is_judged_without_an_allocation() {
         assert_eq!(ALLOCATIONS.get(), before);
         assert_eq!(verdict, Ok(()));
     }
+
     let before = ALLOCATIONS.get();
     assert!(contract.validate(b"\xff", Unknown::Accept).is_err());
     assert!(ALLOCATIONS.get() > before, "the counter counts");

@@ -99,8 +99,8 @@ impl Audit {
 
     /// The records before a number, the newest first.
     pub(crate) fn before(&self, number: u64) -> impl Iterator<Item = (u64, Audited, &[u8])> {
-        let (mut changes, mut refusals) =
-            (self.changes.before(number).peekable(), self.refusals.before(number).peekable());
+        let mut changes = self.changes.before(number).peekable();
+        let mut refusals = self.refusals.before(number).peekable();
         std::iter::from_fn(move || {
             let change = changes.peek().map(|(number, _)| *number);
             match change > refusals.peek().map(|(number, _)| *number) {
@@ -201,6 +201,7 @@ fn share(records: Vec<(u64, &[u8])>, fields: &[u64], room: usize, surplus: &mut 
         }
         return used;
     };
+
     let mut by_value: BTreeMap<&[u8], Vec<(u64, &[u8])>> = BTreeMap::new();
     for (number, record) in records {
         by_value
@@ -208,6 +209,7 @@ fn share(records: Vec<(u64, &[u8])>, fields: &[u64], room: usize, surplus: &mut 
             .or_default()
             .push((number, record));
     }
+
     let mut parts: Vec<_> = by_value.into_values().collect();
     parts.sort_by_cached_key(|part| (bytes(part), part.last().map(|(number, _)| *number)));
     let mut left = room;
@@ -293,6 +295,7 @@ mod tests {
         ] {
             audit.add(1, Audited::Change, 0, record(other));
         }
+
         (0..3_000).for_each(|_| audit.add(1, Audited::Change, 0, record(flood)));
         let left: Vec<u64> = audit.changes.records.keys().copied().collect();
         assert!(audit.changes.bytes <= bounds(Audited::Change).0 && left.len() > 1_900);

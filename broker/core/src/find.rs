@@ -226,7 +226,8 @@ mod tests {
     }
 
     fn scan(messages: &Messages, probe: &Probe, since: u64) -> Vec<Seq> {
-        let (mut end, mut found) = (Seq::MAX, Vec::new());
+        let mut end = Seq::MAX;
+        let mut found = Vec::new();
         while let Some(Candidates { from, seqs }) = messages.candidates(0..end, since, probe) {
             found.extend(seqs.into_iter().rev());
             end = from;
@@ -283,11 +284,12 @@ mod tests {
             priority: Priority::MAX,
             ..Properties::PLAIN
         };
-        let (key, message) =
-            (DelayedKey { due: 7, number: 0 }, DelayedMessage { size: 5, properties });
+        let key = DelayedKey { due: 7, number: 0 };
+        let message = DelayedMessage { size: 5, properties };
         for delay_key in ["", "k"] {
-            let (mut delayed, mut loaded, mut row) =
-                (Delayed::default(), Delayed::default(), Vec::new());
+            let mut delayed = Delayed::default();
+            let mut loaded = Delayed::default();
+            let mut row = Vec::new();
             delayed.insert(key, message, delay_key);
             assert!(delayed.encode(key, &mut row));
             loaded.decode(key, &mut Decoder::new(&row)).unwrap();
@@ -297,7 +299,8 @@ mod tests {
 
     #[test]
     fn an_ordering_key_needs_no_hashes() {
-        let (messages, probe) = (messages(3_000, |_| None), Probe::for_values(None, "", ["7"; 2]));
+        let messages = messages(3_000, |_| None);
+        let probe = Probe::for_values(None, "", ["7"; 2]);
         assert_eq!(scan(&messages, &probe, 0), [7]);
         assert_eq!(scan(&messages, &probe.without_keys(), 0).len(), 3_000);
     }

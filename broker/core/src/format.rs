@@ -225,7 +225,8 @@ mod tests {
     #[test]
     fn an_entry_of_an_optional_kind_is_skipped_and_only_moves_the_clock() {
         for kind in [48, 63] {
-            let (mut state, mut expected) = (with_a_queue(), with_a_queue());
+            let mut state = with_a_queue();
+            let mut expected = with_a_queue();
             // The version, the time, and content of a later format.
             let entry = Entry::decode(kind, &[1, 9, 0xff, 0xff]).unwrap();
             assert_eq!(entry, Entry { now: 9, body: Body::Skipped { kind } });

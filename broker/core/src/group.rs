@@ -166,12 +166,14 @@ impl Group {
         if !self.attempts.is_empty() {
             self.attempts.remove(&seq);
         }
+
         self.leases.end(seq);
         if seq == self.floor {
             self.floor += 1;
             self.absorb();
             return true;
         }
+
         let before = self.settled.count();
         self.settled.insert(seq..seq + 1);
         self.settled.count() > before
@@ -223,6 +225,7 @@ impl Group {
             out.extend([self.leases.format().0, u8::from(self.filter.is_some())]);
             self.leases.encode(out);
         }
+
         if let Some(filter) = &self.filter {
             put_bytes(out, filter.expression.as_bytes());
             put_varint(out, filter.filtered);
@@ -236,12 +239,14 @@ impl Group {
             put_varint(out, interval.end - interval.start);
             last = interval.end;
         }
+
         // Behind the intervals stand what was skipped, as intervals without length: released
         // versions pass over those.
         for value in self.skipped.iter().flat_map(|(last, count)| [*last, *count]) {
             put_varint(out, value);
             put_varint(out, 0);
         }
+
         // A snoozed message stands twice: released versions read the same attempt again.
         let attempts = || {
             self.attempts.iter().chain(self.attempts.iter().filter(|(_, attempt)| attempt.snoozed))
@@ -270,9 +275,11 @@ impl Group {
         };
         let mut group =
             Group { filter, leases, ..Group::new(id, from.text()?.to_owned(), from.varint()?) };
-        let (mut last, mut skipped) = (group.floor, Vec::new());
+        let mut last = group.floor;
+        let mut skipped = Vec::new();
         for _ in 0..from.count("settled intervals")? {
-            let (gap, length) = (from.varint()?, from.varint()?);
+            let gap = from.varint()?;
+            let length = from.varint()?;
             if length == 0 {
                 skipped.push(gap);
                 continue;
@@ -281,6 +288,7 @@ impl Group {
             last = start.saturating_add(length);
             group.settled.insert(start..last);
         }
+
         group.skipped = skipped.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
         for _ in 0..from.count("attempts")? {
             let seq = from.varint()?;
@@ -335,11 +343,13 @@ mod tests {
             group.settle(seq);
             assert_eq!(group.ack_floor(), floor, "after {seq}");
         }
+
         group.settle(20);
         group.raise_floor(18);
         assert_eq!((group.ack_floor(), group.next_unsettled(20)), (18, 21));
         group.raise_floor(20);
         assert_eq!(group.ack_floor(), 21);
+
         let mut bytes = Vec::new();
         group.settle(30);
         group.attempts.insert(
@@ -366,6 +376,7 @@ mod tests {
             (12, 1),
             "one number for what nothing lies between"
         );
+
         // 12 is leased, so retention takes what comes behind it.
         group.settle(13);
         group.skip(1, 13);

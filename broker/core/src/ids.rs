@@ -179,6 +179,7 @@ mod tests {
             assert_eq!(id.to_string().parse(), Ok(id));
             assert_eq!(id.to_string().to_lowercase().parse(), Ok(id));
         }
+
         for text in [
             "",
             "8ZZZZZZZZZZZZZZZZZZZZZZZZZ",

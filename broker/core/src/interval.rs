@@ -65,6 +65,7 @@ impl IntervalSet {
             *last.get_mut() = range.end;
             return;
         }
+
         let mut end = range.end;
         // From the right, the range absorbs what begins inside of it or at its end. Mostly one look
         // finds the interval to extend.

@@ -118,12 +118,14 @@ impl LaneCensus {
     }
 
     fn count(&mut self, queue: &Queue, groups: &[&Group], dispatch: &Dispatch, seq: Seq) {
-        let (mut waits, mut leases) = (groups.is_empty(), 0);
+        let mut waits = groups.is_empty();
+        let mut leases = 0;
         for group in groups.iter().filter(|group| !group.is_settled(seq)) {
             let is_leased = dispatch.has_lease(GroupKey { queue: queue.id, group: group.id }, seq);
             waits |= !is_leased;
             leases += u64::from(is_leased);
         }
+
         let Some(facts) = queue.messages().get(seq).filter(|_| waits || leases > 0) else { return };
         let lane = facts.properties.lane;
         let count = self.counted.entry(lane).or_insert(LaneCount {

@@ -386,6 +386,7 @@ impl QueueOptions {
             out[mode_at] |= 0x80;
             out.insert(mode_at + 1, 0);
         }
+
         out.extend_from_slice(self.lane_by.as_bytes());
         if self.format() >= Format::RECEIPTS {
             put_bytes(out, self.dead_letter_queue.as_bytes());
@@ -395,6 +396,7 @@ impl QueueOptions {
                 .flat_map(|(name, value)| [name, value])
                 .for_each(|text| put_bytes(out, text.as_bytes()));
         }
+
         if self.format() >= Format::V0_1_1 {
             put_bytes(out, self.find_by.as_bytes());
         }
@@ -438,6 +440,7 @@ impl QueueOptions {
             if self.rules == Rules::Enforce { self.rules.number() } else { 0 },
         );
         let groups = Field::since(Format::GROUPS, self.groups.number());
+
         // What these count follows the text of `lane_by`.
         let counts = [
             u64::from(!self.dead_letter_queue.is_empty()),
@@ -454,6 +457,7 @@ impl QueueOptions {
         let later = later.chain(
             [self.burst, self.lane_burst].map(|burst| Field::since(Format::V0_1_1, burst.into())),
         );
+
         // The text of `find_by` stands last.
         let later =
             later.chain([Field::since(Format::V0_1_1, u64::from(!self.find_by.is_empty()))]);
@@ -505,6 +509,7 @@ impl QueueOptions {
         if format < Format::FLOW_CONTROL {
             return Ok(first);
         }
+
         let second = QueueOptions {
             lane_max_messages: from.varint()?,
             max_in_flight: from.varint()?,
@@ -525,8 +530,10 @@ impl QueueOptions {
         if format < Format::RECEIPTS {
             return Ok(QueueOptions { lane_by: from.text()?.to_owned(), ..second });
         }
-        let (_names_a_queue, has_key, labels) =
-            (from.varint()?, from.varint()? != 0, from.count("labels")?);
+
+        let _names_a_queue = from.varint()?;
+        let has_key = from.varint()? != 0;
+        let labels = from.count("labels")?;
         let third = QueueOptions {
             on_unmatched: if format < Format::V0_1_1 {
                 OnUnmatched::Drop
@@ -582,7 +589,8 @@ mod tests {
 
     #[test]
     fn each_option_of_flow_control_needs_its_format_and_comes_back() {
-        let (plain, rate) = (QueueOptions::default, Some(Rate { count: 3, span_ms: 10_000 }));
+        let plain = QueueOptions::default;
+        let rate = Some(Rate { count: 3, span_ms: 10_000 });
         for options in [
             QueueOptions { lane_by: "customer.id".to_owned(), ..plain() },
             QueueOptions { lane_max_messages: 1, ..plain() },
@@ -673,7 +681,8 @@ mod tests {
 
     #[test]
     fn keeping_unmatched_messages_needs_format_9_and_comes_back() {
-        let (lane_by, dead_letter_queue) = ("customer".to_owned(), "failed".to_owned());
+        let lane_by = "customer".to_owned();
+        let dead_letter_queue = "failed".to_owned();
         let options = QueueOptions {
             on_unmatched: OnUnmatched::Dlq,
             lane_by,

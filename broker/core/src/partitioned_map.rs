@@ -105,7 +105,9 @@ mod tests {
     #[test]
     fn the_inserts_of_one_step_rehash_a_small_part_of_a_large_map() {
         const KEYS: u64 = 500_000;
-        let (mut map, mut rehashed, mut most) = (PartitionedMap::default(), 0, 0);
+        let mut map = PartitionedMap::default();
+        let mut rehashed = 0;
+        let mut most = 0;
         for key in 0..KEYS {
             let table = map.table_mut(key);
             rehashed += if table.len() == table.capacity() { table.len() } else { 0 };
@@ -113,6 +115,7 @@ mod tests {
             most = most.max(rehashed);
             rehashed *= usize::from(!key.is_multiple_of(16_384));
         }
+
         assert!(most < 64_000, "{most} entries in one step");
         assert_eq!(map.len() as u64, KEYS);
         for key in 0..KEYS {

@@ -21,7 +21,8 @@ impl Rate {
 
     /// Reads what [`Rate::numbers`] gave.
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<Option<Rate>, DecodeError> {
-        let (count, span_ms) = (from.u32("rate")?, from.varint()?);
+        let count = from.u32("rate")?;
+        let span_ms = from.varint()?;
         Ok((count != 0 && span_ms != 0).then_some(Rate { count, span_ms }))
     }
 }

@@ -109,6 +109,7 @@ impl<'a> Record<'a> {
             None => out.extend_from_slice(stored),
             Some(_) => Fields::of(stored).copy_without(PAYLOAD, out),
         }
+
         put_varint(out, FACTS << 3 | 2);
         // The length comes first and mostly takes one byte.
         let length_at = out.len();
@@ -146,6 +147,7 @@ impl<'a> Record<'a> {
         for number in [*seq, *ended_at, *delivered_at, u64::from(*attempts)] {
             put_varint(out, number);
         }
+
         for text in [group, consumer, reason, error] {
             put_bytes(out, text.as_bytes());
         }
@@ -157,6 +159,7 @@ impl<'a> Record<'a> {
                 put_bytes(out, text.as_bytes());
             }
         }
+
         if let Some((result, version)) = result {
             put_bytes(out, result);
             put_varint(out, u64::from(*version));
@@ -173,14 +176,20 @@ impl<'a> Record<'a> {
     pub fn decode(stored: &'a [u8]) -> Result<Record<'a>, DecodeError> {
         let from = &mut Decoder::new(Fields::of(stored).field(FACTS));
         from.version("record version", VERSION)?;
-        let (flags, outcome) = (from.byte()?, Outcome::decode(from)?);
-        let (seq, ended_at, delivered_at, attempts) =
-            (from.varint()?, from.varint()?, from.varint()?, from.u32("attempts")?);
-        let (group, consumer, reason, error) =
-            (from.text()?, from.text()?, from.text()?, from.text()?);
+        let flags = from.byte()?;
+        let outcome = Outcome::decode(from)?;
+        let seq = from.varint()?;
+        let ended_at = from.varint()?;
+        let delivered_at = from.varint()?;
+        let attempts = from.u32("attempts")?;
+        let group = from.text()?;
+        let consumer = from.text()?;
+        let reason = from.text()?;
+        let error = from.text()?;
         let mut failures = Vec::new();
         for _ in 0..from.count("failures")? {
-            let (attempt, at) = (from.u32("attempt")?, from.varint()?);
+            let attempt = from.u32("attempt")?;
+            let at = from.varint()?;
             failures.push(Failure {
                 attempt,
                 at,
@@ -189,6 +198,7 @@ impl<'a> Record<'a> {
                 error: from.text()?,
             });
         }
+
         let result = if flags & HAS_RESULT == 0 {
             None
         } else {
@@ -221,8 +231,9 @@ mod tests {
     fn message(payload: &[u8]) -> Vec<u8> {
         let mut stored = Vec::new();
         attachment(&mut stored, b"of a front end");
-        let (id, headers, priority) =
-            (MessageId([9; 16]), [("trace", "1")].into_iter(), Priority::MAX);
+        let id = MessageId([9; 16]);
+        let headers = [("trace", "1")].into_iter();
+        let priority = Priority::MAX;
         Content {
             id,
             published_at: 5,
@@ -280,7 +291,8 @@ mod tests {
             (PAYLOAD_BYTES_MAX, Some((&[][..], 0))),
             (PAYLOAD_BYTES_MAX + 1, Some((&[3; 500][..], 2))),
         ] {
-            let (payload, is_kept) = (vec![1; bytes], bytes <= PAYLOAD_BYTES_MAX);
+            let payload = vec![1; bytes];
+            let is_kept = bytes <= PAYLOAD_BYTES_MAX;
             let facts = Record {
                 failures: failures.clone(),
                 result,
@@ -290,6 +302,7 @@ mod tests {
             let mut record = Vec::new();
             facts.encode(&message(&payload), &mut record);
             assert_eq!(Record::decode(&record), Ok(facts));
+
             let fields = Fields::of(&record);
             assert_eq!(
                 (fields.id(), fields.lane(), fields.header("behind")),

@@ -61,7 +61,9 @@ mod tests {
 
     #[test]
     fn sequences_that_leave_in_any_order_come_as_ranges() {
-        let (one, other, mut gone) = (QueueId(1), QueueId(2), RemovedSeqs::default());
+        let one = QueueId(1);
+        let other = QueueId(2);
+        let mut gone = RemovedSeqs::default();
         for (queue, seqs) in [
             (other, 3_073..3_074),
             (one, 1_000..3_072),

@@ -57,7 +57,8 @@ impl RetryKey {
 /// so all versions read a key alike.
 fn leading_number(text: &[u8]) -> Option<(u64, &[u8])> {
     let digits = text.strip_prefix(b"+").unwrap_or(text);
-    let (mut number, mut rest) = (0_u64, digits);
+    let mut number = 0_u64;
+    let mut rest = digits;
     while let [digit @ b'0'..=b'9', more @ ..] = rest {
         number = number.checked_mul(10)?.checked_add(u64::from(digit - b'0'))?;
         rest = more;
@@ -271,7 +272,9 @@ mod tests {
 
     #[test]
     fn numbers_that_come_in_any_order_are_remembered_as_in_a_map() {
-        let (mut retries, mut map, mut random) = (Retries::default(), BTreeMap::new(), 1_u64);
+        let mut retries = Retries::default();
+        let mut map = BTreeMap::new();
+        let mut random = 1_u64;
         for step in 0..3_000 {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             let key = key(
@@ -288,7 +291,9 @@ mod tests {
                     "{number} at step {step}"
                 );
             }
-            let (mut row, mut loaded) = (Vec::new(), Retries::default());
+
+            let mut row = Vec::new();
+            let mut loaded = Retries::default();
             retries.encode(b"client-1", &mut row);
             loaded.decode(*b"client-1", &mut Decoder::new(&row)).expect("its own row");
             assert_eq!(loaded, retries, "step {step}");
@@ -334,7 +339,8 @@ mod tests {
         let mut retries = Retries::default();
         retries.record(&key(7, 0), 50, id(7), None);
         retries.record(&key(9, 2), 60, id(9), Some(0));
-        let (mut row, mut loaded) = (Vec::new(), Retries::default());
+        let mut row = Vec::new();
+        let mut loaded = Retries::default();
         assert!(
             retries.encode(b"client-1", &mut row) && !retries.encode(b"client-2", &mut Vec::new())
         );

@@ -401,12 +401,15 @@ fn format_of_part(part: QueueRow, from: &mut Decoder<'_>) -> Result<Format, Deco
             }
         }
         QueueRow::Delayed => {
-            let (version, _size, _key, _expiry) =
-                (from.byte()?, from.varint()?, from.array::<8>()?, from.varint()?);
+            let version = from.byte()?;
+            let _size = from.varint()?;
+            let _key = from.array::<8>()?;
+            let _expiry = from.varint()?;
             if from.is_empty() {
                 return Ok(first_if(version == VERSION));
             }
-            let (_lane, _priority) = (from.array::<8>()?, from.byte()?);
+            let _lane = from.array::<8>()?;
+            let _priority = from.byte()?;
             let _delay_key = if from.is_empty() { "" } else { from.text()? };
             // What follows are extensions.
             if from.is_empty() { Format::FLOW_CONTROL } else { Format::V0_1_1 }
@@ -459,6 +462,7 @@ impl State {
                 if OPTIONAL_QUEUE_ROWS.contains(&part) {
                     return Ok(());
                 }
+
                 let part = QueueRow::from_byte(part)
                     .ok_or(DecodeError::Newer { what: "queue row", number: u64::from(part) })?;
                 if part == QueueRow::Queue {
@@ -531,6 +535,7 @@ impl State {
             queue.stored_lanes = queue.count_lanes(0);
             self.keys_changed(id);
         }
+
         self.dues = self
             .queues()
             .filter_map(|queue| queue.delayed.first().map(|first| (first.due, queue.id)))

@@ -68,6 +68,7 @@ impl SchemaRecord {
         for hash in &self.files {
             out.extend_from_slice(hash);
         }
+
         put_varint(out, self.sources.len() as u64);
         for (path, text) in &self.sources {
             put_bytes(out, path.as_bytes());
@@ -79,7 +80,8 @@ impl SchemaRecord {
 
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<SchemaRecord, DecodeError> {
         let has_result = from.version("schema record version", WITH_RESULT)? == WITH_RESULT;
-        let (version, message_type) = (from.u32("schema version")?, from.text()?.to_owned());
+        let version = from.u32("schema version")?;
+        let message_type = from.text()?.to_owned();
         let second = Some(from.text()?.to_owned()).filter(|name| !name.is_empty());
         let (reply_type, result_type) = if has_result { (None, second) } else { (second, None) };
         Ok(SchemaRecord {

@@ -159,6 +159,7 @@ impl SeenClients {
             }
             return Ok(());
         }
+
         // It has also kept every day.
         let facts = from.rest().into();
         self.newest = self.newest.max(day);
@@ -188,6 +189,7 @@ mod tests {
         seen_clients.saw(5 * DAY_MS, [2; 16], b"b".to_vec());
         seen_clients.saw(6 * DAY_MS, [1; 16], b"c".to_vec());
         assert_eq!(noted(&seen_clients), [(1, &b"c"[..]), (2, b"b")]);
+
         let rows = seen_clients.take_rows();
         let mut loaded = SeenClients::default();
         let kept = rows.iter().filter_map(|(pseudo_hash, row)| {

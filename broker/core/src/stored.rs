@@ -42,18 +42,21 @@ impl<'a, H: Iterator<Item = (&'a str, &'a str)>> Content<'a, H> {
         if self.schema_version != 0 {
             field_varint(out, 8, u64::from(self.schema_version));
         }
+
         for (name, value) in self.headers {
             header(out, name, value);
         }
         if !self.ordering_key.is_empty() {
             field_bytes(out, 10, self.ordering_key.as_bytes());
         }
+
         if !self.lane.is_empty() {
             field_bytes(out, 11, self.lane.as_bytes());
         }
         if self.priority != Priority::DEFAULT {
             priority(out, self.priority);
         }
+
         if !self.delay_key.is_empty() {
             field_bytes(out, 13, self.delay_key.as_bytes());
         }
@@ -341,6 +344,7 @@ mod tests {
             (fields.header("trace"), fields.header("empty"), fields.header("trac")),
             (Some("1"), Some(""), None)
         );
+
         let mut with_attachment = Vec::new();
         attachment(&mut with_attachment, &[6; 200]);
         with_attachment.extend_from_slice(&stored);

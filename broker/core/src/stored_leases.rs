@@ -89,7 +89,8 @@ impl StoredLease {
     ) -> Result<All, DecodeError> {
         let count = from.count("leases")?;
         let mut one = || {
-            let (seq, id) = (from.varint()?, (from.varint()?, from.varint()?));
+            let seq = from.varint()?;
+            let id = (from.varint()?, from.varint()?);
             Ok((
                 seq,
                 StoredLease {
@@ -168,9 +169,12 @@ impl StoredLeases {
             dead_lettered: BTreeMap::new(),
         };
         for _ in 0..from.count("dead letters")? {
-            let (source, lease, arrived_at, moved_at) =
-                (from.varint()?, (from.varint()?, from.varint()?), from.varint()?, from.varint()?);
-            let (queue, seq) = (QueueId(from.u32("queue id")?), from.varint()?);
+            let source = from.varint()?;
+            let lease = (from.varint()?, from.varint()?);
+            let arrived_at = from.varint()?;
+            let moved_at = from.varint()?;
+            let queue = QueueId(from.u32("queue id")?);
+            let seq = from.varint()?;
             leases
                 .dead_lettered
                 .insert(source, DeadLettered { lease, arrived_at, moved_at, queue, seq });

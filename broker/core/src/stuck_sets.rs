@@ -272,6 +272,7 @@ mod tests {
             search.step(&state, search.next_step().unwrap());
             assert!(search.last_step < ABANDONED_MS + 2 * IDLE_PASS_MS);
         }
+
         assert!(search.last_step >= ABANDONED_MS);
         assert_eq!(
             search.of(queue).next().unwrap().1,

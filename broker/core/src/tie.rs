@@ -155,7 +155,8 @@ impl Set {
 
     /// Notes that a part has ended, and returns whether that is news. An ack wins over a failure.
     pub(crate) fn end(&mut self, index: u32, is_acknowledged: bool) -> bool {
-        let (at, shift) = (index as usize / 4, index % 4 * 2);
+        let at = index as usize / 4;
+        let shift = index % 4 * 2;
         let before = self.ended.get(at).map_or(0, |byte| (byte >> shift) & 3);
         let after = if is_acknowledged { ACKNOWLEDGED } else { FAILED };
         if index >= self.tally.count || before == ACKNOWLEDGED || before == after {
@@ -192,7 +193,8 @@ impl Set {
     }
 
     fn decode(from: &mut Decoder<'_>, flags: u8) -> Result<Set, DecodeError> {
-        let (id, group) = (MessageId(from.array()?), from.text()?.into());
+        let id = MessageId(from.array()?);
+        let group = from.text()?.into();
         let tally = PartTally {
             count: from.u32("parts")?,
             acknowledged: from.u32("parts")?,
@@ -241,6 +243,7 @@ impl<Waiting> Tie<Waiting> {
         if self.latest != 0 {
             put_varint(out, self.latest);
         }
+
         if let Some(set) = &self.set {
             set.encode(out);
         }
@@ -249,6 +252,7 @@ impl<Waiting> Tie<Waiting> {
             put_varint(out, part.index.into());
             put_waiting(&part.waiting, out);
         }
+
         if let Some(identity) = self.identity() {
             identity.encode(out);
         }
@@ -271,12 +275,14 @@ impl<Waiting> Tie<Waiting> {
         {
             return Err(DecodeError::Newer { what: "flag of a tie", number: flags.into() });
         }
+
         let has = |flag: u8| flags & flag != 0;
         let latest = if has(HAS_LATEST) { from.varint()? } else { 0 };
         let set = if has(HAS_SET) { Some(Set::decode(from, flags)?) } else { None };
         let mut tie = Tie { latest, set, part: None };
         if has(HAS_PART) {
-            let (queue, index) = (QueueId(from.u32("queue id")?), from.u32("index of a part")?);
+            let queue = QueueId(from.u32("queue id")?);
+            let index = from.u32("index of a part")?;
             let waiting = waiting(from)?;
             let identity = has(HAS_IDENTITY).then(|| PartIdentity::decode(from)).transpose()?;
             tie.part =
@@ -396,7 +402,8 @@ mod tests {
             identity: None,
         };
         let tie = Tie { latest: 5, set: Set::new(ID, 6, "g", &[0b10_00_01_01]), part: Some(part) };
-        let (mut ties, place) = (Ties::default(), DelayedKey { due: 4, number: 0 });
+        let mut ties = Ties::default();
+        let place = DelayedKey { due: 4, number: 0 };
         ties.put(place, &tie);
         assert_eq!(
             ties.row(place).unwrap(),

@@ -49,6 +49,7 @@ impl<'a> Unpacker<'a> {
         let PackedRow::Segment(segment) = self.reader.read(queue, kind, &mut at, &mut from)? else {
             return Ok(());
         };
+
         if kind == QueueRow::DelayedBlock {
             return read_segment(&segment, &mut from, |key, message| {
                 self.changes.push(row::encoded_delayed(queue, key, message));

@@ -28,7 +28,8 @@ impl Stored {
 
     /// Applies an entry as the journal gives it back.
     fn apply(&mut self, now: Millis, body: Body) {
-        let (kind, mut bytes) = (body.kind(), Vec::new());
+        let kind = body.kind();
+        let mut bytes = Vec::new();
         Entry { now, body }.encode(&mut bytes);
         self.state.apply(Entry::decode(kind, &bytes).expect("it was just encoded"));
     }
@@ -94,8 +95,10 @@ fn controlled() -> Stored {
 fn the_rows_of_controls_are_pinned() {
     let stored = controlled();
     let of_queue = [4, 100, 0, 0, 0, 0, 0, 0, 0, 0];
-    let (limits, lane_limits, retries, lanes) =
-        ([1, 5, 1, 3, 100], [1, 0, 1, 0, 0], [1, 9, 1, 1, 2, 0], [1, 1, b'a', 1, 7, 0, 50]);
+    let limits = [1, 5, 1, 3, 100];
+    let lane_limits = [1, 0, 1, 0, 0];
+    let retries = [1, 9, 1, 1, 2, 0];
+    let lanes = [1, 1, b'a', 1, 7, 0, 50];
     assert_eq!(
         stored.control_rows(),
         [&of_queue[..], &[&[4, 0][..], &limits, &lane_limits, &retries, &lanes].concat()]

@@ -12,6 +12,7 @@ fn two_queues() -> State {
         for file in [0, own] {
             apply(&mut state, Body::SchemaFile { hash: [file; 32], bytes: vec![file] });
         }
+
         let record = SchemaRecord {
             version: 1,
             message_type: "shop.v1.Order".to_owned(),

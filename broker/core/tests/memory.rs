@@ -69,7 +69,8 @@ fn unique_key(number: u64) -> UniqueKey {
 
 #[test]
 fn a_unique_key_takes_at_most_100_bytes_and_none_once_its_message_is_gone() {
-    let (mut state, mut keys) = (with_queue(), UniqueKeys::default());
+    let mut state = with_queue();
+    let mut keys = UniqueKeys::default();
     let mut held = 0_u64;
     let mut counted = |change: &mut dyn FnMut()| {
         let before = HELD.get();
@@ -77,6 +78,7 @@ fn a_unique_key_takes_at_most_100_bytes_and_none_once_its_message_is_gone() {
         held = held.wrapping_add(HELD.get().wrapping_sub(before));
         held
     };
+
     // The backlog grows, and then keeps its length while its messages come and go.
     let mut most = 0;
     for seq in 0..3 * COUNT {
@@ -92,6 +94,7 @@ fn a_unique_key_takes_at_most_100_bytes_and_none_once_its_message_is_gone() {
             }
         }));
     }
+
     println!("a unique key takes {} bytes", most / COUNT);
     assert!(most <= 100 * COUNT, "{} bytes", most / COUNT);
     state.apply(Entry { now: 1, body: Body::Floor { queue: QUEUE, to: 3 * COUNT } });
@@ -101,7 +104,8 @@ fn a_unique_key_takes_at_most_100_bytes_and_none_once_its_message_is_gone() {
 #[test]
 fn an_open_set_takes_at_most_200_bytes_beside_its_key_and_bits() {
     const KEY_BYTES: u64 = 16;
-    let (mut state, bits) = (with_queue(), [0b01_00_10_01; 25]);
+    let mut state = with_queue();
+    let bits = [0b01_00_10_01; 25];
     let before = HELD.get();
     for number in 0..COUNT {
         let tie = NewTie { latest: 0, set: Set::new(ID, 100, "renderers", &bits), part: None };
@@ -111,6 +115,7 @@ fn an_open_set_takes_at_most_200_bytes_beside_its_key_and_bits() {
             Item { due: 3_600_000 + number, delay_key, tie: Some(Box::new(tie)), ..plain() },
         );
     }
+
     drop(state.take_changes());
     let each = HELD.get().wrapping_sub(before) / COUNT - KEY_BYTES - bits.len() as u64;
     println!("an open set takes {each} bytes with its waiting message");
@@ -126,6 +131,7 @@ fn an_idempotency_key_takes_at_most_60_bytes_and_none_once_it_has_expired() {
         let key = ItemKey::Own(Box::new((format!("{number:036}"), ID)));
         publish(&mut state, Item { dedup: Some(key), ..plain() });
     }
+
     drop(state.take_changes());
     let each = HELD.get().wrapping_sub(before) / COUNT;
     assert!(each <= 60, "{each} bytes");

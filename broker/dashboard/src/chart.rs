@@ -127,7 +127,8 @@ impl History {
                 .map(|point| point.at_ms)
                 .chain(marks.iter().map(|mark| mark.at_ms))
         };
-        let (from_ms, to_ms) = (times().min().unwrap_or(0), times().max().unwrap_or(0));
+        let from_ms = times().min().unwrap_or(0);
+        let to_ms = times().max().unwrap_or(0);
         let mut history = History {
             runs,
             from_ms,
@@ -374,14 +375,15 @@ mod tests {
         };
         let mark =
             |at_s: u64| wire::HistoryMark { at_ms: at_s * 1_000, ..wire::HistoryMark::default() };
-        let (steps, marks) =
-            (vec![step(10, 0), step(20, 20), step(110, 10)], vec![mark(60), mark(61), mark(100)]);
+        let steps = vec![step(10, 0), step(20, 20), step(110, 10)];
+        let marks = vec![mark(60), mark(61), mark(100)];
         let history = History::new(&wire::HistoryResponse { step_ms: 10_000, steps, marks }, true);
         let rates = history.rates();
         assert_eq!(
             (&*rates.top, &*rates.lines[0].path, &*rates.lines[0].newest),
             ("4.0", "M0.0 100.0h0L10.0 50.0M100.0 75.0h0", "1.0")
         );
+
         let marks: Vec<_> = history.marks.iter().map(|mark| (&*mark.x, mark.others)).collect();
         assert_eq!(marks, [("50.00", 1), ("90.00", 0)]);
         assert!(

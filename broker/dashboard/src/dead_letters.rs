@@ -102,18 +102,18 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>) -> Result<Lis
         filter: query.condition.clone(),
         ..all.clone()
     };
-    let (from_seq, count_from) =
-        (shown.from.parse().unwrap_or(0), shown.count_from.parse().unwrap_or(0));
+    let from_seq = shown.from.parse().unwrap_or(0);
+    let count_from = shown.count_from.parse().unwrap_or(0);
     let Page { listed, read, next } =
         page(visit, wire::DeadLetters { from_seq, ..wanted.clone() }, query).await?;
     let link =
         |from: u64| format!("{}{}&from={from}", listing.address(State::Dead), parameters(&wanted));
-    let (mut kinds, mut progress, mut pager) = (None, None, Pager::default());
+    let mut kinds = None;
+    let mut progress = None;
+    let mut pager = Pager::default();
     if query.has_text() {
-        let (searched, next) = (
-            wire::Searched { read, ..wire::Searched::default() },
-            next.map(link).unwrap_or_default(),
-        );
+        let searched = wire::Searched { read, ..wire::Searched::default() };
+        let next = next.map(link).unwrap_or_default();
         progress = Some(Progress::of_list(
             State::Dead,
             listed.len(),
@@ -138,6 +138,7 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>) -> Result<Lis
             ..pager
         };
     }
+
     let is_filtered = wanted != all;
     let matching_count = match &kinds {
         Some(kinds) if is_filtered || head.shares_dead_letters => {
@@ -150,12 +151,13 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>) -> Result<Lis
         _ => count(head.dead),
     };
     let is_empty = listed.is_empty() && next.is_none();
-    let (mut contracts, mut dead_letters) =
-        (PageContracts::of(&queue.name), Vec::with_capacity(listed.len()));
+    let mut contracts = PageContracts::of(&queue.name);
+    let mut dead_letters = Vec::with_capacity(listed.len());
     for dead_letter in listed {
         let payload = dead_letter.payload.clone();
         dead_letters.push(view(contracts.view(visit, dead_letter).await, &payload));
     }
+
     let reasons = [
         "",
         "max-deliveries",
@@ -219,8 +221,9 @@ async fn page(
     mut wanted: wire::DeadLetters,
     query: &Query,
 ) -> Result<Page, ErrorPage> {
-    let (mut page, mut contracts, mut bytes) =
-        (Page::default(), PageContracts::of(&wanted.queue), 0);
+    let mut page = Page::default();
+    let mut contracts = PageContracts::of(&wanted.queue);
+    let mut bytes = 0;
     wanted.max = if query.has_text() { SEARCHED_AT_ONCE } else { ROWS + 1 };
     for _ in 0..STEPS_MAX {
         let step = visit.ask(op::DeadLetters, &wanted).await?;
@@ -245,6 +248,7 @@ async fn page(
             (page.read, bytes) = (page.read + 1, bytes + dead_letter.payload.len());
             page.listed.extend(is_taken.then_some(dead_letter));
         }
+
         let Some(next) = step.next_seq else { return Ok(page) };
         wanted.from_seq = next;
         if search::is_enough(page.read, bytes) {

@@ -80,6 +80,7 @@ pub(super) async fn diff(
     let to = version(&mut visit, &name, &pair.to).await?;
     let numbers = (number(&from), number(&to));
     let files = files(&from.sources, &to.sources);
+
     // Two large descriptor sets take long to link, and must not block other requests.
     let compared =
         tokio::task::spawn_blocking(move || compare(&linked(&from)?, &linked(&to)?).ok())
@@ -174,7 +175,8 @@ fn files(from: &[wire::SourceFile], to: &[wire::SourceFile]) -> Vec<FileView> {
             .unwrap_or_default()
     };
     let view = |path: &str| {
-        let (old, new) = (text(from, path), text(to, path));
+        let old = text(from, path);
+        let new = text(to, path);
         (old != new).then(|| FileView { path: path.to_owned(), lines: lines(&old, &new) })
     };
     paths.into_iter().filter_map(view).collect()

@@ -101,6 +101,7 @@ pub(super) async fn find(
     names.sort_by_key(|name| name.len() != part.len());
     let more_names = (names.len() > NAMES_MAX).then(|| format!("/?q={}", encoded(&part)));
     names.truncate(NAMES_MAX);
+
     // Text that was pasted often ends with a space.
     let value = sought.q.trim();
     let is_value = (1..=FIND_VALUE_BYTES_MAX).contains(&value.len());
@@ -111,7 +112,9 @@ pub(super) async fn find(
             && Findings::searches(queue, |source| listed.contains(source))
     };
     let searched: Vec<_> = queues.iter().filter(|queue| is_searched(&queue.name)).collect();
-    let (mut findings, mut looked_at, mut next) = (Findings::default(), 0, String::new());
+    let mut findings = Findings::default();
+    let mut looked_at = 0;
+    let mut next = String::new();
     for (visited, queue) in searched.into_iter().enumerate() {
         if visited == QUEUES_MAX || findings.count() >= HITS_MAX {
             next = format!("/search?q={}&queue={}", encoded(&sought.q), queue.name);
@@ -123,8 +126,10 @@ pub(super) async fn find(
             Err(page) => return Err(page),
         }
     }
+
     let (found, notes) = findings.end();
-    let (mut hits, mut explained) = (Vec::new(), BTreeSet::new());
+    let mut hits = Vec::new();
+    let mut explained = BTreeSet::new();
     for (queue, tracked) in found {
         let waits = tracked.matched == "ordering-key"
             && tracked.record.is_none()
@@ -136,6 +141,7 @@ pub(super) async fn find(
         }
         hits.push(hit);
     }
+
     let progress =
         Progress::new(hits.len(), looked_at, queues.iter().map(|queue| queue.depth).sum(), next);
     let frame = visit.frame("Search", Section::Nowhere).searching(&sought.q);
@@ -167,7 +173,8 @@ async fn look_in(
 }
 
 async fn hit(visit: &mut Visit, queue: String, tracked: wire::Tracked) -> Hit {
-    let (state, record) = (tracked.state.clone(), tracked.record);
+    let state = tracked.state.clone();
+    let record = tracked.record;
     let (message, timeline) =
         timeline::view(visit, &mut PageContracts::of(&queue), &queue, tracked).await;
     let MessageView { seq, id, .. } = &message;

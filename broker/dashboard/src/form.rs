@@ -128,7 +128,8 @@ fn field_view(field: &FieldDescriptor, is_member: bool, reached: &mut Reached<'_
     };
     let (key, value, type_words) = match &entry {
         Some(entry) => {
-            let (key, value) = (entry.map_entry_key_field(), entry.map_entry_value_field());
+            let key = entry.map_entry_key_field();
+            let value = entry.map_entry_value_field();
             let words =
                 format!("map of {} to {}", kind_words(&key.kind()), kind_words(&value.kind()));
             let key = ValueView {

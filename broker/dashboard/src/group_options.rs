@@ -54,11 +54,12 @@ pub(super) async fn group_options(
                 .with(format!("queue `{queue_name}` has no group `{}`", excerpt(&group))),
         ));
     }
+
     let head = QueueHead::of(&mut visit, &queue, Tab::Consumers).await?;
     let controls =
         visit.ask(op::ControlsGet, &wire::QueueName { name: queue_name.clone() }).await?;
-    let (in_force, of_queue) =
-        (InForce::of(&queue, &controls, &group), InForce::of(&queue, &controls, ""));
+    let in_force = InForce::of(&queue, &controls, &group);
+    let of_queue = InForce::of(&queue, &controls, "");
     let has_lanes = !head.is_stream && !name::is_dlq(&queue_name);
     let pairs = views(&in_force.options).into_iter().zip(views(&of_queue.options));
     let options = pairs.filter(|(option, _)| has_lanes || !option.name.starts_with("lane_")).map(

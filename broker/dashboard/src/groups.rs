@@ -170,6 +170,7 @@ async fn explained(
         // Keys may begin and end with spaces.
         _ => request.ordering_key = question.which.clone(),
     }
+
     let explained = visit.try_ask(op::Explain, &request).await?;
     let view = |explanation: wire::Explanation| ExplanationView {
         cause: explanation.cause,

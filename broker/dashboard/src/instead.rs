@@ -20,6 +20,7 @@ pub(super) async fn instead_of_problems(request: Request, next: Next) -> Respons
     if is_html(&response) {
         return response;
     }
+
     match response.status() {
         StatusCode::UNAUTHORIZED => {
             let mut page = sign_in::in_place_of(&path, look);

@@ -54,7 +54,8 @@ impl Kinds {
         wanted: &wire::DeadLetters,
         address: fn(&wire::DeadLetters) -> String,
     ) -> Result<Kinds, ErrorPage> {
-        let (mut tally, mut searched) = (Tally::default(), wire::Searched::default());
+        let mut tally = Tally::default();
+        let mut searched = wire::Searched::default();
         let mut next = Some(wanted.from_seq);
         for _ in 0..STEPS_MAX {
             let Some(from_seq) = next else { break };
@@ -65,12 +66,11 @@ impl Kinds {
             search::add(&mut searched, step.searched);
             next = step.next_seq;
         }
+
         let (mut all, others) = tally.finish();
         let rare = others + all.drain(all.len().min(ROWS)..).map(|kind| kind.count).sum::<u64>();
-        let (letters, most) = (
-            rare + all.iter().map(|kind| kind.count).sum::<u64>(),
-            all.first().map_or(1, |kind| kind.count.max(1)),
-        );
+        let letters = rare + all.iter().map(|kind| kind.count).sum::<u64>();
+        let most = all.first().map_or(1, |kind| kind.count.max(1));
         let left_out = if rare == 0 {
             String::new()
         } else {
@@ -111,8 +111,8 @@ impl Kinds {
 /// The JSON with which REST selects the same dead letters, from one time up to and including
 /// another.
 pub(super) fn selection(wanted: &wire::DeadLetters, first_ms: Option<u64>, last_ms: u64) -> String {
-    let (since, until) =
-        (first_ms.map(timestamp::format_ms), timestamp::format_ms(last_ms.saturating_add(1)));
+    let since = first_ms.map(timestamp::format_ms);
+    let until = timestamp::format_ms(last_ms.saturating_add(1));
     let given = [("reason", &wanted.reason), ("group", &wanted.group), ("where", &wanted.filter)];
     let given =
         given.map(|(name, value)| (name, Some(value.as_str()).filter(|value| !value.is_empty())));

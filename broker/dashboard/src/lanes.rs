@@ -78,7 +78,8 @@ pub(super) async fn lanes(
         Err(error) => return Err(visit.refused(error)),
     };
     let names = queue.groups.iter().map(|group| (group.name.as_str(), group.name.as_str()));
-    let (shown, all) = (lanes.lanes.len() as u64, counted(lanes.total, "lane", "lanes"));
+    let shown = lanes.lanes.len() as u64;
+    let all = counted(lanes.total, "lane", "lanes");
     Ok(page(&LanesPage {
         frame: visit.frame(format!("Lanes of {name}"), Section::Queues),
         head,

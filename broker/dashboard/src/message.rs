@@ -190,12 +190,14 @@ fn body(payload: &[u8], stated: u32, readable: Option<&Readable>) -> Body {
             _ => raw(Some(ViolationView { path: violation.path, text: violation.message }), None),
         };
     }
+
     let Some(message) = &readable.message else {
         return raw(
             None,
             Some("Its contract keeps the bytes, but has no JSON form here.".to_owned()),
         );
     };
+
     match json::encode(message, payload) {
         Ok(value) => Body {
             brief: serde_json::to_string(&value).expect("a JSON value serialises"),

@@ -138,9 +138,11 @@ pub(super) async fn list(
     state: State,
     step: Step,
 ) -> List {
-    let (head, is_search) = (listing.head, listing.query.is_search());
+    let head = listing.head;
+    let is_search = listing.query.is_search();
     let link = |parameter: &String| format!("{}&{parameter}", listing.address(state));
-    let (mut pager, mut progress) = (Pager::default(), None);
+    let mut pager = Pager::default();
+    let mut progress = None;
     if is_search || step.is_cut_short {
         let next = step.next.as_ref().map(link).unwrap_or_default();
         // A search for waiting messages reads all stored ones.
@@ -157,6 +159,7 @@ pub(super) async fn list(
             ..pager
         };
     }
+
     let is_first =
         [&listing.shown.from, &listing.shown.after, &listing.shown.before, &listing.query.typed]
             .iter()
@@ -169,7 +172,8 @@ pub(super) async fn list(
     let is_empty = step.found.is_empty()
         && step.next.is_none()
         && progress.as_ref().is_none_or(|progress| progress.unevaluated == 0);
-    let (mut contracts, mut rows) = (PageContracts::of(&head.name), Vec::new());
+    let mut contracts = PageContracts::of(&head.name);
+    let mut rows = Vec::new();
     for Found { message, due_at_ms, parts, begun, record } in step.found {
         if let Some(record) = record {
             let id = format!("record-{}", record.record());
@@ -184,6 +188,7 @@ pub(super) async fn list(
             });
             continue;
         }
+
         let message = contracts.view(visit, message).await;
         let id = match &begun {
             Some(begun) => format!("{}-{}-{}", state.words().name, message.seq, begun.group),
@@ -199,6 +204,7 @@ pub(super) async fn list(
             ended: None,
         });
     }
+
     let may_cancel = visit.caller().who.may(Right::Publish, &head.name);
     let advice = (state == State::Finished && listing.queue.records.is_none())
         .then(|| Findings::advice_for(listing.queue));
@@ -259,7 +265,8 @@ pub(super) async fn begun(
     listing: &Listing<'_>,
     state: State,
 ) -> Result<Step, ErrorPage> {
-    let (search, queue) = (own_search(visit, listing).await, &listing.queue.name);
+    let search = own_search(visit, listing).await;
+    let queue = &listing.queue.name;
     let mut after = listing.shown.after.clone();
     let mut step = Step { previous: (!after.is_empty()).then(String::new), ..Step::default() };
     let mut listed = 0;
@@ -292,6 +299,7 @@ pub(super) async fn begun(
             });
             read.extend(message.map(|message| Found { begun: Some(begun), ..message.into() }));
         }
+
         step.add(visit, queue, search.as_ref(), read).await;
         after = match (page.next.is_empty(), name) {
             (false, _) => format!("{prefix}{}", page.next),
@@ -330,6 +338,7 @@ pub(super) async fn finished(visit: &mut Visit, listing: &Listing<'_>) -> Result
             // The broker has applied the expression, in one bounded step.
             return Ok(Step { found: read, searched, ..step });
         }
+
         step.add(visit, &request.queue, search.as_ref(), read).await;
         if step.next.is_none() || step.is_full() {
             return Ok(step);
@@ -344,7 +353,8 @@ pub(super) async fn stored(
     listing: &Listing<'_>,
     state: State,
 ) -> Result<Step, ErrorPage> {
-    let (queue, query) = (listing.queue, listing.query);
+    let queue = listing.queue;
+    let query = listing.query;
     let from = query.from.or_else(|| listing.shown.from.trim().parse().ok());
     let mut step = Step::default();
     let messages = if !query.condition.is_empty() {

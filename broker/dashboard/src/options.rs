@@ -67,6 +67,7 @@ pub(super) async fn options(
         ("Size", bytes(queue.bytes)),
     ];
     let mut shown = views(&given);
+
     // The mode is fixed when a queue is created. A dead letter queue retries without limit and
     // keeps its messages.
     shown.retain(|option| {

@@ -93,7 +93,8 @@ pub(super) async fn overview(
 ) -> Result<Response, ErrorPage> {
     visit.leads()?;
     let stats = visit.broker().stats(visit.caller(), GroupsOf::None).await;
-    let (known, checked) = (stats.queues.len(), visit.broker().check(&stats.queues));
+    let known = stats.queues.len();
+    let checked = visit.broker().check(&stats.queues);
     let shows_all = shown.troubles == "all";
     let mut whole = None;
     if shown.q.trim().is_empty() && shown.router.is_empty() {
@@ -104,12 +105,14 @@ pub(super) async fn overview(
         let status = StatusView::new(&visit, status.map_err(|error| visit.refused(error))?);
         whole = Some((status, History::of(&mut visit, "", &shown.span).await?));
     }
+
     // A dead letter queue is shown as a part of its source queue.
     let mut found: Vec<(&QueueStats, &Checked)> =
         stats.queues.iter().zip(&checked).filter(|(_, checked)| !checked.is_part).collect();
     let all = found.len();
     found.retain(|(queue, _)| queue.name.contains(shown.q.trim()));
     found.retain(|(queue, _)| shown.router.is_empty() || queue.router() == Some(&shown.router));
+
     // A search lists job types singly, because the totals of a part of a router would mislead.
     let found = queue_table::arrange(found, &shown.sort, shown.q.trim().is_empty());
     let link = |number| {

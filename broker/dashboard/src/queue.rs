@@ -299,7 +299,8 @@ async fn lists(
     if !listing.query.condition.is_empty() {
         // The broker says what is wrong with an expression, also if there is no message to try it
         // on.
-        let (name, filter) = (listing.queue.name.clone(), listing.query.condition.clone());
+        let name = listing.queue.name.clone();
+        let filter = listing.query.condition.clone();
         let peek = wire::Peek {
             queue: name,
             from_seq: listing.queue.next_seq,
@@ -308,6 +309,7 @@ async fn lists(
         };
         visit.ask(op::Peek, &peek).await?;
     }
+
     let mut lists = Vec::new();
     for state in current.map_or_else(|| listing.counts.occupied(listing.head), |state| vec![state])
     {

@@ -92,6 +92,7 @@ pub(super) fn arrange<'a>(
         }
         folds[index].queues.push((queue, checked));
     }
+
     if by_backlog {
         folds.sort_by_cached_key(|fold| {
             Reverse(fold.queues.iter().map(|(queue, _)| queue.backlog).sum::<u64>())

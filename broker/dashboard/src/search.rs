@@ -148,6 +148,7 @@ impl Search {
             let version = contracts.version(visit, message.schema_version).await.cloned();
             readable.push((message, version));
         }
+
         let search = self.clone();
         let judge = move || {
             readable
@@ -217,7 +218,9 @@ pub(super) async fn back(
     before: u64,
     rows: usize,
 ) -> Result<Found, ErrorPage> {
-    let (mut found, mut end, mut width) = (Found::default(), before, WINDOW);
+    let mut found = Found::default();
+    let mut end = before;
+    let mut width = WINDOW;
     let mut contracts = PageContracts::of(queue);
     while end > first {
         if found.messages.len() >= rows || is_enough(found.looked_at, found.bytes) {
@@ -230,6 +233,7 @@ pub(super) async fn back(
             width = (width / 4).max(1);
             continue;
         };
+
         let window_bytes: usize = window.iter().map(|message| message.payload.len()).sum();
         // Settled messages leave wide gaps, which the search crosses in long steps.
         width = match window.len() as u64 {

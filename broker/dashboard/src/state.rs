@@ -118,7 +118,8 @@ pub(super) struct Counts(pub(super) Vec<Count>);
 
 impl Counts {
     pub(super) async fn of(visit: &mut Visit, queue: &wire::QueueInfo, head: &QueueHead) -> Counts {
-        let (mut dead, mut has_more_dead) = (head.dead, false);
+        let mut dead = head.dead;
+        let mut has_more_dead = false;
         if head.shares_dead_letters {
             let request =
                 wire::DeadLetters { queue: queue.name.clone(), ..wire::DeadLetters::default() };
@@ -126,6 +127,7 @@ impl Counts {
             (dead, has_more_dead) =
                 (step.kinds.iter().map(|kind| kind.count).sum(), step.next_seq.is_some());
         }
+
         let stored = queue.depth.saturating_sub(queue.delayed);
         let waiting =
             |group: &wire::GroupInfo| group.lag.saturating_sub(group.in_flight + group.backing_off);

@@ -60,6 +60,7 @@ impl StatusView {
             if let Some(name) = title.iter_mut().rfind(|phrase| Some(&phrase.text) == router) {
                 "router".clone_into(&mut name.style);
             }
+
             TroubleRow {
                 title,
                 cause,
@@ -157,8 +158,8 @@ fn action(
     may_manage: bool,
 ) -> Option<Action> {
     let given = |name: &str| remedy.arguments.get(name).map(String::as_str);
-    let (queue, group) =
-        (given("queue").unwrap_or(&trouble.queue), given("group").unwrap_or(&trouble.group));
+    let queue = given("queue").unwrap_or(&trouble.queue);
+    let group = given("group").unwrap_or(&trouble.group);
     let seq = given("seq").and_then(|seq| seq.parse::<u64>().ok());
     let link = |href: String| Some(Action { href, ..Action::default() });
     let page = |rest: &str| link(format!("/queues/{queue}{rest}"));

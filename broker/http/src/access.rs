@@ -103,6 +103,7 @@ impl Access {
         if is_safe_method && !request.headers().contains_key(header::UPGRADE) {
             return Ok(());
         }
+
         for origin in request.headers().get_all(header::ORIGIN) {
             if !self.is_own_origin(origin, request.headers()) && !self.allows(origin) {
                 let text = format!(

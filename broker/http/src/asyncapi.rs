@@ -56,6 +56,7 @@ pub(crate) async fn asyncapi_json(
             document.schemas(&queue.name, reply);
         }
     }
+
     let asked = authority(&target, &headers);
     let host =
         asked.as_ref().map(Authority::host).filter(|host| !host.is_empty()).unwrap_or("localhost");
@@ -112,6 +113,7 @@ impl Document {
             messages["reply"] = json!({ "$ref": format!("#/components/messages/{named}") });
             self.message(&named, contract, reply);
         }
+
         let mut described = json!({ "address": name, "messages": messages, "x-qwerq-mode": mode });
         if let Some(path) = queue
             .options
@@ -121,6 +123,7 @@ impl Document {
         {
             described["x-qwerq-lane-by"] = path.into();
         }
+
         self.channels.insert(name.clone(), described);
         let message = json!([{ "$ref": format!("{channel}/messages/message") }]);
         let of_channel = json!({ "$ref": channel });

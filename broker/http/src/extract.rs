@@ -145,6 +145,7 @@ impl<S: Send + Sync> FromRequest<S> for RawBody {
                 application/octet-stream";
             return Err(content_type(what));
         };
+
         let entries_memory: fn(&[u8]) -> _ =
             if kind == BodyKind::Json { json_lists::check_body } else { |_| Ok(0) };
         body::read(request, entries_memory).await.map(RawBody).map_err(|error| {

@@ -410,12 +410,14 @@ mod tests {
         ] {
             assert_eq!(served.get(PAGE, host).await.0, status, "{host:?}");
         }
+
         let (status, answer) = served.get(PAGE, "Host: evil.example\r\n").await;
         assert_eq!(status, 403);
         assert!(answer.contains("evil.example") && answer.contains("--allowed-hosts"), "{answer}");
         for path in ["/healthz", "/metrics"] {
             assert_eq!(served.get(path, "Host: evil.example\r\n").await.0, 200, "{path}");
         }
+
         assert_eq!(served.get("/nothing", LOCAL).await.0, 404);
         assert_eq!(served.get("/nothing", "Host: evil.example\r\n").await.0, 403);
         assert_eq!(served.get("http://evil.example/", LOCAL).await.0, 403);
@@ -447,6 +449,7 @@ mod tests {
                 );
             }
         }
+
         assert_eq!(served.get("/nothing", LOCAL).await.0, 401);
         let (_, answer) = served.get(PAGE, LOCAL).await;
         assert!(answer.contains("www-authenticate: Bearer\r\n"), "{answer}");

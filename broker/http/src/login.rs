@@ -94,6 +94,7 @@ impl Logins {
                 known.remove(&oldest);
             }
         }
+
         known.insert(
             digest(&id),
             LoginState { who, until: Instant::now() + LIFETIME, alive: watch::Sender::new(()) },
@@ -150,6 +151,7 @@ pub(crate) async fn end_with_login(access: &Access, mut request: Request, next: 
     if !needs_token || request.headers().contains_key(header::AUTHORIZATION) {
         return next.run(request).await;
     }
+
     if let Some(end) = access.logins().find(request.headers(), |login| LoginEnd {
         until: login.until,
         alive: login.alive.subscribe(),
@@ -161,6 +163,7 @@ pub(crate) async fn end_with_login(access: &Access, mut request: Request, next: 
             () = end.reached() => {}
         }
     }
+
     (
         [(header::WWW_AUTHENTICATE, "Bearer")],
         Problem::new(ErrorCode::Unauthorized, "the login session is no longer valid; log in again"),
@@ -251,7 +254,8 @@ mod tests {
     #[test]
     fn a_login_is_known_until_it_ends() {
         let logins = Logins::default();
-        let (one, other) = (logins.begin(Who::Admin), logins.begin(Who::Admin));
+        let one = logins.begin(Who::Admin);
+        let other = logins.begin(Who::Admin);
         assert!(logins.whose(&headers(&format!("theme=dark; {COOKIE}={one}"))).is_some());
         for wrong in ["", "0", &one[1..], &format!("{one}0")] {
             assert!(logins.whose(&headers(&format!("{COOKIE}={wrong}"))).is_none(), "{wrong:?}");
@@ -265,7 +269,8 @@ mod tests {
     #[test]
     fn a_token_that_logs_in_too_often_ends_only_its_own_logins() {
         let logins = Logins::default();
-        let (other, first) = (logins.begin(Who::Anybody(Arc::default())), logins.begin(Who::Admin));
+        let other = logins.begin(Who::Anybody(Arc::default()));
+        let first = logins.begin(Who::Admin);
         for _ in 0..LOGINS_MAX {
             logins.begin(Who::Admin);
         }

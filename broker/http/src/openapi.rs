@@ -133,6 +133,7 @@ fn refusals(path: &str, method: &Method) -> Vec<StatusCode> {
     if path == "/metrics" {
         return vec![S::UNAUTHORIZED, S::SERVICE_UNAVAILABLE];
     }
+
     let is_access =
         matches!(path, "/api/v1/login" | "/api/v1/logout") || path.starts_with("/assets/");
     let mut statuses =
@@ -140,6 +141,7 @@ fn refusals(path: &str, method: &Method) -> Vec<StatusCode> {
     if *method != Method::GET && *method != Method::DELETE {
         statuses.extend([S::BAD_REQUEST, S::UNSUPPORTED_MEDIA_TYPE, S::PAYLOAD_TOO_LARGE]);
     }
+
     if !path.starts_with("/api/") && !is_access {
         // Pages.
         statuses.extend([S::GATEWAY_TIMEOUT, S::SERVICE_UNAVAILABLE]);
@@ -154,11 +156,13 @@ fn refusals(path: &str, method: &Method) -> Vec<StatusCode> {
             S::SERVICE_UNAVAILABLE,
             S::INTERNAL_SERVER_ERROR,
         ]);
+
         // The route may be for a queue and name a stream, or the other way round.
         statuses.push(S::CONFLICT);
         if path.ends_with("/call") {
             statuses.push(S::FAILED_DEPENDENCY);
         }
+
         if *method != Method::GET || path == "/api/v1/backup" {
             statuses.extend([
                 S::UNPROCESSABLE_ENTITY,

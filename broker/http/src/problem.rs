@@ -205,6 +205,7 @@ mod tests {
                 "retry_after_ms": 10,
             })
         );
+
         let response = problem.into_response();
         assert_eq!(response.headers()["retry-after"], "1");
         assert_eq!(response.headers()["content-type"], PROBLEM_JSON);

@@ -32,6 +32,7 @@ fn of_a_node(status: &ClusterStatus, leader: bool) -> Option<Cow<'static, str>> 
     if status.leader.is_none() {
         return Some("no leader".into());
     }
+
     // A node that does not know itself as a voter has not received the membership yet.
     let votes = status.members.iter().any(|member| member.id == status.node_id && member.voter);
     match status.state {

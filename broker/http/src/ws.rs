@@ -32,6 +32,7 @@ pub(crate) async fn protocol(State(state): State<HttpState>, mut request: Reques
         )
         .into_response();
     }
+
     let upgrade = hyper::upgrade::on(&mut request);
     let peer = request.extensions().get::<Peer>().cloned();
     let name = peer.as_ref().map_or_else(String::new, |peer| peer.address.to_string());
@@ -68,6 +69,7 @@ fn key_of(request: &Request) -> Result<HeaderValue, &'static str> {
              binary message",
         );
     }
+
     if headers.get(header::SEC_WEBSOCKET_VERSION).is_none_or(|version| version != VERSION) {
         return Err("only WebSocket version 13 is supported");
     }

@@ -65,6 +65,7 @@ impl Findings {
         } else if !is_stream(queue) && !name::is_dlq(&queue.name) {
             self.without_records.push(queue.name.clone());
         }
+
         if found.more {
             self.notes.push(format!(
                 "queue `{}` has more matches; these are the newest {}",

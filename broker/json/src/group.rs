@@ -72,8 +72,9 @@ impl Group {
                 owner,
             } = group.clone();
             let InForce { options, own: own_options, pauses } = InForce::of(queue, controls, &name);
-            let (options, paused, pauses) =
-                (options.into(), !pauses.is_empty(), pauses.into_iter().map(Pause::from).collect());
+            let options = options.into();
+            let paused = !pauses.is_empty();
+            let pauses = pauses.into_iter().map(Pause::from).collect();
             let set = filtered_group(controls, &name).cloned().unwrap_or_default();
             Group {
                 name,

@@ -79,10 +79,8 @@ impl From<wire::HistoryResponse> for History {
             queue: non_empty(queue),
             text,
         };
-        let (steps, marks) = (
-            history.steps.into_iter().map(step).collect(),
-            history.marks.into_iter().map(mark).collect(),
-        );
+        let steps = history.steps.into_iter().map(step).collect();
+        let marks = history.marks.into_iter().map(mark).collect();
         History { step_ms: history.step_ms, steps, marks }
     }
 }

@@ -179,9 +179,10 @@ impl DelayedMessage {
         stored: wire::StoredMessage,
         descriptor: Option<&MessageDescriptor>,
     ) -> DelayedMessage {
-        let (due_at_ms, message) = (stored.due_at_ms(), &stored.message.unwrap_or_default());
-        let (parts, part) =
-            (stored.parts.as_ref().map(Parts::from), stored.part.as_ref().map(Part::from));
+        let due_at_ms = stored.due_at_ms();
+        let message = &stored.message.unwrap_or_default();
+        let parts = stored.parts.as_ref().map(Parts::from);
+        let part = stored.part.as_ref().map(Part::from);
         let latest_due_at = stored.latest_due_at_ms.map(format_ms);
         let Message {
             id,
@@ -195,7 +196,8 @@ impl DelayedMessage {
             schema_version,
             ..
         } = Message::head(queue, message);
-        let (due_at, payload) = (format_ms(due_at_ms), Payload::new(&message.payload, descriptor));
+        let due_at = format_ms(due_at_ms);
+        let payload = Payload::new(&message.payload, descriptor);
         DelayedMessage {
             id,
             queue,

@@ -27,8 +27,9 @@ pub struct Parts {
 
 impl From<&wire::Parts> for Parts {
     fn from(parts: &wire::Parts) -> Parts {
-        let (acknowledged, failed, missing) =
-            (parts.acknowledged(), parts.failed(), parts.missing());
+        let acknowledged = parts.acknowledged();
+        let failed = parts.failed();
+        let missing = parts.missing();
         Parts {
             count: parts.count,
             acknowledged,

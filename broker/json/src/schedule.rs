@@ -103,8 +103,9 @@ impl Schedule {
     #[must_use]
     pub fn new(info: wire::ScheduleInfo, descriptor: Option<&MessageDescriptor>) -> Schedule {
         let local = |time: Option<wire::ScheduleTime>| time.unwrap_or_default().local;
-        let (down, refused, unsettled) =
-            (info.missed_down, info.missed_refused, info.missed_unsettled);
+        let down = info.missed_down;
+        let refused = info.missed_refused;
+        let unsettled = info.missed_unsettled;
         Schedule {
             name: info.name,
             queue: info.queue,

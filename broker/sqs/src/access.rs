@@ -33,7 +33,8 @@ impl Credential<'_> {
             let (scope, _) =
                 authorization.split_once("Credential=")?.1.rsplit_once("/aws4_request")?;
             let mut parts = scope.rsplitn(4, '/');
-            let (region, token) = (parts.nth(1)?, parts.nth(1)?);
+            let region = parts.nth(1)?;
+            let token = parts.nth(1)?;
             Some(Credential { token, region: if is_word(region) { region } else { REGION } })
         };
         read().unwrap_or(Credential { token: "", region: REGION })

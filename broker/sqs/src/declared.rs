@@ -68,6 +68,7 @@ impl Declared {
                  correct or remove it"
             ));
         }
+
         attributes.iter().try_for_each(|(name, value)| check_name(name, value))?;
         let labels = tags::labels(self.tags.clone(), None).map_err(|error| error.message)?;
         let mut change = QueueChange { name: queue.to_owned(), options: options.clone(), labels };

@@ -104,6 +104,7 @@ impl Forwarder {
             if request.head.headers.contains_key(HOP) {
                 return Ok(Some(NOT_LEADER.into_response()));
             }
+
             let answered =
                 match status.leading_member().filter(|leader| leader.id != status.node_id) {
                     Some(leader) => {
@@ -224,6 +225,7 @@ fn forwarded(
             headers.insert(name, value.clone());
         }
     }
+
     headers.insert(FORWARDED_PROTO, HeaderValue::from_static(scheme));
     headers.insert(
         HOP,

@@ -139,7 +139,8 @@ async fn run(
     caller: Arc<Caller>,
     request: Incoming<'_>,
 ) -> Result<Response, Error> {
-    let (broker, head) = (&endpoint.broker, request.head);
+    let broker = &endpoint.broker;
+    let head = request.head;
     // The leader does not know that this node stops, so its long poll would outlast this process.
     let ends_poll = async {
         broker.drains().await;
@@ -154,6 +155,7 @@ async fn run(
     if let Some(response) = forwarded {
         return Ok(response);
     }
+
     let (action, parameters) = protocol.read(head, request.body.clone())?;
     // The first word names the SDK and its version.
     let client = client_name(&head.headers, NAME);

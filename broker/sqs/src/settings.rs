@@ -259,6 +259,7 @@ impl Wanted {
                 &format!("perMessageGroupId needs the {SCOPE} {PER_GROUP}."),
             ));
         }
+
         let mut labels: BTreeMap<&str, Option<String>> = BTreeMap::new();
         let options = &mut change.options;
         for (name, value) in &self.0 {
@@ -301,6 +302,7 @@ impl Wanted {
                 }
             }
         }
+
         labels.insert(MODIFIED, current.map(|_| (now_ms / 1_000).to_string()));
         let is_change = |(_, value): &(&str, Option<String>)| current.is_some() || value.is_some();
         change

@@ -87,7 +87,8 @@ pub(crate) fn write<E: From<StoreError>>(
         [&[kind][..], &length, body, &crc.to_le_bytes()].concat()
     };
     send([&MAGIC[..], &record(MANIFEST, &json(manifest))].concat())?;
-    let (mut chunk, mut end) = (Chunk::default(), End::default());
+    let mut chunk = Chunk::default();
+    let mut end = End::default();
     snapshot.read(|piece| {
         match piece {
             Piece::Row(key, _) if cluster::is_cluster_row(key) => return Ok(()),

@@ -102,18 +102,21 @@ impl<R: Read> Backup<R> {
         if bytes.is_empty() {
             return Err(ReadError::Empty);
         }
+
         if !MAGIC.starts_with(&bytes) {
             let wrapper = WRAPPERS.iter().find(|(magic, _)| bytes.starts_with(magic));
             return Err(
                 wrapper.map_or(ReadError::Foreign, |(_, command)| ReadError::Wrapped(command))
             );
         }
+
         let kind = records.next(&mut bytes)?;
         if let Ok(Format { format }) = serde_json::from_slice(&bytes)
             && format > FORMAT
         {
             return Err(ReadError::Newer(format));
         }
+
         let manifest = serde_json::from_slice(&bytes).ok().filter(|_| kind == MANIFEST);
         Ok(Backup {
             manifest: manifest
@@ -132,7 +135,8 @@ impl<R: Read> Backup<R> {
         mut each: impl FnMut(Piece<'_>) -> Result<(), E>,
     ) -> Result<u64, E> {
         let mut records = self.records;
-        let (mut body, mut counted) = (Vec::new(), End::default());
+        let mut body = Vec::new();
+        let mut counted = End::default();
         let last = loop {
             let kind = records.next(&mut body)?;
             if kind != CHUNK {
@@ -147,6 +151,7 @@ impl<R: Read> Backup<R> {
         if last != END || serde_json::from_slice(&body).ok() != Some(counted) {
             return Err(records.damaged("expected a chunk or a matching end record").into());
         }
+
         records.start = records.offset;
         records.up_to(1, &mut body)?;
         if body.is_empty() {
@@ -162,11 +167,12 @@ impl<R: Read> Records<R> {
     fn next(&mut self, body: &mut Vec<u8>) -> Result<u8, ReadError> {
         self.start = self.offset;
         self.exactly(5, body)?;
-        let (kind, length) =
-            (body[0], u32::from_le_bytes(body[1..].try_into().expect("four bytes")));
+        let kind = body[0];
+        let length = u32::from_le_bytes(body[1..].try_into().expect("four bytes"));
         if ![MANIFEST, CHUNK, END].contains(&kind) || length > NODE_FRAME_BYTES_MAX {
             return Err(self.damaged("invalid record header"));
         }
+
         let head = crc32c::crc32c_append(self.crc, body);
         self.exactly(length as usize + 4, body)?;
         let stored = body.split_off(length as usize);

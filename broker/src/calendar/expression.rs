@@ -40,6 +40,7 @@ impl Expression {
                 text.len()
             )));
         }
+
         let mut fields: Vec<_> = text.split_whitespace().collect();
         check_fields(&fields).and_then(|()| check_steps(&fields)).map_err(|why| wrong(&why))?;
         let weekdays = fields
@@ -50,6 +51,7 @@ impl Expression {
         let short = NAMES.split(' ').fold(fields.join(" ").to_ascii_uppercase(), |text, name| {
             text.replace(name, &name[..3])
         });
+
         // As in Vixie cron, `30 2,14 * * *` has fixed times. `0/10` is how Quartz and Kubernetes
         // write `*/10`.
         let parser = CronParser::builder()
@@ -81,10 +83,8 @@ impl Expression {
     /// The minutes of a day that match, counted from midnight, in order.
     pub(crate) fn minutes_of(&self, day: Date) -> &[i64] {
         let number = |value: i8| u32::from(value.unsigned_abs());
-        let (month, weekday) = (
-            number(day.month()),
-            Weekday::from_days_from_sunday(number(day.weekday().to_sunday_zero_offset())),
-        );
+        let month = number(day.month());
+        let weekday = Weekday::from_days_from_sunday(number(day.weekday().to_sunday_zero_offset()));
         let matches = self.has_month_of(day)
             && self
                 .cron

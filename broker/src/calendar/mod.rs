@@ -116,7 +116,9 @@ impl LocalTimes {
         to: i64,
         mut each: impl FnMut(i64, &[i64]) -> ControlFlow<T>,
     ) -> ControlFlow<T> {
-        let (mut at, mut found_at, is_fixed) = (from, from, self.expression.has_fixed_times());
+        let mut at = from;
+        let mut found_at = from;
+        let is_fixed = self.expression.has_fixed_times();
         while at < to.min(found_at + HORIZON_S)
             && let Some(period) = self.period_at(at)
         {

@@ -31,6 +31,7 @@ pub(crate) fn advice(name: &str) -> String {
         let is_city = !wanted.contains('/');
         name.rsplit('/').next().filter(|_| is_city).unwrap_or(name).to_ascii_lowercase()
     };
+
     // `UTC+2` is like `Etc/GMT+2`, which is two hours behind UTC.
     let forms: Vec<_> = names
         .iter()

@@ -80,6 +80,7 @@ impl Checker {
                 self.metrics.note_broken_rules(self.sent(sender, queue), &[(&warning, payload)]);
             }
         }
+
         let is_declared = version.as_ref().is_some_and(|version| {
             version.contract.fingerprint() == declared
                 || version.contract.sorted_fingerprint() == declared
@@ -119,12 +120,14 @@ impl Checker {
                 consume.group
             )));
         }
+
         if consume.prefetch > PREFETCH_MAX {
             return Err(ErrorCode::InvalidArgument.with(format!(
                 "prefetch is {}, but the maximum is {PREFETCH_MAX}",
                 consume.prefetch
             )));
         }
+
         self.version(
             self.registry.get(&consume.queue).as_deref(),
             &consume.queue,

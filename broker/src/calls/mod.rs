@@ -200,6 +200,7 @@ impl Calls {
                 .detail("call", answer::shown_id(&response.call_id));
             return self.with_state(|state, _| self.refuse(state, session, request_id, &error));
         };
+
         if is_not_started(&response) {
             let taken = self.with_state(|state, now| {
                 let taken = state.machine.give_back(now, session, id);
@@ -209,6 +210,7 @@ impl Calls {
             if taken {
                 return;
             }
+
             // The broker replaces the error's text. A caller that is a responder too may pass the
             // error on, and its own call has started.
             let error = ErrorCode::ResponderLost
@@ -219,6 +221,7 @@ impl Calls {
                 ..wire::CallResponse::default()
             };
         }
+
         let serving = {
             let state = self.lock();
             state
@@ -226,6 +229,7 @@ impl Calls {
                 .serving(session, id)
                 .map(|serving| (Arc::clone(serving.queue), serving.contract))
         };
+
         // Checked without the lock. If the call ends meanwhile, the reply is dropped as late.
         let verdict = serving.map(|(queue, contract)| {
             (self.check.reply(sender, &queue, contract, &response), queue)
@@ -233,6 +237,7 @@ impl Calls {
         if let Some((Err(error), queue)) = &verdict {
             self.check.note_refusal(sender, queue, error, &response.payload);
         }
+
         self.with_state(|state, now| {
             let caller = state.machine.reply(now, session, id);
             if let (Some(caller), Some((verdict, queue))) = (caller, verdict) {

@@ -25,7 +25,8 @@ fn scene() -> Scene {
     let policies = Arc::new(Policies::new(SchemaMode::Permissive));
     let calls =
         Arc::new(Calls::new(Arc::new(Registry::new()), policies, Arc::clone(&metrics), 1 << 20));
-    let (responder, caller) = (Arc::new(Outbox::default()), Arc::new(Outbox::default()));
+    let responder = Arc::new(Outbox::default());
+    let caller = Arc::new(Outbox::default());
     calls.opened(RESPONDER.session, Arc::clone(&responder));
     calls.opened(CALLER, Arc::clone(&caller));
     let consume = wire::Consume { queue: "q".into(), subscription: 5, ..wire::Consume::default() };
@@ -75,6 +76,7 @@ async fn a_request_reaches_the_responder_whole_and_its_reply_the_caller() {
     let expected =
         wire::Call { call_id: call.call_id.clone(), subscription: 5, timeout_ms: 1_500, ..ask(0) };
     assert_eq!(call, expected);
+
     let response = wire::CallResponse {
         call_id: call.call_id,
         payload: "reply".into(),
@@ -83,6 +85,7 @@ async fn a_request_reaches_the_responder_whole_and_its_reply_the_caller() {
     scene.calls.respond(RESPONDER.session, None, Sender::default(), response.clone());
     let frame = next(&scene.caller).await;
     assert_eq!((frame.opcode, frame.request_id), (Opcode::CallResponse as u8, Some(9)));
+
     let reply = wire::CallResponse::decode(frame.payload).expect("a CALL_RESPONSE");
     assert_eq!((&reply.payload[..], reply.call_id.len()), (&b"reply"[..], 0));
     scene.calls.respond(RESPONDER.session, None, Sender::default(), response);
@@ -141,8 +144,8 @@ async fn a_call_that_was_not_begun_comes_whole_to_another_responder_also_from_cl
     ] {
         scene.calls.call(CALLER, 9, Sender::default(), ask(1_500));
         let call = next_call(&scene.responder).await;
-        let (other, key) =
-            (Arc::new(Outbox::default()), SubscriptionKey { session: SessionId(3), number: 7 });
+        let other = Arc::new(Outbox::default());
+        let key = SubscriptionKey { session: SessionId(3), number: 7 };
         scene.calls.opened(key.session, Arc::clone(&other));
         let bounds = Bounds { messages: 8, bytes: 1 << 20 };
         scene.calls.serve(
@@ -157,6 +160,7 @@ async fn a_call_that_was_not_begun_comes_whole_to_another_responder_also_from_cl
             wire::CallResponse { call_id: call.call_id.clone(), ..not_started },
         );
         assert_eq!(next_call(&other).await, wire::Call { subscription: 7, ..call });
+
         scene.calls.closed(key.session, false);
         assert_eq!(next_error(&scene.caller, 9).await.name, "responder-lost");
         assert!(scene.calls.credit(RESPONDER, bounds), "it asks for more");

@@ -23,7 +23,8 @@ impl Cluster {
     /// # Errors
     /// `not-leader`: the node is empty, hears no leader, or is too far behind.
     pub(crate) async fn catch_up(&self) -> Result<(), wire::Error> {
-        let (mut status, until) = (self.status(), Instant::now() + CATCH_UP_TIMEOUT);
+        let mut status = self.status();
+        let until = Instant::now() + CATCH_UP_TIMEOUT;
         // The next two requests may be old, because entries can follow an unanswered commit index.
         // The leader sends the third only when this node has answered, so that one is fresh.
         let fresh = status.announced.times + 3;

@@ -146,6 +146,7 @@ mod tests {
             "lost in the meantime"
         );
         assert_eq!(leadership.applied(serial, Some(4)), LeadershipChange::Begins(4));
+
         leadership.begin(4);
         assert_eq!(leadership.serving(), Some(4));
         assert_eq!(leadership.applied(serial, Some(4)), LeadershipChange::Ends);

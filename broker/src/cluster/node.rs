@@ -329,6 +329,7 @@ impl Node {
                     wanted: self.config.node_id,
                 });
             }
+
             let own = hard_state.cluster_id.clone().unwrap_or_default();
             match hard_state.gives_way_to.clone() {
                 None => {}
@@ -339,10 +340,12 @@ impl Node {
                     return Err(MemberError::Recovered { own, other });
                 }
             }
+
             if hard_state.is_recovering {
                 return Err(MemberError::Recovering);
             }
         }
+
         let begins = self.config.bootstrap
             && !matches!(self.beginning.get(), Some(BootstrapDecision::Joins { .. }));
         match found {
@@ -407,6 +410,7 @@ impl Node {
         {
             return Err(MemberError::OnlyCopy(chain(damage)));
         }
+
         hard_state.lose_log();
         // The hard state comes first. Otherwise the node could vote with an empty log.
         hard_state.save(&self.files)?;
@@ -442,11 +446,13 @@ impl Node {
                 hard_state.node_id
             );
         }
+
         if let Some(known) =
             KnownMembers::of(&self.data_dir).filter(|it| it.belongs_to(&hard_state))
         {
             self.identity.formats.restore(&known.formats);
         }
+
         self.identity.time.restore(hard_state.wall_offset);
         let applied = next(applied_state.last);
         let name = hard_state.cluster_id.clone().unwrap_or_default();
@@ -603,7 +609,8 @@ impl Task {
             flags: Arc::clone(&self.flags),
             queue: Arc::clone(&self.queue),
             status: {
-                let (view, identity) = (Arc::clone(&self.view), Arc::clone(&self.identity));
+                let view = Arc::clone(&self.view);
+                let identity = Arc::clone(&self.identity);
                 Box::new(move || view.status(&identity))
             },
         };
@@ -682,11 +689,13 @@ impl View {
         let Some(Running { metrics, log, lease, flags }) = running else {
             return unknown(node_id, waits.as_ref());
         };
+
         let metrics = metrics.borrow().clone();
         let hard_state = log.hard_state();
         let now = Moment::now();
         let state = State::of(&log, &flags, &lease);
         let serves = state.rights().serves && flags.serving.load(Ordering::Acquire) != 0;
+
         // One that is not heard any more is not named: clients would wait for it.
         let leader = metrics.current_leader.filter(|leader| {
             if *leader == node_id { serves } else { flags.promise.has_recent_leader() }

@@ -101,6 +101,7 @@ fn add(id: u64, raft_address: String) -> Result<Change, wire::Error> {
         return Err(ErrorCode::InvalidArgument
             .with("a node address takes no user, password or query; use HOST:PORT"));
     }
+
     let is_host = |host: &str| {
         (1..=HOST_BYTES_MAX).contains(&host.len())
             && host.bytes().all(|byte| byte.is_ascii_graphic())

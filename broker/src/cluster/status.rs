@@ -185,6 +185,7 @@ impl ClusterStatus {
         if answer.len() > voters.len() / 2 {
             return Ok(());
         }
+
         let first = silent.first().expect("those that answer are no majority");
         let silent = match &silent[..] {
             [one] => format!("Node {one} does not answer: start it"),
@@ -266,6 +267,7 @@ impl ClusterStatus {
                 );
                 return ErrorCode::NotLeader.with(text).retry_after_ms(LEADER_UNKNOWN_RETRY_MS);
             }
+
             let text = "this node knows of no cluster leader at the moment; try again, or try \
                 another node";
             let retry_after_ms = if self.details.expects_leader {
@@ -275,6 +277,7 @@ impl ClusterStatus {
             };
             return ErrorCode::NotLeader.with(text).retry_after_ms(retry_after_ms);
         };
+
         let text = format!("node {} leads; connect to {}", leader.id, leader.client_address);
         let error = ErrorCode::NotLeader.with(text).detail("leader", &leader.client_address);
         if leader.http_address.is_empty() {
@@ -509,6 +512,7 @@ mod tests {
             (older.known_code(), older.details["node"].as_str()),
             (Some(ErrorCode::Unsupported), "2")
         );
+
         status.members[1].format = None;
         assert!(
             status

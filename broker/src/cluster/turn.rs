@@ -117,7 +117,8 @@ impl Turn {
     /// Reads the head. `None`: the bytes are too short.
     pub(crate) fn read(bytes: &Bytes) -> Option<Turn> {
         let mut rest = bytes.clone();
-        let (term, serial) = (rest.try_get_u64_le().ok()?, rest.try_get_u64_le().ok()?);
+        let term = rest.try_get_u64_le().ok()?;
+        let serial = rest.try_get_u64_le().ok()?;
         Some(Turn { term, serial, rest, length: bytes.len() })
     }
 
@@ -152,17 +153,20 @@ mod tests {
             draft.buffer().extend_from_slice(b"not this");
             draft.abandon_entry();
         }
+
         assert!(draft.len() > HEAD);
         let Draft::Proposal { buffer, .. } = draft else { unreachable!() };
         let bytes = seal(buffer, 5, 77);
         let mut turn = Turn::read(&bytes).unwrap();
         assert_eq!((turn.term, turn.serial), (5, 77));
+
         let mut found = Vec::new();
         while let Some(entry) = turn.next_entry() {
             let (kind, at, payload) = entry.unwrap();
             assert_eq!(bytes[at..at + payload.len()], payload);
             found.push((kind, payload));
         }
+
         assert_eq!(found, [(1, Bytes::from("one")), (2, Bytes::new()), (7, Bytes::from("seven"))]);
         let mut cut = Turn::read(&bytes.slice(..bytes.len() - 1)).unwrap();
         assert_eq!(std::iter::from_fn(|| cut.next_entry()).find(Option::is_none), Some(None));

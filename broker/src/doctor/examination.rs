@@ -97,11 +97,13 @@ impl Examination {
         if first.worth().is_whole() {
             return Ok(first);
         }
+
         let known = Known {
             reached: first.store.head().applied.unwrap_or_default().index,
             has_journal: first.store.head().has_journal,
         };
-        let (mut best, mut passed_over) = (first, None);
+        let mut best = first;
+        let mut passed_over = None;
         let found = StoreSalvage::search(&store_dir).map_err(on(&store_dir))?;
         for commit in commits.chain(found).chain([Commit::NONE]).filter(|commit| *commit != usual) {
             let store = open(commit)?;
@@ -120,6 +122,7 @@ impl Examination {
                 break;
             }
         }
+
         if let Some(findings) = passed_over {
             best.note_passed_over(findings, &store_dir.join(FILE));
         }

@@ -129,15 +129,14 @@ impl Examination {
     /// Messages in records that fail their checksums.
     fn find_damaged_records(&mut self) {
         let Some(journal) = &self.journal else { return };
-        let (mut damaged, mut bytes) = (Vec::new(), Vec::new());
+        let mut damaged = Vec::new();
+        let mut bytes = Vec::new();
         for ((queue, space), number, location) in self.locations.all() {
             bytes.resize(location.len as usize, 0);
             let position = Position { segment: location.segment, offset: location.offset };
             if journal.read_into(position, &mut bytes).is_err() || !location.is_of(&bytes) {
-                let (file, offset) = (
-                    journal.path_of(location.segment).map(str::to_owned),
-                    Some(location.offset.into()),
-                );
+                let file = journal.path_of(location.segment).map(str::to_owned);
+                let offset = Some(location.offset.into());
                 let what =
                     "a message is in a record of the journal that fails its checksum".to_owned();
                 let finding = Finding { file, offset, what, ..Finding::default() };
@@ -218,8 +217,8 @@ impl Examination {
             let owner = self.state.queue_named(queue.source_name().unwrap_or(&queue.name));
             let has_contract = owner.is_some_and(|owner| owner.schemas().active().is_some());
             for group in queue.groups().values() {
-                let (name, filter) =
-                    (&group.name, group.filter().map(|filter| excerpt(&filter.expression)));
+                let name = &group.name;
+                let filter = group.filter().map(|filter| excerpt(&filter.expression));
                 let (what, lost) = match filter {
                     Some(_) if !has_contract && self.report.findings.iter().any(|finding| finding.lost.is_some()) => (
                         format!("the filter of group `{name}` has no contract"),
@@ -269,6 +268,7 @@ impl Examination {
         {
             return Ok(());
         }
+
         let lost = if self.state.tokens().next().is_some() {
             "tokens may be missing, and a token that was revoked or rotated may be valid again. \
              Check `qwer-q token list`. If no admin can get in, start the broker with \

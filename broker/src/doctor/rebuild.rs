@@ -57,7 +57,8 @@ fn build(place: &Path, found: &mut Examination) -> Result<Store, DoctorError> {
 
     let mut builder = Builder::begin(place)?;
     found.rows.iter().try_for_each(|(key, value)| builder.add(Piece::Row(key, value)))?;
-    let (index, mut added) = (Index::of(&found.state), Ok(()));
+    let index = Index::of(&found.state);
+    let mut added = Ok(());
     let read = found.store.read(&mut |piece| {
         if let Piece::Message(key, _) = piece
             && added.is_ok()

@@ -91,11 +91,13 @@ impl Examination {
             self.find(finding.published(self.progress.last_time, None));
             return Ok(());
         }
+
         let Some(id) = self.store.head().id else { return Ok(()) };
         if self.store.head().applied.is_none() {
             self.applied = self.guess_applied(data_dir)?;
             self.progress.only_adds = true;
         }
+
         // The lock of the store keeps brokers away from the journal, too.
         let files = DiskFiles::unlocked(&directory).map_err(on(&directory))?;
         let options = Options {
@@ -113,6 +115,7 @@ impl Examination {
         if self.progress.is_newer || matches!(refusal, Some(JournalError::Version { .. })) {
             return Err(DoctorError::Newer(data_dir.to_owned()));
         }
+
         match (refusal, journal.flaws()) {
             // The messages that stay in that segment are named one by one.
             (Some(refusal @ (JournalError::KeptGone { .. } | JournalError::Cut { .. })), []) => {
@@ -129,6 +132,7 @@ impl Examination {
             }
             _ => {}
         }
+
         self.note_journal_flaws(journal.flaws());
         self.applied = journal.last();
         self.journal = Some(journal);
@@ -188,11 +192,13 @@ impl Examination {
                 ..Finding::default()
             });
         }
+
         if self.progress.lost_records > self.progress.skipped
             || flaws.iter().any(|flaw| flaw.may_be_more)
         {
             self.progress.begin_gap();
         }
+
         let Progress { undecoded, passed_over, .. } = self.progress;
         if undecoded > 0 {
             let what = format!("{undecoded} damaged records of the journal cannot be understood");
@@ -202,6 +208,7 @@ impl Examination {
                 ..Finding::default()
             });
         }
+
         for (from, to) in std::mem::take(&mut self.progress.gaps) {
             self.may_lack_tokens = true;
             let lost = Some("the messages and changes in it".to_owned());
@@ -210,6 +217,7 @@ impl Examination {
                     .published(from, to),
             );
         }
+
         if passed_over > 0 {
             let what = format!(
                 "later records that acknowledge or remove messages are ignored, because positions \
@@ -233,6 +241,7 @@ impl Examination {
             self.progress.starts_at_first_record |= record.index == 1 && self.state.epoch() == 1;
             return;
         };
+
         // A damaged record must not change the members.
         let turn = match if salvaged.is_sound {
             applied_state.follow(&record)
@@ -250,6 +259,7 @@ impl Examination {
             }
             return;
         }
+
         while let Some(next) = turn.next_entry() {
             let Some((kind, at, payload)) = next else { return self.progress.cannot_decode() };
             let offset =
@@ -286,12 +296,14 @@ impl Examination {
         if is_sound {
             self.progress.reach(self.wall(now));
         }
+
         if let Body::Epoch { epoch } = &mut body
             && self.applied_state.is_some()
         {
             // Whoever proposed it may not have known the last one.
             *epoch = self.state.epoch() + 1;
         }
+
         if self.progress.only_adds
             && let Body::Finished(finished) = body
         {
@@ -311,6 +323,7 @@ impl Examination {
                 items: dead_letters,
             });
         }
+
         let body =
             if self.progress.only_adds { what_it_adds(body, &self.state) } else { Some(body) };
         let Some(body) = body else {

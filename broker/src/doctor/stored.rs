@@ -94,7 +94,8 @@ pub(super) fn numbering(key: MessageKey) -> (QueueId, Space) {
 
 impl Examination {
     pub(super) fn read_store(&mut self, data_dir: &Path) -> Result<Stored, DoctorError> {
-        let (mut stored, store_dir) = (Stored::default(), data_dir.join("store"));
+        let mut stored = Stored::default();
+        let store_dir = data_dir.join("store");
         let flaws = self.store.read(&mut |piece| match piece {
             Piece::Row(key, value) if cluster::is_cluster_row(key) => {
                 self.applied_state = Some(AppliedState::read(value).unwrap_or_default())
@@ -110,6 +111,7 @@ impl Examination {
         if self.applied_state.is_none() && KnownMembers::of(data_dir).is_some() {
             self.applied_state = Some(AppliedState::default());
         }
+
         let lacks_rows = stored.lost().any(|about| {
             matches!(about, About::Rows) || matches!(about, About::Row(key) if gives_positions(key))
         });
@@ -123,11 +125,13 @@ impl Examination {
             self.suspect_sets(named.chain(&unreadable).filter_map(|key| tied_by(key)).collect());
             self.suspect_sets(self.state.final_steps());
         }
+
         // Mending settles what no row names, so the messages of lost rows must be taken in before
         // it.
         if !lacks_rows {
             self.state.mend();
         }
+
         let has_adopted = self.adopt(&stored, lacks_rows).map_err(on(&store_dir))?;
         self.progress.only_adds = lacks_rows || has_adopted;
         self.is_inventory_lost = lacks_rows && stored.lost().any(|about| *about == About::Messages);
@@ -157,6 +161,7 @@ impl Examination {
                 Err(error) => unreadable.push((key.clone(), error)),
             }
         }
+
         for (key, error) in &unreadable {
             self.rows.remove(key);
             let (queue, lost) = self.name_of_row(key);
@@ -187,7 +192,9 @@ impl Examination {
         {
             return Ok(false);
         }
-        let (index, mut found) = (Index::of(state), BTreeMap::<_, Vec<_>>::new());
+
+        let index = Index::of(state);
+        let mut found = BTreeMap::<_, Vec<_>>::new();
         let mut delay_keys = BTreeMap::new();
         let mut may_be_final_steps = BTreeSet::new();
         let has_unknown_losses = stored.lost().any(|about| *about == About::Rows);

@@ -47,6 +47,7 @@ impl DiskFiles {
             }
             Err(TryLockError::Error(error)) => return Err(error),
         }
+
         Ok(DiskFiles {
             directory: Arc::new(Directory { path: path.to_owned(), handle }),
             sync_delay: Duration::ZERO,
@@ -160,7 +161,8 @@ impl Files for DiskFiles {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let (from, to) = (self.path(from), self.path(to));
+        let from = self.path(from);
+        let to = self.path(to);
         self.health.forget_file(&from);
         self.reserve.write(0, || self.health.track(|| fs::rename(&from, &to)))?;
         self.health.expect_file(to);

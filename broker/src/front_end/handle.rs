@@ -69,7 +69,8 @@ impl Broker {
         upgraded: Task<Option<Box<dyn Stream>>>,
         held: Box<dyn Send>,
     ) {
-        let (shared, stop) = (Arc::clone(&self.shared), self.shared.draining.subscribe());
+        let shared = Arc::clone(&self.shared);
+        let stop = self.shared.draining.subscribe();
         self.shared.websockets.spawn(async move {
             if let Some(stream) = upgraded.await {
                 connection::serve_websocket(stream, socket, &peer, shared, stop).await;
@@ -91,7 +92,8 @@ impl Broker {
     ) -> Result<(), wire::Error> {
         let change = wire::ClusterChange { change: Some(change) };
         self.demand(caller, action_of_change(&change), Right::Admin, "")?;
-        let (shared, caller) = (Arc::clone(&self.shared), Arc::clone(caller));
+        let shared = Arc::clone(&self.shared);
+        let caller = Arc::clone(caller);
         // A task of its own writes the audit record even if the client leaves.
         let changed =
             tokio::spawn(async move { cluster::carry_out(&shared, caller, change).await }).await;

@@ -154,11 +154,13 @@ impl LocalSession {
                     .detail("bytes", length)
                     .detail("limit", MAX_FRAME_BYTES));
             }
+
             let frame = Frame {
                 opcode: opcode as u8,
                 request_id: Some(self.next_request()),
                 payload: request.into(),
             };
+
             // The front end has reserved the memory when it read the request.
             let room = MemoryPermit::none(&self.broker.shared.budget.requests);
             requests::handle(&self.broker.shared, &self.client, frame, Some(room), Instant::now())

@@ -139,7 +139,8 @@ impl LocalSession {
         let mut claim = local::claim(Right::Publish, &publish.queue);
         claim.items = &publish.items;
         let requester = self.permit(Opcode::Publish, claim)?;
-        let (items, bytes) = (publish.items.len(), publish.encoded_len());
+        let items = publish.items.len();
+        let bytes = publish.encoded_len();
         check_count("messages", items, qwerq_proto::PUBLISH_ITEMS_MAX)?;
         if bytes > MESSAGE_BYTES_MAX as usize
             || publish.items.iter().any(|item| item.attachment.len() > ATTACHMENT_BYTES_MAX)
@@ -150,6 +151,7 @@ impl LocalSession {
             );
             return Err(ErrorCode::MessageTooLarge.with(text));
         }
+
         let shared = &self.broker.shared;
         let mut place = self.client.enter_window(bytes as u64)?;
         // The front end has reserved the memory when it read the request.

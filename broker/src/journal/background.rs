@@ -157,6 +157,7 @@ mod tests {
             );
             assert!(!is_ahead || pace.piece_bytes() == PIECE_BYTES);
         }
+
         background.grew(1);
         assert_eq!(pace.piece_bytes(), LATE_PIECE_BYTES);
         drop(pace);

@@ -96,6 +96,7 @@ impl Batch {
             last = Applied { term: record::term(&self.buffer, at), index: last.index + 1, crc };
             at = end;
         }
+
         debug_assert_eq!(at, self.buffer.len(), "records fill the buffer");
         self.buffer.resize(self.len(), 0);
         let header = BatchHeader {
@@ -222,7 +223,9 @@ impl<'a> WholeBatch<'a> {
 
     /// Its records in order, with what each adds to the chain.
     pub(super) fn records(&self) -> impl Iterator<Item = (Record<'a>, Applied)> + use<'a> {
-        let (bytes, header, base) = (self.bytes, self.header, self.offset);
+        let bytes = self.bytes;
+        let header = self.header;
+        let base = self.offset;
         let mut last = header.previous;
         let mut at = BATCH_HEADER;
         (0..header.records).map(move |_| {

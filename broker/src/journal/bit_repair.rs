@@ -54,6 +54,7 @@ pub(super) fn record(
     if start + RECORD_HEADER > batch.len() {
         return None;
     }
+
     let raw = record::at(batch, start);
     let from = start + 4;
     if let Some(covered) = batch.get(from..raw.end) {
@@ -67,6 +68,7 @@ pub(super) fn record(
             return Some((raw, State::Mended));
         }
     }
+
     // The flipped bit may be in the length field.
     let length = u32_at(batch, from);
     for bit in 0..u32::BITS {
@@ -75,6 +77,7 @@ pub(super) fn record(
             return Some((raw, State::Mended));
         }
     }
+
     put(batch, from, &length.to_le_bytes());
     // The next record confirms the length.
     let ends = raw.end <= batch.len()
@@ -100,7 +103,9 @@ pub(super) fn rest(batch: &[u8], from: usize, last_crc: u32) -> Option<IntactTai
     let mut bytes_left = 16 * batch.len();
     for at in from + 1..batch.len().saturating_sub(RECORD_HEADER) {
         let first = record::at(batch, at);
-        let (mut start, mut previous, mut records) = (first.end, first.crc, 0);
+        let mut start = first.end;
+        let mut previous = first.crc;
+        let mut records = 0;
         while start <= batch.len() - RECORD_HEADER {
             let next = record::at(batch, start);
             // No record is empty.
@@ -111,6 +116,7 @@ pub(super) fn rest(batch: &[u8], from: usize, last_crc: u32) -> Option<IntactTai
             let Some(next) = record::parse(batch, start, previous) else { break };
             (start, previous, records) = (next.end, next.crc, records + 1);
         }
+
         if records > 0 && previous == last_crc {
             return Some(IntactTail { start: first.end, previous: first.crc, records });
         }
@@ -120,18 +126,21 @@ pub(super) fn rest(batch: &[u8], from: usize, last_crc: u32) -> Option<IntactTai
 
 /// Corrects one bit of a batch whose header is known. Returns whether the batch is intact then.
 pub(super) fn batch(bytes: &mut [u8], header: &BatchHeader, store_id: u128, offset: u32) -> bool {
-    let (mut at, mut last) = (BATCH_HEADER, header.previous.crc);
+    let mut at = BATCH_HEADER;
+    let mut last = header.previous.crc;
     for _ in 0..header.records {
         match record(bytes, at, last, header.last_crc) {
             Some((raw, State::Whole | State::Mended)) => (at, last) = (raw.end, raw.crc),
             _ => return false,
         }
     }
+
     let Some(padding) =
         bytes.get_mut(at..).filter(|padding| last == header.last_crc && padding.len() < ALIGN)
     else {
         return false;
     };
+
     padding.fill(0);
     header.encode(store_id, offset, bytes);
     WholeBatch::check(*header, offset, bytes).is_some()

@@ -169,6 +169,7 @@ impl<F: Files> Journal<F> {
             "invalid segment size of {} bytes",
             options.segment_bytes
         );
+
         let recovered = recovery::recover(&files, &options, after)?;
         let newest = recovered.live.back().expect("recovery leaves a segment");
         // The journal works without an end mark.
@@ -221,7 +222,8 @@ impl<F: Files> Journal<F> {
         self.shared.healthy()?;
         assert!(self.ahead.is_empty(), "what was written ahead arrives first");
         let mut took = self.make_room(&batch)?;
-        let (bytes, sync) = (batch.len(), self.options.durability == Durability::Fsync);
+        let bytes = batch.len();
+        let sync = self.options.durability == Durability::Fsync;
         let appended = self.poisoning(|journal| journal.write(batch, sync, &mut took))?;
         self.slow.note(took, bytes, &self.background);
         Ok(appended)
@@ -306,10 +308,12 @@ impl<F: Files> Journal<F> {
         if bytes > self.batch_bytes_max() {
             return Err(JournalError::TooLarge { bytes, capacity: self.batch_bytes_max() });
         }
+
         self.background.grew(bytes);
         let mut took = CommitTimes::default();
         if self.end as usize + bytes > self.options.segment_bytes as usize {
-            let (began, end) = (Instant::now(), self.last);
+            let began = Instant::now();
+            let end = self.last;
             // The sync of a batch that is written ahead covers only its own segment.
             self.sync_deferred()?;
             self.poisoning(|journal| journal.begin_segment(end, false))?;
@@ -344,6 +348,7 @@ impl<F: Files> Journal<F> {
             self.sync_current()?;
             took.sync = began.elapsed() - took.write;
         }
+
         if let Some(live) = self.shared.live_mut().back_mut() {
             live.grew(first_index, last.index, base);
         }
@@ -502,6 +507,7 @@ impl<F: Files> Journal<F> {
         if !self.spares.is_empty() {
             return None;
         }
+
         self.spare = SpareRequest::Asked;
         let segment_bytes = self.options.segment_bytes;
         // The spare is due long before the segment is full, so that it is ready for a burst.
@@ -595,6 +601,7 @@ impl<F: Files> Journal<F> {
             file_bytes: self.options.segment_bytes,
         };
         slot.write(0, &header.encode(self.options.store_id))?;
+
         // A batch behind a header that is not on the disk would be out of recovery's sight after a
         // crash, and could come back once the same header is written again.
         slot.sync()?;
@@ -603,6 +610,7 @@ impl<F: Files> Journal<F> {
         } else {
             self.unsynced.push((self.number, Arc::clone(&self.current)));
         }
+
         self.number = header.number;
         self.last = previous;
         self.end = HEADER_END;

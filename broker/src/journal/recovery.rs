@@ -65,24 +65,28 @@ pub(super) fn recover<F: Files>(
     if found.headed.is_empty() {
         return create(files, options, after, found, mark);
     }
+
     refuse_gone(files, options, &found)?;
     let begins = |(header, _): &HeadedSegment<_>| header.first_index() <= wanted;
     let Some(start) = found.headed.iter().rposition(begins) else {
         let first = found.headed[0].0.first_index();
         return Err(behind(files, after, format!("begins at index {first}")));
     };
+
     let walk = walk(files, options, after, &found.headed[start..])?;
     for (at, (header, segment)) in found.headed.iter().enumerate() {
         if at >= start || options.kept.contains(&header.segment) {
             refuse_truncated(header, &segment.slot)?;
         }
     }
+
     refuse_corruption(options, &found, start, &walk)?;
     if repair_last_write(options, &walk)? {
         let mut recovered = recover(files, options, after)?;
         recovered.ending.mended = true;
         return Ok(recovered);
     }
+
     if let Some(mark) = mark {
         refuse_early_end(&walk, &mark)?;
     }
@@ -90,6 +94,7 @@ pub(super) fn recover<F: Files>(
         let state = format!("ends at index {}", walk.last.index);
         return Err(behind(files, after, state));
     }
+
     let in_order = mark.map(|mark| mark.closed && mark.number == walk.number);
     let ending = LastShutdown { in_order, mended: false, unread: read_torn_tail(options, &walk)? };
     if let Some(unread) = &ending.unread {
@@ -132,6 +137,7 @@ fn find<F: Files>(
         let path = files.display(&name);
         let file = files.open(&name).map_err(|error| io_error(&path, "open", error))?;
         let slot = Slot { id, name, path, file };
+
         // A killed process leaves bytes that the system has and the disk does not; a failed sync
         // leaves bytes that never will be there. What counts is what the disk holds.
         slot.sync()?;
@@ -154,6 +160,7 @@ fn find<F: Files>(
             None => found.damaged.push(slot),
         }
     }
+
     let headers = found.headed.iter().map(|(header, _)| header).chain(&kept);
     let first_needed = headers
         .filter(|header| header.first_index() <= wanted)
@@ -170,10 +177,12 @@ fn find<F: Files>(
             }),
         ));
     }
+
     found.headed.sort_by_key(|(header, _)| header.segment);
     found.damaged.sort_by_key(|slot| slot.id);
     for pair in found.headed.windows(2) {
-        let (one, twin) = (&pair[0].1, &pair[1].1);
+        let one = &pair[0].1;
+        let twin = &pair[1].1;
         if one.number == twin.number {
             return Err(twins(&one.slot.path, &twin.slot.path, one.number));
         }
@@ -215,6 +224,7 @@ fn header_of<H: File>(
     if read.map_err(|error| slot.read_failed(error))? < SEGMENT_HEADER {
         return Ok(None);
     }
+
     match SegmentHeader::decode(&bytes, options.store_id) {
         ParsedHeader::Whole(header) => Ok(Some(header)),
         ParsedHeader::Damaged => Ok(None),
@@ -252,6 +262,7 @@ fn create<F: Files>(
     if let Some(End { index: reached, .. }) = mark.filter(|mark| mark.index > begins_after.index) {
         return Err(JournalError::Gone { directory: files.display(""), reached });
     }
+
     if options.has_begun && options.begins_after.is_none() {
         return Err(JournalError::Missing { directory: files.display("") });
     }
@@ -328,6 +339,7 @@ fn walk<F: Files>(
                 live.cut(header.first_index());
             }
         }
+
         walk.number = header.number;
         walk.last = header.previous;
         walk.end = HEADER_END;
@@ -345,6 +357,7 @@ fn walk<F: Files>(
             {
                 break "the batch does not continue the one before it";
             }
+
             if batch.header.previous.index < after.index && after.index <= batch.last.index {
                 batch.records().try_for_each(|(_, applied)| check(applied))?;
             }
@@ -420,6 +433,7 @@ fn repair_last_write<H: File>(options: &Options, walk: &Walk<H>) -> Result<bool,
     else {
         return Ok(false);
     };
+
     let mut bytes = vec![0; header.length as usize];
     let read = slot
         .file
@@ -428,6 +442,7 @@ fn repair_last_write<H: File>(options: &Options, walk: &Walk<H>) -> Result<bool,
     if read < bytes.len() || !bit_repair::batch(&mut bytes, &header, options.store_id, walk.end) {
         return Ok(false);
     }
+
     slot.write(walk.end, &bytes)?;
     slot.sync()?;
     Ok(true)
@@ -477,6 +492,7 @@ fn refuse_corruption<H: File>(
             }
         }
     }
+
     for slot in &found.damaged {
         if let Some(proof) = proof(slot, options, HEADER_END, walk.number)? {
             let defect = "the segment header does not match its checksum";

@@ -88,6 +88,7 @@ impl<F: Files> Salvage<F> {
                 salvage.segments.push((header, slot));
             }
         }
+
         salvage.segments.sort_by_key(|(header, _)| (header.segment, header.number));
         salvage.segments.dedup_by_key(|(header, _)| header.segment);
         Ok(salvage)
@@ -122,6 +123,7 @@ impl<F: Files> Salvage<F> {
             ParsedHeader::Damaged if read < SEGMENT_HEADER => return Ok(None),
             ParsedHeader::Damaged => {}
         }
+
         // A start wipes the header of a segment that it does not need. If this one is needed, the
         // walk or a start says so.
         let is_wiped = head.iter().all(|byte| *byte == 0);
@@ -130,6 +132,7 @@ impl<F: Files> Salvage<F> {
             self.flaw(slot, 0, "one bit of the segment's header is wrong".to_owned(), 0);
             return Ok(Some(header));
         }
+
         // The file may still have batches of the segment that it was before.
         let batches = Scan::new(&slot.file, self.store_id)
             .headers_above(HEADER_END, 0)
@@ -139,10 +142,12 @@ impl<F: Files> Salvage<F> {
         else {
             return Ok(None);
         };
+
         if !is_wiped {
             self.flaw(slot, 0, "the segment's header is damaged".to_owned(), 0);
         }
-        let (number, previous) = (first.number - 1, first.previous);
+        let number = first.number - 1;
+        let previous = first.previous;
         Ok(Some(SegmentHeader {
             segment: first.segment,
             cut: false,
@@ -184,6 +189,7 @@ impl<F: Files> Salvage<F> {
                 );
                 self.may_be_more();
             }
+
             if header.number < walk.number {
                 continue;
             }
@@ -197,11 +203,13 @@ impl<F: Files> Salvage<F> {
                     lost,
                 );
             }
+
             walk.number = header.number;
             walk.reached = header.previous.index;
             let end = self.segment(header, slot, &mut walk)?;
             former = Some((slot, end));
         }
+
         if let (Some((slot, end)), Some((header, _))) = (former, segments.last()) {
             let expected =
                 Expected { segment: header.segment, number: walk.number + 1, previous: walk.last };
@@ -212,6 +220,7 @@ impl<F: Files> Salvage<F> {
                 self.may_be_more();
             }
         }
+
         // What the store has may be gone from the journal.
         let last = if walk.last.index < after.index { after } else { walk.last };
         let reached = mark.map_or(0, |End { index, .. }| index).max(known);
@@ -229,6 +238,7 @@ impl<F: Files> Salvage<F> {
             // Records after the last end mark leave no trace.
             self.flaws.push(Flaw { file, offset, what, lost, may_be_more: lost == 0 });
         }
+
         self.last = last;
         self.segments = segments;
         Ok(())
@@ -265,6 +275,7 @@ impl<F: Files> Salvage<F> {
                 offset += batch.length;
                 continue;
             }
+
             let mut scan = Scan::new(&slot.file, self.store_id);
             let later =
                 scan.headers_above(offset, walk.number).map_err(|error| slot.read_failed(error))?;
@@ -273,6 +284,7 @@ impl<F: Files> Salvage<F> {
             else {
                 return Ok(offset);
             };
+
             let lost = walk.skip_to(batch.previous);
             self.flaw(
                 slot,
@@ -297,9 +309,10 @@ impl<F: Files> Salvage<F> {
             .read_at(u64::from(offset), &mut bytes)
             .map_err(|error| slot.read_failed(error))?;
         bytes.truncate(read);
-        let (mut at, mut last) = (BATCH_HEADER, header.previous);
-        let (mut index, end) =
-            (header.first_index(), header.previous.index + u64::from(header.records));
+        let mut at = BATCH_HEADER;
+        let mut last = header.previous;
+        let mut index = header.first_index();
+        let end = header.previous.index + u64::from(header.records);
         while index <= end {
             let place = u64::from(offset) + at as u64;
             let Some((raw, state)) = bit_repair::record(&mut bytes, at, last.crc, header.last_crc)
@@ -313,6 +326,7 @@ impl<F: Files> Salvage<F> {
                 (at, last.crc, index) = (rest.start, rest.previous, end + 1 - rest.records);
                 continue;
             };
+
             let position = |at: usize| Position {
                 segment: header.segment,
                 offset: offset + u32::try_from(at).expect("a batch fits a segment"),
@@ -327,6 +341,7 @@ impl<F: Files> Salvage<F> {
                     self.flaw(slot, place, format!("record {index} fails its checksum"), 0)
                 }
             }
+
             last = Applied { term: raw.term, index, crc: raw.crc };
             if index == walk.after.index && last != walk.after {
                 self.flaw(
@@ -336,6 +351,7 @@ impl<F: Files> Salvage<F> {
                     0,
                 );
             }
+
             if index > walk.after.index {
                 let payload = &bytes[raw.start..raw.end];
                 let record = Record {
@@ -354,6 +370,7 @@ impl<F: Files> Salvage<F> {
             }
             (at, index) = (raw.end, index + 1);
         }
+
         walk.number = header.number;
         walk.last = Applied { index: end, crc: header.last_crc, ..last };
         walk.reached = walk.last.index;
@@ -369,10 +386,12 @@ impl<F: Files> Salvage<F> {
         if slot.file.read_at(u64::from(position.offset), out)? < out.len() {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let (from, to) = (position.offset as usize, position.offset as usize + out.len());
+        let from = position.offset as usize;
+        let to = position.offset as usize + out.len();
         for (at, bytes) in self.mended.iter().filter(|(at, _)| at.segment == position.segment) {
             let start = at.offset as usize;
-            let (first, end) = (from.max(start), to.min(start + bytes.len()));
+            let first = from.max(start);
+            let end = to.min(start + bytes.len());
             if first < end {
                 out[first - from..end - from].copy_from_slice(&bytes[first - start..end - start]);
             }

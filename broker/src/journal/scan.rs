@@ -80,6 +80,7 @@ impl<'a, H: File> Scan<'a, H> {
                 return Ok(found);
             }
             let last = bytes.len() - BATCH_HEADER;
+
             // Most of a segment that was written in advance is zeros, which are quick to compare.
             let is_blank = bytes[0] == 0 && bytes[1..] == bytes[..bytes.len() - 1];
             for at in (0..=last).step_by(ALIGN).take_while(|_| !is_blank) {

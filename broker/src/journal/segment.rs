@@ -87,6 +87,7 @@ impl SegmentHeader {
         if version != VERSION {
             return ParsedHeader::Version(version);
         }
+
         let found = u128::from(u64_at(bytes, 16)) | u128::from(u64_at(bytes, 24)) << 64;
         if found != store_id {
             return ParsedHeader::Foreign(found);
@@ -94,6 +95,7 @@ impl SegmentHeader {
         let Some(previous_index) = u64_at(bytes, 56).checked_sub(1) else {
             return ParsedHeader::Damaged;
         };
+
         ParsedHeader::Whole(SegmentHeader {
             segment: u32_at(bytes, 32),
             cut: u32_at(bytes, 36) != 0,
@@ -340,6 +342,7 @@ mod tests {
         let ParsedHeader::Whole(read) = SegmentHeader::decode(&bytes, 5) else {
             panic!("a header that was just written is whole")
         };
+
         assert_eq!(read, header);
         assert!(matches!(SegmentHeader::decode(&bytes, 6), ParsedHeader::Foreign(5)));
         for bit in 0..SEGMENT_HEADER * 8 {

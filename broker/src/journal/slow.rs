@@ -48,6 +48,7 @@ impl SlowCommits {
             self.unlogged += 1;
             return;
         }
+
         self.logged = Some(Instant::now());
         tracing::warn!(
             segment_ms = took.segment.as_millis(),

@@ -50,11 +50,13 @@ pub(super) fn at_end<H: File>(
     if read < BATCH_HEADER {
         return Ok(None);
     }
+
     let whole = BatchHeader::decode(&head, store_id, offset)
         .filter(|header| header.number == expected.number);
     if whole.is_none() && fields_alike(&head, expected) < FIELDS_ALIKE {
         return Ok(None);
     }
+
     let length = whole.map_or(u32_at(&head, 12), |header| header.length) as usize;
     // A damaged header may state too small a length. The records then show how far the batch goes.
     let mut bytes =
@@ -64,11 +66,14 @@ pub(super) fn at_end<H: File>(
         .read_at(u64::from(offset), &mut bytes)
         .map_err(|error| slot.read_failed(error))?;
     bytes.truncate(read);
-    let (mut records, mut at, mut crc) = (Vec::new(), BATCH_HEADER, expected.previous.crc);
+    let mut records = Vec::new();
+    let mut at = BATCH_HEADER;
+    let mut crc = expected.previous.crc;
     while let Some(raw) = record::parse(&bytes, at, crc) {
         records.push((raw.kind, bytes[raw.start..raw.end].to_vec()));
         (at, crc) = (raw.end, raw.crc);
     }
+
     let end = if whole.is_some() { length } else { length.min(read) };
     Ok(Some(TornTail {
         file: slot.path.clone(),

@@ -147,6 +147,7 @@ impl Denials {
                 kind.0 = Denied { who, ..others };
             }
         }
+
         let sum = sums.entry(kind).or_insert_with(|| Sum { count: 0, ..new.clone() });
         sum.count = sum.count.saturating_add(new.count);
         sum.first = sum.first.min(new.first);
@@ -227,6 +228,7 @@ mod tests {
             ..Denied::default()
         };
         assert_eq!(denials.until_due(0), None);
+
         denials.note(500_000, from("a".to_owned()), &error);
         denials.note(501_000, from("a".to_owned()), &error);
         let until_due = [502_000, 570_000, 499_990, 0].map(|now| denials.until_due(now));
@@ -238,11 +240,13 @@ mod tests {
         for number in 0..2 * KINDS_MAX {
             denials.note(502_000, from(number.to_string()), &error);
         }
+
         let sums = denials.take();
         assert_eq!(
             (sums.len(), sums.iter().map(|sum| sum.count).sum::<u64>()),
             (KINDS_OF_TOKEN_MAX + 1, 2 + 2 * KINDS_MAX as u64)
         );
+
         let first = sums.iter().find(|sum| sum.from == "a").expect("it came first");
         assert_eq!(
             (first.count, first.at_ms, first.until_ms, first.outcome.as_str()),
@@ -268,6 +272,7 @@ mod tests {
             sums.iter().all(|sum| !sum.who.is_empty())
                 && sums.iter().any(|sum| sum.who == "billing" && sum.queue == "orders")
         );
+
         (0..2 * KINDS_MAX)
             .for_each(|number| denials.note(1, denied(&number.to_string(), String::new()), &error));
         assert_eq!(denials.take().len(), KINDS_MAX + 1);

@@ -25,7 +25,8 @@ pub(super) fn change(
     caller: &Arc<Caller>,
     change: wire::ClusterChange,
 ) {
-    let (shared, caller) = (Arc::clone(shared), Arc::clone(caller));
+    let shared = Arc::clone(shared);
+    let caller = Arc::clone(caller);
     tokio::spawn(async move {
         let done = carry_out(&shared, caller, change).await.map(|()| wire::Done::default());
         reply(&shared, op::ClusterChange, requester, &done);

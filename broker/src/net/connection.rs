@@ -136,6 +136,7 @@ async fn serve_either(
     encode_frame(&mut frame, Opcode::Error, None, &error);
     let (read, write) = socket.into_split();
     let mut sink = StreamSink(write);
+
     // A peer that is gone needs no answer.
     let _ = timeout(FLUSH_TIMEOUT, sink.write(&frame, &|_| {})).await;
     sink.close(&CloseReason::Refused(error.name)).await;
@@ -164,7 +165,8 @@ pub(crate) async fn serve_websocket(
 
 /// Serves the set-up of this process, which is the admin without a token.
 pub(crate) async fn serve_setup(stream: tokio::io::DuplexStream, shared: Arc<Shared>) {
-    let ((read, write), stop) = (tokio::io::split(stream), shared.draining.subscribe());
+    let (read, write) = tokio::io::split(stream);
+    let stop = shared.draining.subscribe();
     run_session(
         StreamSource(read),
         StreamSink(write),
@@ -230,12 +232,14 @@ async fn run_session(
                 tracing::debug!(%peer, code = error.name, message = error.message, "protocol error");
                 reader.send_error(error);
             }
+
             shared.calls.closed(session, end.is_ok());
             let _ = close_reason.set(match &end {
                 Ok(()) => CloseReason::Draining,
                 Err(Disconnect::Gone) => CloseReason::Left,
                 Err(Disconnect::Protocol(error)) => CloseReason::Refused(error.name.clone()),
             });
+
             // The shard closes the outbox once it has answered all that came before.
             shared.send(Command::Closed { session, graceful: end.is_ok() });
             refused = matches!(end, Err(Disconnect::Protocol(_)));
@@ -251,11 +255,13 @@ async fn run_session(
             refused = true;
         }
     }
+
     // The writer ends by itself when the outbox is drained or the socket gone, unless the peer does
     // not read.
     if !writer.is_finished() && timeout(FLUSH_TIMEOUT, &mut writer).await.is_err() {
         writer.abort();
     }
+
     if refused {
         linger(&mut source).await;
     }
@@ -323,11 +329,13 @@ async fn handshake(
     let Some(frame) = running_time::timeout(HELLO_TIMEOUT, first).await else {
         return Err(Disconnect::protocol(hello_timeout()));
     };
+
     let Frame { opcode, request_id, payload } = frame?;
     if opcode != Opcode::Hello as u8 {
         let text = format!("the first frame must be HELLO (0x40), and this one is {opcode:#04x}");
         return Err(Disconnect::protocol(ErrorCode::HelloRequired.with(text)));
     }
+
     let hello = wire::Hello::decode(payload).map_err(|error| {
         Disconnect::protocol(
             ErrorCode::MalformedMessage
@@ -341,12 +349,14 @@ async fn handshake(
     if let Some(cluster) = shared.cluster.as_ref().filter(|_| !hello::is_for_any_node(&hello)) {
         Box::pin(cluster.await_leader()).await;
     }
+
     let mut checked = hello::check(shared, session, &hello, way);
     if checked.as_ref().is_err_and(is_wrong_token) {
         checked = Box::pin(shared.learn_tokens(address))
             .await
             .and_then(|()| hello::check(shared, session, &hello, way));
     }
+
     let (who, ack) = match checked {
         Ok(checked) => checked,
         Err(error) => {
@@ -448,6 +458,7 @@ impl Reader<'_> {
                     self.let_shard_catch_up().await?;
                 }
             }
+
             if was_large {
                 // Frees the buffer of the large frame.
                 buffer = BytesMut::from(&buffer[..]);
@@ -456,6 +467,7 @@ impl Reader<'_> {
             if self.outbox.is_backed_up() {
                 self.pause_reading(self.outbox.until_read()).await?;
             }
+
             let missing = self.decoder.missing(&buffer);
             // A header alone reserves no memory: the client must send a part of the frame first.
             if missing > READ_BYTES
@@ -466,6 +478,7 @@ impl Reader<'_> {
                 let room = self.pause_reading(self.shared.budget.requests.take(whole)).await?;
                 self.partial = Some(PartialFrame { room, moved: (Instant::now(), buffer.len()) });
             }
+
             buffer.reserve(if self.partial.is_some() {
                 missing.max(READ_BYTES)
             } else {
@@ -535,6 +548,7 @@ impl Reader<'_> {
         if let Ok(done) = timeout(SHORT_WAIT, &mut wait).await {
             return Ok(done);
         }
+
         self.shared.send(Command::Unheard(self.client.session));
         let done = loop {
             match running_time::timeout(LIVENESS_INTERVAL, &mut wait).await {
@@ -638,6 +652,7 @@ impl Writer {
                 // frame.
                 return;
             }
+
             // A pong of the transport does not count as a heartbeat.
             if !frames.is_empty() {
                 said = Instant::now();
@@ -743,12 +758,14 @@ mod tests {
         let mut buffer = BytesMut::new();
         let ack = next(&mut client, &mut buffer).await.expect("HELLO_ACK");
         assert_eq!((ack.opcode, ack.request_id), (Opcode::HelloAck as u8, Some(5)));
+
         let greeted = Instant::now();
         let beat = next(&mut client, &mut buffer).await.expect("a heartbeat");
         assert_eq!(
             (beat.opcode, greeted.elapsed().as_secs()),
             (Opcode::Heartbeat as u8, HEARTBEAT.as_secs())
         );
+
         served.await.expect("the connection ends");
         assert!(
             (SILENCE..SILENCE + FLUSH_TIMEOUT + Duration::from_secs(2))
@@ -757,6 +774,7 @@ mod tests {
             greeted.elapsed()
         );
         assert!(matches!(inbox.recv(), Ok(Command::Opened { .. })));
+
         let Ok(Command::Reply { frames, .. }) = inbox.recv() else {
             panic!("the error goes behind earlier replies")
         };
@@ -796,6 +814,7 @@ mod tests {
         stopping.send_replace(Some(told + DRAIN));
         let goaway = next(&mut client, &mut buffer).await.expect("GOAWAY");
         assert_eq!((goaway.opcode, told.elapsed().as_secs()), (Opcode::GoAway as u8, 0));
+
         served.await.expect("the connection ends");
         // The test has no shard, which would close the outbox.
         assert_eq!(told.elapsed().as_secs(), (DRAIN + FLUSH_TIMEOUT).as_secs());
@@ -824,6 +843,7 @@ mod tests {
         let frame = next(&mut client, &mut BytesMut::new()).await.expect("an ERROR");
         assert_eq!(wire::Error::decode(frame.payload).expect("an ERROR").name, "hello-timeout");
         assert_eq!(connected.elapsed().as_secs(), HELLO_TIMEOUT.as_secs());
+
         drop(client);
         served.await.expect("the connection ends");
         assert!(inbox.try_recv().is_err(), "the shard never hears of it");
@@ -921,6 +941,7 @@ mod tests {
             "leases do not run out meanwhile"
         );
         assert!(inbox.try_recv().is_err() && !sending.is_finished());
+
         drop(others);
         let _client = sending.await.expect("it runs").expect("it is read");
         tokio::time::sleep(Duration::from_millis(1)).await;

@@ -44,7 +44,8 @@ pub(super) async fn compile(shared: &Shared, queue: &str, expression: &str) {
     }
     let Some(version) = version_for(&shared.registry, queue) else { return };
     if shared.registry.compiled_filter(&version.contract, expression).is_none() {
-        let (registry, expression) = (Arc::clone(&shared.registry), expression.to_owned());
+        let registry = Arc::clone(&shared.registry);
+        let expression = expression.to_owned();
         drop(
             tokio::task::spawn_blocking(move || registry.filter(&version.contract, &expression))
                 .await,
@@ -76,7 +77,9 @@ pub(super) async fn errors_under(
     if expressions.is_empty() {
         return Arc::default();
     }
-    let (contract, active) = (contract.clone(), version_for(&shared.registry, queue));
+
+    let contract = contract.clone();
+    let active = version_for(&shared.registry, queue);
     let compile = move || -> FilterErrors {
         let active = active.as_ref().map(|version| &version.contract);
         expressions

@@ -40,6 +40,7 @@ pub(super) fn check(
         };
         return Err(ErrorCode::Unauthorized.with(text));
     };
+
     if hello.min_protocol > PROTOCOL_VERSION || hello.max_protocol < PROTOCOL_VERSION {
         return Err(ErrorCode::VersionUnsupported
             .with(format!(
@@ -49,6 +50,7 @@ pub(super) fn check(
             ))
             .detail("broker_protocol", PROTOCOL_VERSION));
     }
+
     if let Some(cluster) = &shared.cluster
         && !is_for_any_node(hello)
     {
@@ -63,6 +65,7 @@ pub(super) fn check(
                 .with("the broker is still applying the --apply file; try again in a moment"));
         }
     }
+
     let ack = wire::HelloAck {
         protocol: PROTOCOL_VERSION,
         features: granted(shared, &hello.features),

@@ -145,7 +145,8 @@ impl Shared {
 
     /// A broker without stored tokens, whose shard is played by a test.
     pub(crate) fn in_tests(config: Config, shard: Sender<Command>) -> Shared {
-        let (metrics, registry) = (Arc::new(Metrics::new()), Arc::new(Registry::new()));
+        let metrics = Arc::new(Metrics::new());
+        let registry = Arc::new(Registry::new());
         let policies = Arc::new(Policies::new(config.schema_mode));
         let calls = Arc::new(Calls::new(
             Arc::clone(&registry),

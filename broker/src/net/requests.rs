@@ -202,7 +202,9 @@ async fn carry_out(
             ErrorCode::Unsupported.with(text).detail("opcode", frame.opcode),
         ));
     };
-    let (session, payload) = (client.session, frame.payload);
+
+    let session = client.session;
+    let payload = frame.payload;
     let incoming = Incoming { shared, client, opcode, request_id: frame.request_id };
     lists::check(opcode, &payload).map_err(Refused::Request)?;
     // Requests and replies pass from one connection to another at once, and wait there until they
@@ -212,12 +214,14 @@ async fn carry_out(
     {
         shared.budget.answers.until_not_full().await;
     }
+
     let Some(request) = Request::of(opcode, payload) else {
         let text = format!("{} is not a request", opcode.name());
         return Err(Refused::Request(
             ErrorCode::Unsupported.with(text).detail("opcode", opcode as u8),
         ));
     };
+
     // No `_` arm: a new row of the table must get a handler.
     let command = match request {
         Request::Publish(request) => {
@@ -402,6 +406,7 @@ async fn publish(
     // A small frame cannot have so many headers that they matter.
     let headers = if bytes > ALLOWANCE_BYTES { headers } else { 0 };
     let mut place = incoming.client.enter_window(bytes).map_err(Refused::Request)?;
+
     // Before it is decoded: many small items take more memory than their bytes.
     let memory = bytes + items as u64 * ITEM_MEMORY_BYTES + headers as u64 * ENTRY_MEMORY_BYTES;
     // The results and the reply take about as much again as the decoded items.
@@ -410,6 +415,7 @@ async fn publish(
         Some(room) => place.keep(room, memory),
         None => place.take_room(&shared.budget.requests, memory).await,
     }
+
     let (requester, publish) =
         incoming.permit(publish::decode(request.payload, items), request.claim)?;
     hand_over(
@@ -435,12 +441,14 @@ pub(crate) async fn hand_over(shared: &Shared, client: &Client, mut command: Box
         command.violations =
             for_each_item(&error).take(command.publish.items.len()).enumerate().collect();
     }
+
     // What a front end has found in JSON says more than what the check finds in the same bytes.
     override_violations(&mut command, known);
     if let (Some(began), true) = (checking, command.schema_version != 0) {
         let checked = Some((began, Instant::now()));
         command.traced.iter_mut().for_each(|item| item.checked = checked);
     }
+
     // After the checks, so that slow rules do not hold a permit that others wait for.
     if let Some(place) = &mut command.place {
         place.take_turn(&shared.budget.at_shard).await;
@@ -486,6 +494,7 @@ async fn check(
             }
         }
     }
+
     override_violations(command, refused);
     if let Some(path) = policy.lane_by {
         command.lanes = command.read_lanes(contract, &path).map(|lanes| FieldLanes { path, lanes });
@@ -559,11 +568,13 @@ async fn register_schema(
         );
         return Err(Refused::Request(ErrorCode::InvalidArgument.with(text)));
     }
+
     if !reply_type.is_empty() && !result_type.is_empty() {
         let text = "a contract has a reply type or a result type, not both; use a reply for \
             calls, and a result for stored messages";
         return Err(Refused::Request(ErrorCode::InvalidArgument.with(text)));
     }
+
     let compile = move || {
         Contract::compile(&descriptor_set, &message_type, Answer::of(&reply_type, &result_type))
     };
@@ -571,11 +582,13 @@ async fn register_schema(
     let contract = blocking(compile).await.unwrap_or_else(|| {
         Err(ErrorCode::SchemaInvalid.with("the descriptor set cannot be compiled"))
     });
-    let (contract, sources) = (Arc::new(contract.map_err(Refused::Request)?), Arc::new(sources));
+    let contract = Arc::new(contract.map_err(Refused::Request)?);
+    let sources = Arc::new(sources);
     let own = Candidate::of(0, &contract);
     let command = |check| {
-        let (queue, contract, sources) =
-            (queue.clone(), Arc::clone(&contract), Arc::clone(&sources));
+        let queue = queue.clone();
+        let contract = Arc::clone(&contract);
+        let sources = Arc::clone(&sources);
         Command::Register(Box::new(RegisterCommand {
             requester,
             queue,

@@ -52,9 +52,12 @@ pub(super) async fn check(
     unknown: Unknown,
     command: &mut PublishCommand,
 ) {
-    let (now_ms, began) = (arrival_ms(command.received), Instant::now());
+    let now_ms = arrival_ms(command.received);
+    let began = Instant::now();
     let holds_memory = command.place.as_ref().is_some_and(|place| !place.is_in_allowance());
-    let (mut now, mut gives_way, mut error_bytes) = (began, false, 0);
+    let mut now = began;
+    let mut gives_way = false;
+    let mut error_bytes = 0;
     command.rules.enforced_by = contract.enforced().cloned();
     for (at, item) in command.publish.items.iter().enumerate() {
         let own = command.item_versions.get(at).and_then(|number| contract.version(*number));

@@ -111,6 +111,7 @@ impl Shared {
         {
             return Err(cluster.not_leader());
         }
+
         if queue.is_empty() {
             let mut stats = self.stats(caller, GroupsOf::None).await;
             // Only the leader knows the consumers. Without one, the cluster's trouble is all that
@@ -118,11 +119,13 @@ impl Shared {
             stats.queues.retain(|_| follows.is_none());
             return self.status_from(caller, &stats, &self.check(&stats.queues), request).await;
         }
+
         if let Some(stats) = self.stats_of_router(caller, queue).await {
             let skipped =
                 self.skipped_at_start(|name| stats.queues.iter().any(|job| *job.name == *name));
             return self.describe(&stats, &self.check(&stats.queues), skipped, request).await;
         }
+
         caller
             .who
             .demand(Right::Look, &excerpt(queue))
@@ -136,6 +139,7 @@ impl Shared {
         if queues.is_empty() {
             queues = self.stats_with_dead_letters(caller, &excerpt(queue)).await;
         }
+
         if queues.is_empty() {
             return Err(queue_not_found(queue));
         }
@@ -219,6 +223,7 @@ impl Shared {
         if stats.at_ms == 0 {
             return Err(draining());
         }
+
         let limit = match request.limit as usize {
             0 => LIMIT_DEFAULT,
             limit => limit.min(LIMIT_MAX),
@@ -238,6 +243,7 @@ impl Shared {
                 step.iter().zip(causes).filter_map(|(alert, worst)| Some(alert.describe(worst?))),
             );
         }
+
         described.sort_by_key(|trouble| trouble.severity != "bad");
         described.truncate(limit);
         let certificates =

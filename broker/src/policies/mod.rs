@@ -94,6 +94,7 @@ impl Policies {
         if self.of(queue) == policy {
             return;
         }
+
         self.exceptions.rcu(|current| {
             let mut next = FxHashMap::clone(current);
             match policy == self.default {

@@ -58,6 +58,7 @@ pub(crate) fn apply_entry(
         | Body::SettledThrough { queue, .. } => before = stored(state, *queue),
         _ => {}
     }
+
     let applied = state.apply(qwerq_core::Entry { now, body });
     match &applied {
         Applied::Published { queue, replaced, .. } => {
@@ -122,7 +123,8 @@ fn forget_removed(
     let Some(messages) = state.queue(queue).map(qwerq_core::Queue::messages) else { return };
     // Positions are mostly settled in order, and leave in runs.
     for run in seqs.chunk_by(|seq, next| seq + 1 == *next) {
-        let (mut seq, end) = (run[0], run[0] + run.len() as u64);
+        let mut seq = run[0];
+        let end = run[0] + run.len() as u64;
         while seq < end {
             let stored = if messages.has(seq) {
                 seq

@@ -74,6 +74,7 @@ pub(crate) fn replacing_entries(
             substitute(&queue.name, Some(seq), name, damage, wall),
         ));
     }
+
     if is_invalid || queue.options.mode == Mode::Stream {
         steps.push(DamageEntry::Remove(id, seq));
     }
@@ -135,6 +136,7 @@ fn substitute(
     };
     let size = cause.append(&mut stored);
     let size = u32::try_from(size).expect("headers are short");
+
     // The stored form has no ordering key either.
     let properties = Properties::PLAIN;
     MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored }

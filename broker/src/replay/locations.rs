@@ -40,7 +40,9 @@ impl Locations {
     /// All messages that are not in the store yet, by queue, numbering and number.
     pub(crate) fn all(&self) -> impl Iterator<Item = ((QueueId, Space), u64, Location)> {
         let numbered = |(at, positions): (&(QueueId, Space), &Positions)| {
-            let (at, first, locations) = (*at, positions.first, positions.locations.clone());
+            let at = *at;
+            let first = positions.first;
+            let locations = positions.locations.clone();
             (first..).zip(locations).map(move |(number, location)| (at, number, location))
         };
         self.fresh.iter().flat_map(numbered).filter(|(_, _, location)| location.len > 0)

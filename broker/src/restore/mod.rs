@@ -212,8 +212,11 @@ fn read(
     progress: &dyn Fn(u64),
     mut each: impl FnMut(Piece<'_>) -> Result<(), StoreError>,
 ) -> Result<(Contents, State), RestoreError> {
-    let (manifest, mut footprint) = (backup.manifest.clone(), Footprint::default());
-    let (mut state, mut sound, mut count) = (crate::replay::empty_state(), Sound::default(), 0);
+    let manifest = backup.manifest.clone();
+    let mut footprint = Footprint::default();
+    let mut state = crate::replay::empty_state();
+    let mut sound = Sound::default();
+    let mut count = 0;
     let file_bytes = backup.read(|piece| {
         match piece {
             Piece::Row(key, value) => state.load(key, value)?,
@@ -319,6 +322,7 @@ mod tests {
         for key in OPTIONAL.into_iter().chain([&b"C"[..]]) {
             builder.add(Piece::Row(key, b"of a later format")).unwrap();
         }
+
         builder
             .add(Piece::Message(MessageKey { queue: 0, space: 0, number: 4 }, b"a message"))
             .unwrap();

@@ -202,6 +202,7 @@ async fn serve_until_stopped(
     let tls = protect(config.tls.clone(), Peers::Clients)?;
     let tls_of_nodes =
         protect(config.cluster.as_ref().and_then(|cluster| cluster.tls.clone()), Peers::Nodes)?;
+
     // The ports are taken before recovery, so that a second broker fails at once; they answer when
     // it is done.
     let broker_listener = listen(SocketAddr::new(config.bind, config.port), "--port").await?;
@@ -274,6 +275,7 @@ async fn serve_until_stopped(
         cluster: cluster.clone(),
     };
     let starting = tokio::task::spawn_blocking(move || Started::start(parts, inbox));
+
     // Front ends start while recovery waits for the disk. They answer at once, so that probes can
     // tell a slow start from a hung process.
     let mut serving = Vec::new();
@@ -281,6 +283,7 @@ async fn serve_until_stopped(
         let task = threads.run(front_end, listener, &shared, stopped(stop_receiver.clone()));
         serving.push(task.map_err(|_| ServeError::Lost { what: "listening socket" })?);
     }
+
     let started = tokio::select! {
         started = starting => started,
         () = &mut stop => {
@@ -310,6 +313,7 @@ async fn serve_until_stopped(
     for tls in [tls, tls_of_nodes].into_iter().flatten() {
         tokio::spawn(tls.keep_current());
     }
+
     if !config.bind.is_loopback() && tokens.are_none() {
         tracing::warn!(
             bind = %config.bind,
@@ -318,6 +322,7 @@ async fn serve_until_stopped(
              token create`"
         );
     }
+
     let mut connections = None;
     let running = async {
         let open = || {
@@ -350,6 +355,7 @@ async fn serve_until_stopped(
             _ = timeout(HAND_OVER, cluster.hand_over()) => {}
         }
     }
+
     tracing::info!("stopping: no longer accepting connections; finishing requests in progress");
     calls.drain();
     let goaway = Instant::now();
@@ -361,6 +367,7 @@ async fn serve_until_stopped(
             _ = timeout_at(until + LAST_FRAMES, connections) => {}
         }
     }
+
     clockwork.abort();
     // The shard holds a sender itself, so this arrives.
     let _ = commands.send(Command::Stop);

@@ -37,7 +37,9 @@ impl NoAccess {
         if !is_refusal || !directory.is_dir() {
             return None;
         }
-        let (uid, shown) = (rustix::process::geteuid().as_raw(), directory.display());
+
+        let uid = rustix::process::geteuid().as_raw();
+        let shown = directory.display();
         let remedy = match source.kind() {
             io::ErrorKind::ReadOnlyFilesystem => "mount that file system read-write".to_owned(),
             _ if has_other_owner(directory, uid) => {

@@ -16,6 +16,7 @@ pub(crate) fn check_headers(headers: &[wire::Header]) -> Result<(), wire::Error>
         return Err(ErrorCode::InvalidHeader
             .with(format!("{} headers, at most {HEADERS_MAX} are allowed", headers.len())));
     }
+
     let mut bytes = 0;
     for (at, header) in headers.iter().enumerate() {
         bytes += header.name.len() + header.value.len();
@@ -30,6 +31,7 @@ pub(crate) fn check_headers(headers: &[wire::Header]) -> Result<(), wire::Error>
                 ))
                 .detail("header", &header.name));
         }
+
         // There are few enough to compare each with each.
         if headers[..at].iter().any(|other| other.name == header.name) {
             return Err(ErrorCode::InvalidHeader
@@ -40,6 +42,7 @@ pub(crate) fn check_headers(headers: &[wire::Header]) -> Result<(), wire::Error>
                 .detail("header", &header.name));
         }
     }
+
     if bytes > HEADER_BYTES_MAX {
         return Err(ErrorCode::InvalidHeader
             .with(format!("headers of {bytes} bytes, at most {HEADER_BYTES_MAX} are allowed")));

@@ -105,7 +105,8 @@ pub(crate) fn check(opcode: Opcode, request: &[u8]) -> Result<(), wire::Error> {
 /// # Errors
 /// `invalid-argument` if there are too many.
 pub(crate) fn of_publish(request: &[u8]) -> Result<(usize, usize), wire::Error> {
-    let (mut items, mut headers) = (0, 0);
+    let mut items = 0;
+    let mut headers = 0;
     each_entry(request, List::ITEMS.path[0], |item| {
         items += 1;
         each_entry(item, List::HEADERS.path[1], |_| headers += 1);
@@ -184,6 +185,7 @@ mod tests {
             atomic: true,
             contract: vec![1; 32].into(),
         };
+
         // Field 15 as a number of 32 bits, and as a group.
         let unknown = [0x7d, 0xff, 0xff, 0xff, 0xff, 0x7b, 0x12, 0, 0x7c];
         let encoded = [&unknown[..], &publish.encode_to_vec()].concat();

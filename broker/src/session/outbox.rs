@@ -205,7 +205,8 @@ impl Outbox {
     /// Drops the held frames, because their batch has not committed.
     pub(crate) fn forget_held(&self) {
         let mut inner = self.lock();
-        let (before, length) = (inner.memory(), inner.held.len());
+        let before = inner.memory();
+        let length = inner.held.len();
         inner.held.clear();
         inner.appended -= length as u64;
         self.count(before, &inner);
@@ -220,7 +221,8 @@ impl Outbox {
         if inner.closed {
             return 0;
         }
-        let (before, length) = (inner.memory(), place(&mut inner).len());
+        let before = inner.memory();
+        let length = place(&mut inner).len();
         write(place(&mut inner));
         inner.appended += (place(&mut inner).len() - length) as u64;
         if inner.memory() > OUTBOX_BYTES_MAX as u64 {
@@ -249,7 +251,8 @@ impl Outbox {
     pub(crate) fn received(&self) -> u64 {
         let inner = self.lock();
         // The descriptor of a closed connection may belong to another one.
-        let (written, socket) = (inner.written, inner.socket.filter(|_| !inner.closed));
+        let written = inner.written;
+        let socket = inner.socket.filter(|_| !inner.closed);
         drop(inner);
         written.saturating_sub(socket.map_or(0, unacknowledged_bytes))
     }
@@ -516,7 +519,8 @@ mod tests {
     }
 
     fn direct() -> (Outbox, Arc<Narrow>) {
-        let (outbox, socket) = (Outbox::default(), Arc::new(Narrow::default()));
+        let outbox = Outbox::default();
+        let socket = Arc::new(Narrow::default());
         outbox.write_directly_to(Arc::<Narrow>::downgrade(&socket));
         (outbox, socket)
     }
@@ -556,7 +560,8 @@ mod tests {
 
     /// A writer has taken a released frame, and the fence is shut.
     async fn at_the_fence() -> (Outbox, Arc<AtomicBool>) {
-        let (outbox, is_open) = (Outbox::default(), Arc::<AtomicBool>::default());
+        let outbox = Outbox::default();
+        let is_open = Arc::<AtomicBool>::default();
         outbox.set_fence(Arc::clone(&is_open));
         outbox.hold(put("old"));
         outbox.release();

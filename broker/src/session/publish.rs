@@ -24,8 +24,9 @@ pub(crate) fn decode(request: Bytes, items: usize) -> Result<Publish, DecodeErro
 
 /// `None`: it is malformed, or encoded as no library does it.
 fn decode_usual(request: &Bytes, count: usize) -> Option<Publish> {
-    let (mut publish, mut items, mut rest) =
-        (Publish::default(), Vec::with_capacity(count), &request[..]);
+    let mut publish = Publish::default();
+    let mut items = Vec::with_capacity(count);
+    let mut rest = &request[..];
     while !rest.is_empty() {
         if let [ITEM, after @ ..] = rest {
             let mut fields;
@@ -79,6 +80,7 @@ mod tests {
         }
         .encode_to_vec();
         assert!(decode_usual(&usual.clone().into(), 3).is_some());
+
         // An item with two payloads, an item whose tag takes two bytes, and an unknown group.
         let odd: [&[u8]; 4] = [
             &[],

@@ -121,7 +121,8 @@ pub(super) fn complete_record(
     if message.len() <= record::PAYLOAD_BYTES_MAX && known.are_from(&queue.options.find_by) {
         return known;
     }
-    let (field, fields) = (FindField::of(parts, queue), Fields::of(message));
+    let field = FindField::of(parts, queue);
+    let fields = Fields::of(message);
     let payload = fields.payload().0;
     if payload.len() > record::PAYLOAD_BYTES_MAX
         && let Some(value) = field

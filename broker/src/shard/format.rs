@@ -29,6 +29,7 @@ impl Shard {
                 format
             });
         }
+
         if format <= self.format_note.format {
             return;
         }
@@ -36,13 +37,16 @@ impl Shard {
         if self.store.format().is_ok_and(|noted| noted >= format) {
             return self.sessions.format_noted(format);
         }
+
         self.sessions.await_format(format);
         #[cfg(test)]
         if self.checkpoints.are_simulated() {
             write_note(&self.store, format);
             return self.format_noted(format);
         }
-        let (store, back) = (Arc::clone(&self.store), self.parts.back.clone());
+
+        let store = Arc::clone(&self.store);
+        let back = self.parts.back.clone();
         let work = move || {
             write_note(&store, format);
             drop(back.send(Command::FormatNoted(format)));

@@ -162,11 +162,13 @@ impl Shard {
             }
             watch(&self);
         }
+
         // Everything before the stop is committed. Publishes that wait for a checkpoint get no
         // reply, so they were never acknowledged.
         if let Some(journal) = self.log.journal() {
             journal.close()?;
         }
+
         self.sessions.flush();
         self.sessions.take_all().for_each(|session| session.outbox.close());
         self.close_observers();
@@ -196,6 +198,7 @@ impl Shard {
             self.handle(first)?;
             self.leader.pipeline.was_cut_short = self.collect()?;
         }
+
         self.run_timers(Stage::Batch(self.clock.now()))?;
         self.end_batch()?;
         self.serve_new_queues()?;
@@ -244,6 +247,7 @@ impl Shard {
             {
                 return Ok(true);
             }
+
             let next = match self.commands.try_recv() {
                 Ok(command) => Some(command),
                 Err(_) => {
@@ -264,6 +268,7 @@ impl Shard {
             if matches!(command, Command::Committed) && self.in_cluster.is_none() {
                 self.take_synced()?;
             }
+
             self.handle(command)?;
             let ended = runtime::now();
             worked += ended - began;
@@ -283,16 +288,19 @@ impl Shard {
             }
             self.heard(session);
         }
+
         if let Some(reason) = self.reason_to_wait(&command) {
             self.leader.waiting.push(reason, context, command);
             return Ok(());
         }
         let meter = pages::is_page(&command).then(|| self.leader.jobs.budget.meter());
-        let (audit_action, replies) = (audit::denials::audit_action(&command), self.replies_made());
+        let audit_action = audit::denials::audit_action(&command);
+        let replies = self.replies_made();
         match self.refusal_for_room(&command) {
             Some(refusal) => self.leader.replies.push(refusal),
             None => self.execute(context, command)?,
         }
+
         if let Some(meter) = meter {
             self.leader.jobs.budget.charge(&meter);
         }

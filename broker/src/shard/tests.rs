@@ -41,7 +41,8 @@ fn shard_in(data: &Path) -> (Shard, Sender<Command>) {
 }
 
 fn shard_with(config: Config) -> (Shard, Sender<Command>) {
-    let (metrics, registry) = (Arc::new(Metrics::new()), Arc::new(Registry::new()));
+    let metrics = Arc::new(Metrics::new());
+    let registry = Arc::new(Registry::new());
     let policies = Arc::new(Policies::new(SchemaMode::Permissive));
     let (commands, inbox) = channel();
     let parts = Parts {
@@ -85,7 +86,8 @@ impl Stepped {
 
     fn over((shard, commands): (Shard, Sender<Command>)) -> Stepped {
         let stepped = Stepped { shard, commands, outbox: Arc::default() };
-        let (session, outbox) = (CLIENT.session, Arc::clone(&stepped.outbox));
+        let session = CLIENT.session;
+        let outbox = Arc::clone(&stepped.outbox);
         stepped.send(Command::Opened {
             session,
             outbox,
@@ -292,12 +294,14 @@ async fn the_most_messages_of_a_publish_are_stored() {
         ..wire::QueueOptions::default()
     };
     scene.create("orders", late).await;
+
     // What is atomic is written at once, and so much does not fit.
     let results = scene.publish(many(true), Vec::new()).await;
     let refused = |result: &wire::PublishResult| {
         result.error.as_ref().is_some_and(|error| error.message.contains("not as atomic"))
     };
     assert!(results.iter().take(1_000).all(refused), "{:?}", results[0]);
+
     let results = scene.publish(many(false), Vec::new()).await;
     assert_eq!(
         results.iter().filter(|result| result.error.is_none() && !result.duplicate).count(),
@@ -379,6 +383,7 @@ async fn large_messages_are_delivered_looked_at_and_redriven_in_frames_that_clie
         let delivered: wire::Deliver = scene.answer(Opcode::Message).await;
         leases.extend(delivered.messages.into_iter().map(|message| message.lease_id));
     }
+
     scene.send(Command::Settle(
         CLIENT,
         Opcode::Reject,
@@ -431,6 +436,7 @@ async fn the_next_large_answer_waits_until_the_last_one_is_read() {
         scene.send(Command::LargeReply(CLIENT, Box::new(peek), taken));
         made.push(is_made);
     }
+
     // Somebody else is answered meanwhile, once a turn.
     let other = Requester::in_tests(SessionId(2), None);
     let outbox: Arc<Outbox> = Arc::default();
@@ -451,6 +457,7 @@ async fn the_next_large_answer_waits_until_the_last_one_is_read() {
         ));
         outbox.take(Vec::new()).await.expect("an open connection");
     }
+
     let unread = scene.outbox.waiting_bytes();
     assert!(unread < 3 * MESSAGE as u64, "{unread} bytes wait for a client that does not read");
     for is_made in made {
@@ -481,6 +488,7 @@ async fn a_consumer_that_reads_nothing_is_not_sent_more_and_more() {
     };
     scene.send(Command::Consume(CLIENT, Box::new(consume)));
     let _: wire::ConsumeAck = scene.answer(Opcode::ConsumeAck).await;
+
     // It says that it lives until its leases have expired, and goes on with that.
     let mut after = 0;
     while after < 10 {
@@ -488,6 +496,7 @@ async fn a_consumer_that_reads_nothing_is_not_sent_more_and_more() {
         let held = scene.stats().await.in_flight;
         after += usize::from(held == 0 || after > 0);
     }
+
     let unread = scene.outbox.waiting_bytes();
     assert!(unread < 3 * MESSAGE as u64, "{unread} bytes wait for a client that does not read");
     // Once it reads, it gets them again.
@@ -511,6 +520,7 @@ async fn a_turn_delivers_only_so_much_however_many_consumers_wait_for_it() {
             wire::PublishItem { payload: vec![7; MESSAGE].into(), ..wire::PublishItem::default() },
         );
     }
+
     while stepped.turn() {}
     stepped.frames().await;
     for subscription in 0..10 {
@@ -523,6 +533,7 @@ async fn a_turn_delivers_only_so_much_however_many_consumers_wait_for_it() {
         };
         stepped.send(Command::Consume(CLIENT, Box::new(consume)));
     }
+
     let mut messages = 0;
     while messages < 40 {
         let goes_on = stepped.turn();
@@ -553,6 +564,7 @@ async fn a_wall_clock_that_is_set_back_ends_no_lease_and_changes_no_delay() {
     let steps = stepped.shard.state.wall_clock().len();
     while stepped.turn() {}
     assert_eq!(stepped.shard.state.wall_clock().len(), steps + 1, "it was set once");
+
     stepped.publish(3, "orders", message(None));
     while stepped.turn() {}
     let frames =
@@ -564,11 +576,13 @@ async fn a_wall_clock_that_is_set_back_ends_no_lease_and_changes_no_delay() {
         delivered.iter().map(|message| (message.seq, message.attempt)).eq([(0, 1), (1, 1)]),
         "{delivered:?}"
     );
+
     let wall = wall_clock();
     assert!(
         delivered.iter().all(|message| wall.abs_diff(message.published_at_ms) < HOUR / 2),
         "{delivered:?}"
     );
+
     let now = stepped.shard.clock.now();
     let due = stepped.shard.state.next_due().expect("one is delayed");
     assert!(due > now + HOUR / 2 && due <= now + HOUR, "due in {} ms", due - now);

@@ -247,7 +247,8 @@ impl Shard {
     /// How long the shard may wait until the first timer is due.
     pub(super) fn next_timeout(&self) -> Timeout {
         let follows = self.follows();
-        let (mut at, mut after) = (None, None);
+        let mut at = None;
+        let mut after = None;
         for Timer { due, action } in TIMERS {
             // A follower does not run these stages. Their timers would stay due, and it would never
             // rest.

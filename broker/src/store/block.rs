@@ -208,7 +208,8 @@ impl<'a> Block<'a> {
         let corrupt = || StoreError::CorruptBlock(first);
         let (count, rest) = value.split_first_chunk::<4>().ok_or_else(corrupt)?;
         let (crc, rest) = rest.split_first_chunk::<4>().ok_or_else(corrupt)?;
-        let (stored, computed) = (u32::from_le_bytes(*crc), checksum(first, count));
+        let stored = u32::from_le_bytes(*crc);
+        let computed = checksum(first, count);
         let is_mended = stored != computed;
         let count = if is_mended {
             corrected(count, stored, computed).and_then(|count| count.try_into().ok())

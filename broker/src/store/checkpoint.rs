@@ -113,6 +113,7 @@ pub(super) fn write(
     for queue in &checkpoint.dropped_queues {
         drop_queue(environment, &mut txn, *queue)?;
     }
+
     for change in &checkpoint.rows {
         done.bytes += change_row(environment, &mut txn, change)?;
     }
@@ -129,6 +130,7 @@ pub(super) fn write(
         Err(StoreError::Full { .. }) => {}
         given_back => given_back?,
     }
+
     // LMDB writes the page that makes a commit valid with `O_DSYNC`. The journal's segments are
     // free for reuse once it is on the disk.
     if !WRITES_THROUGH {
@@ -173,7 +175,8 @@ struct BlockWriter<'a> {
 
 impl<'a> BlockWriter<'a> {
     fn new(environment: &'a Environment, chunk_bytes: usize, staying: PinPlan) -> Self {
-        let (block, done) = (BlockBuilder::new(), Checkpointed::default());
+        let block = BlockBuilder::new();
+        let done = Checkpointed::default();
         Self {
             environment,
             chunk_bytes,
@@ -229,12 +232,15 @@ impl<'a> BlockWriter<'a> {
         if self.pending_bytes >= payloads.at_once(self.chunk_bytes) {
             txn = self.commit_chunk(txn)?;
         }
+
         put_block(self.environment, &mut txn, &self.block)?;
-        let (first, last) = (self.block.first(), self.block.last());
+        let first = self.block.first();
+        let last = self.block.last();
         match self.pending.last_mut() {
             Some((start, end)) if start.is_beside(first) => *end = last,
             _ => self.pending.push((first, last)),
         }
+
         self.pending_bytes += self.block.value_bytes();
         self.done.bytes += u64::try_from(self.block.value_bytes()).expect("a length fits");
         self.block.clear();
@@ -280,7 +286,8 @@ pub(super) fn sweep_unfinished(
     let fail = |error| environment.fail(error);
     let mut swept = false;
     while let Some((first, last)) = environment.unfinished.first(txn).map_err(fail)? {
-        let (key, last) = (first.to_vec(), last.try_into().ok().map(u64::from_le_bytes));
+        let key = first.to_vec();
+        let last = last.try_into().ok().map(u64::from_le_bytes);
         let corrupt = || StoreError::CorruptRow { table: "unfinished", key: key.clone() };
         let first = MessageKey::from_bytes(&key).ok_or_else(corrupt)?;
         let last = first.at(last.ok_or_else(corrupt)?).to_bytes();

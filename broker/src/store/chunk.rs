@@ -39,6 +39,7 @@ impl Chunk {
         if bytes.is_empty() {
             bytes.reserve(SNAPSHOT_CHUNK_BYTES + (64 << 10));
         }
+
         let mut put = |parts: &[&[u8]]| parts.iter().for_each(|part| bytes.extend_from_slice(part));
         match piece {
             Piece::Row(key, value) => put(&[&[ROW], &length(key), &length(value), key, value]),
@@ -71,7 +72,8 @@ impl Chunk {
 
 fn piece<'a>(kind: u8, rest: &mut &'a [u8]) -> Option<Piece<'a>> {
     if kind == ROW {
-        let (key, value) = (length(rest)?, length(rest)?);
+        let key = length(rest)?;
+        let value = length(rest)?;
         return Some(Piece::Row(rest.split_off(..key)?, rest.split_off(..value)?));
     }
     let key = MessageKey::from_bytes(rest.split_off(..MessageKey::BYTES)?)?;

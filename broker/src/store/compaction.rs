@@ -69,7 +69,8 @@ impl Store {
         keeps_journal: bool,
         on_step: &mut dyn FnMut(CompactionProgress),
     ) -> Result<(), StoreError> {
-        let (copy, free) = (self.copy_bytes()?, self.room()?.disk_free);
+        let copy = self.copy_bytes()?;
+        let free = self.room()?.disk_free;
         // A large message does not fill its last page.
         let needed = copy + copy / 4 + u64::from(SEGMENT_BYTES);
         if free < needed {
@@ -80,6 +81,7 @@ impl Store {
             );
             return Err(StoreError::Full { path: self.dir().to_owned(), detail });
         }
+
         let snapshot = self.snapshot()?.beside(journal);
         let replacement = Replacement::begin(data_dir, Purpose::Rebuild)?;
         on_step(CompactionProgress::Begun(copy));
@@ -87,6 +89,7 @@ impl Store {
         if keeps_journal {
             builder = builder.for_journal(self.store_id())?;
         }
+
         let mut copied = 0;
         snapshot.read(|piece| {
             let bytes = match piece {
@@ -105,6 +108,7 @@ impl Store {
         if keeps_journal && self.format()? >= Format::FLOW_CONTROL {
             store.note_format(self.format()?)?;
         }
+
         on_step(CompactionProgress::Built);
         if !keeps_journal {
             replacement.new_journal(&store)?;

@@ -140,8 +140,10 @@ impl Environment {
         });
         let [meta, rows, messages, removed, unfinished, kept] =
             tables.map_err(fail)?.unwrap_commit();
-        let (dir, store_id, readers, view) =
-            (dir.to_owned(), [0; 16], Readers::default(), View::default());
+        let dir = dir.to_owned();
+        let store_id = [0; 16];
+        let readers = Readers::default();
+        let view = View::default();
         let mut environment = Self {
             view,
             env,
@@ -351,6 +353,7 @@ fn refuse_newer(dir: &Path, env: &Env<WithoutTls>) -> Result<(), StoreError> {
     let Some(meta) = meta else {
         return Ok(());
     };
+
     let txn = env.read_txn().map_err(fail)?;
     let found = u32::from_le_bytes(read_meta(dir, meta, &txn, FORMAT_KEY)?);
     if found > NEWEST_FORMAT {

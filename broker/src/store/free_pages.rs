@@ -55,6 +55,7 @@ impl FreePages {
         if free - self.left < worth {
             return;
         }
+
         let punched = with_room(&store.reserve, || punch(environment, is_idle_for));
         let left = allocated(environment).saturating_sub(room.map_used);
         match punched {
@@ -100,12 +101,14 @@ fn punch(
     if !has_no_readers() {
         return Ok(false);
     }
+
     // The older meta page still uses what the last checkpoint has freed. Another commit replaces
     // that page.
     let mut txn = environment.write()?;
     let applied = environment.applied(&txn)?;
     environment.put_applied(&mut txn, applied)?;
     environment.commit(txn)?;
+
     // A reader that began before that commit may use any page.
     if !has_no_readers() {
         return Ok(false);
@@ -176,6 +179,7 @@ mod tests {
             "{} bytes",
             allocated(&store.environment)
         );
+
         drop(store);
         let store = Store::open(dir.path(), StoreOptions::default()).unwrap();
         for number in [0, 90, MESSAGES - 1] {

@@ -69,7 +69,9 @@ impl MessageReader {
             Some(1..=STEP_MAX) => AHEAD_MAX.min(self.in_order + 1),
             _ => 0,
         };
-        let (span, ahead, journal) = (&mut self.span, self.in_order, &*self.store.journal);
+        let span = &mut self.span;
+        let ahead = self.in_order;
+        let journal = &*self.store.journal;
         let read = |block: &Block<'_>| -> Result<Option<T>, StoreError> {
             let Some(entry) = block.get(key.number)? else { return Ok(None) };
             let Some(place) = Location::from_bytes(&entry).filter(|_| block.has_locations()) else {

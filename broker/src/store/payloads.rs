@@ -82,6 +82,7 @@ impl<'a> SpanReader<'a> {
             read.map_err(|source| StoreError::Payload { location: span, source })?;
             self.span.location = span;
         }
+
         let start =
             usize::try_from(wanted.offset - self.span.location.offset).expect("usize holds a u32");
         let len = usize::try_from(wanted.len).expect("usize holds a u32");

@@ -105,7 +105,9 @@ impl StoreReader {
         let mut journal = SpanReader::new(&*self.journal);
         // A number takes 8 bytes of a block or more, so this ends only the way over wide gaps.
         let far = from.number + bytes_max as u64 / 8;
-        let (mut start, mut next, mut bytes) = (from.number, from.number, 0);
+        let mut start = from.number;
+        let mut next = from.number;
+        let mut bytes = 0;
         while bytes < bytes_max
             && let Some(block) = self
                 .environment
@@ -117,6 +119,7 @@ impl StoreReader {
                     (start.min(block.first().number), block.end(), bytes + block.touch());
                 continue;
             }
+
             let removed = self.environment.removed_of(&txn, &block)?;
             let mut locations = Vec::new();
             next = next.max(block.first().number);

@@ -80,6 +80,7 @@ impl<'a, 'txn> Removal<'a, 'txn> {
                 if block.first.number >= run.numbers.end {
                     break;
                 }
+
                 let from = key.number.max(block.first.number);
                 let to = run.numbers.end.min(block.end);
                 let in_journal = block.in_journal(from..to);
@@ -116,7 +117,9 @@ impl<'a, 'txn> Removal<'a, 'txn> {
             Some(bits) => RemovedMap(bits.to_vec()),
             None => RemovedMap::of_gaps(&block),
         };
-        let (first, end, locations) = (block.first(), block.end(), block.locations());
+        let first = block.first();
+        let end = block.end();
+        let locations = block.locations();
         Ok(Some(OpenBlock { first, end, removed, locations, changed: false }))
     }
 
@@ -133,6 +136,7 @@ impl<'a, 'txn> Removal<'a, 'txn> {
             environment.removed.delete(self.txn, &key).map_err(fail)?;
             return Ok(());
         }
+
         let block = environment.block_from(self.txn, open.first)?.expect("the block was just read");
         let left: usize = (0..block.count())
             .filter(|index| !open.removed.holds(*index))
@@ -145,6 +149,7 @@ impl<'a, 'txn> Removal<'a, 'txn> {
         let Some(rewritten) = rewritten(&block, &open.removed) else {
             return put_sealed(environment.removed, self.txn, &key, &open.removed.0).map_err(fail);
         };
+
         environment.messages.delete(self.txn, &key).map_err(fail)?;
         environment.removed.delete(self.txn, &key).map_err(fail)?;
         self.rewritten_bytes += left;

@@ -208,16 +208,19 @@ fn switch(data_dir: &Path, folder: &Path) -> io::Result<()> {
         }
         rename(&new, &old)?;
     }
+
     // An old journal's folder stays, with its permissions and with other files in it. It may also
     // be a link.
-    let (new, next, old) =
-        (folder.join("journal"), folder.join(NEXT_JOURNAL), data_dir.join("journal"));
+    let new = folder.join("journal");
+    let next = folder.join(NEXT_JOURNAL);
+    let old = data_dir.join("journal");
     if new.exists() && old.exists() {
         move_journal(&old, &aside.join("journal"))?;
         rename(&new, &next)?;
     } else if new.exists() {
         rename(&new, &old)?;
     }
+
     if next.exists() {
         move_journal(&next, &old)?;
     }
@@ -352,6 +355,7 @@ mod tests {
                     .iter()
                     .for_each(|(from, to)| fs::rename(dir.join(from), dir.join(to)).unwrap());
             }
+
             std::mem::forget(replacement);
             Replacement::settle(dir).unwrap();
             let is_new = done > Some(0);

@@ -164,11 +164,13 @@ impl StoreSalvage {
             let mended = !matches!(defect.table, Some(ROWS | MESSAGES | META));
             salvage.flaws.push(salvage.flaw(defect.offset, &defect.what, about, mended));
         }
+
         for table in [META, REMOVED, UNFINISHED, KEPT] {
             for entry in salvage.remains.entries(table).to_vec() {
                 salvage.note(table, &entry)?;
             }
         }
+
         let journal = dir.with_file_name("journal");
         if journal.exists() {
             // The lock of the store keeps brokers away from the journal, too.
@@ -196,6 +198,7 @@ impl StoreSalvage {
             );
             return Ok(());
         }
+
         let row = unsealed(&entry.key, &value);
         if row.as_ref().is_none_or(|row| row.mended) {
             let what = format!("a row of the table `{table}` fails its checksum");
@@ -206,6 +209,7 @@ impl StoreSalvage {
                 table != META || row.is_some(),
             ));
         }
+
         let Some(row) = row else { return Ok(()) };
         match (table, row.key.as_slice()) {
             (REMOVED, _) => drop(self.removed.insert(row.key, row.value)),
@@ -275,6 +279,7 @@ impl StoreSalvage {
                 )),
             }
         }
+
         let mut last = None;
         for entry in self.remains.entries(MESSAGES) {
             let value = self.value(entry)?;
@@ -289,7 +294,9 @@ impl StoreSalvage {
                 ));
                 continue;
             };
-            let (first, flawed) = (block.first(), flaws.len());
+
+            let first = block.first();
+            let flawed = flaws.len();
             let removed = self.removed.get(&first.to_bytes()[..]).map_or(&[][..], Vec::as_slice);
             read_block(first, &value, &mut |found| {
                 let index = u32::try_from(found.key.number - first.number).unwrap_or(u32::MAX);
@@ -357,12 +364,11 @@ impl StoreSalvage {
             self.journal.as_ref().and_then(|journal| Some((journal, journal.path_of(segment)?)))
         else {
             each(Piece::Damaged(key, &[]));
-            let (file, what) = (
-                self.dir.with_file_name("journal").display().to_string(),
-                format!("segment {segment} is missing"),
-            );
+            let file = self.dir.with_file_name("journal").display().to_string();
+            let what = format!("segment {segment} is missing");
             return Some(StoreFlaw { file, offset: None, what, about, mended: false });
         };
+
         let flaw = |what: &str, mended| StoreFlaw {
             file: path.to_owned(),
             offset: Some(offset.into()),
@@ -375,11 +381,13 @@ impl StoreSalvage {
             each(Piece::Damaged(key, &[]));
             return Some(flaw("a message cannot be read, or the file ends before it", false));
         }
+
         let computed = crc32c::crc32c(&payload);
         if computed == stored {
             each(Piece::Message(key, &payload));
             return None;
         }
+
         let mended = corrected(&payload, stored, computed);
         each(
             mended
@@ -415,12 +423,14 @@ fn table_of(key: &[u8], value: Option<&[u8]>) -> Option<&'static str> {
     if value.is_none() && key.len() == size_of::<u64>() {
         return None;
     }
+
     let is_sealed = value.is_none_or(|value| unseal(key, value).is_some());
     if key.first()?.is_ascii_alphabetic() {
         let is_meta =
             [FORMAT_KEY, FORMAT_BESIDES_KEY, STORE_ID_KEY, APPLIED_KEY, JOURNAL_KEY].contains(&key);
         return is_sealed.then_some(if is_meta { META } else { ROWS });
     }
+
     match (MessageKey::from_bytes(key), value) {
         (None, value) => (value.is_some() && is_sealed).then_some(KEPT),
         (Some(_), None) => Some(MESSAGES),
@@ -442,7 +452,8 @@ struct Unsealed {
 /// Checks and removes the checksum, and corrects one flipped bit. `None`: more is wrong.
 fn unsealed(key: &[u8], sealed: &[u8]) -> Option<Unsealed> {
     let (value, stored) = sealed.split_last_chunk::<4>()?;
-    let (mut key, mut value) = (key.to_vec(), value.to_vec());
+    let mut key = key.to_vec();
+    let mut value = value.to_vec();
     let stored = u32::from_le_bytes(*stored);
     let computed = crc32c::crc32c_append(crc32c::crc32c(&key), &value);
     if stored != computed {
@@ -485,6 +496,7 @@ mod tests {
             store.environment.put_applied(&mut txn, Applied::default()).unwrap();
             store.environment.commit(txn).unwrap();
         }
+
         // A reader keeps the freed pages in their list.
         let _reader = store.snapshot().unwrap();
         let removed = vec![RemovedRange { queue: 1, space: MessageKey::LIVE, numbers: 0..1 }];

@@ -129,13 +129,16 @@ impl Snapshot {
             .get(&self.txn, &key)
             .map_err(|error| self.environment.fail(error))?;
         let removed = removed.and_then(|sealed| unseal(&key, sealed)).unwrap_or_default();
-        let (mut outcome, mut keys, mut locations) = (Ok(()), Vec::new(), Vec::new());
+        let mut outcome = Ok(());
+        let mut keys = Vec::new();
+        let mut locations = Vec::new();
         let is_read = read_block(first, value, &mut |found| {
             let index =
                 u32::try_from(found.key.number.wrapping_sub(first.number)).unwrap_or(u32::MAX);
             if outcome.is_err() || is_removed(removed, index) {
                 return;
             }
+
             let is_sound = found.damaged != Some(Damaged::More);
             if found.is_location {
                 keys.push(found.key);
@@ -154,6 +157,7 @@ impl Snapshot {
         if !is_read {
             return each(Piece::Damaged(first, &[]));
         }
+
         keys.into_iter()
             .enumerate()
             .try_for_each(|(at, key)| read_kept(key, &locations[at..], journal, each))

@@ -147,11 +147,13 @@ fn a_checkpoint_survives_reopening() {
     for (key, bytes) in [(live(1, 7), 20), (live(1, 9), 70_000), (live(1, 10), 30), (delayed, 40)] {
         expected.insert(key, payload(key, bytes));
     }
+
     assert_eq!(messages(&store), expected);
     let reader = store.reader();
     for (key, bytes) in &expected {
         assert_eq!(reader.read(*key).unwrap().as_ref(), Some(bytes), "{key}");
     }
+
     for absent in [live(1, 6), live(1, 8), live(1, 11), live(2, 99), live(2, 600), live(3, 1)] {
         assert_eq!(reader.read(absent).unwrap(), None, "{absent}");
     }
@@ -172,6 +174,7 @@ fn rows_change_in_the_order_given() {
     assert_eq!(change(vec![delete("a1"), delete("not there")]), "a a2 b");
     assert_eq!(change(vec![delete_prefix(b"a"), put("a3", "")]), "a3 b");
     assert_eq!(change(vec![put("a4", ""), delete_prefix(b"a3"), delete_prefix(b"\xff")]), "a4 b");
+
     let range = RowChange::DeleteRange { keys: Box::new(b"a".to_vec()..=b"a6".to_vec()) };
     assert_eq!(change(vec![put("a6", ""), put("a7", ""), range, put("a5", "")]), "a5 a7 b");
     assert_eq!(change(vec![delete_prefix(b"")]), "");
@@ -202,6 +205,7 @@ fn removed_messages_are_gone_and_their_neighbours_stay() {
         let messages = [run(&mut segment, live(2, 0), &[300; 1000])];
         let messages = messages.into_iter().chain(around).collect();
         store.checkpoint(Checkpoint { messages, ..Checkpoint::default() }, &segment).unwrap();
+
         // At once, and one checkpoint per range.
         let batch: Vec<_> = ranges.iter().map(|&(from, to)| removed(2, from..to)).collect();
         let (one, rest) = batch.split_at(batch.len().min(1));
@@ -209,6 +213,7 @@ fn removed_messages_are_gone_and_their_neighbours_stay() {
             let removed = removed.to_vec();
             store.checkpoint(Checkpoint { removed, ..Checkpoint::default() }, &segment).unwrap();
         }
+
         assert_eq!(numbers(&store, 2), left, "{name}");
         assert_eq!((numbers(&store, 1).len(), numbers(&store, 3).len()), (9, 1), "{name}");
         let reader = store.reader();
@@ -217,6 +222,7 @@ fn removed_messages_are_gone_and_their_neighbours_stay() {
             let there = reader.read(live(2, number)).unwrap();
             assert_eq!(there, expected.then(|| payload(live(2, number), 300)), "{name}: {number}");
         }
+
         let used = store.room().unwrap().map_used;
         let most = u64::try_from(left.len() * 400 + 200_000).unwrap();
         assert!(used < most, "{name}: {used} bytes are in use");
@@ -249,6 +255,7 @@ fn messages_are_read_in_any_order_and_as_of_the_last_checkpoint() {
     let mut has =
         |key| reader.with(key, |bytes| assert_eq!(bytes, payload(key, 300))).unwrap().is_some();
     assert!(!has(live(1, 0)));
+
     let messages = vec![
         run(&mut segment, live(1, 0), &[300; 1_000]),
         run(&mut segment, live(2, 0), &[300; 10]),
@@ -260,6 +267,7 @@ fn messages_are_read_in_any_order_and_as_of_the_last_checkpoint() {
             "in steps of {step}"
         );
     }
+
     assert!(!has(live(1, 1_000)) && !has(live(2, 10)) && !has(live(3, 0)));
     // All blocks are rewritten, and later checkpoints use their pages again.
     let removed = (0..100).map(|tens| removed(1, tens * 10 + 1..tens * 10 + 10)).collect();
@@ -372,7 +380,8 @@ fn a_checkpoint_that_ends_early_leaves_nothing() {
     doomed.locations.push(Location { segment: 2, offset: 0, len: 9, crc: 0 });
     let broken = Broken(segment);
     let fail = |store: &Store| {
-        let (messages, rows) = (vec![doomed.clone()], vec![put("a", "1")]);
+        let messages = vec![doomed.clone()];
+        let rows = vec![put("a", "1")];
         let checkpoint =
             Checkpoint { messages, rows, applied: applied(2), ..Checkpoint::default() };
         let error = store.checkpoint(checkpoint, &broken).unwrap_err();
@@ -392,6 +401,7 @@ fn a_checkpoint_that_ends_early_leaves_nothing() {
     drop(store);
     let store = Store::open(dir.path(), options).unwrap();
     assert_eq!(store.reader().read(live(1, 10)).unwrap(), None, "a start removes it");
+
     fail(&store);
     store.checkpoint(Checkpoint::default(), &broken).unwrap();
     assert_eq!(store.reader().read(live(1, 10)).unwrap(), None, "and so does a checkpoint");
@@ -426,6 +436,7 @@ fn a_flipped_byte_is_detected_and_named() {
     assert!(error.starts_with("message 150 of queue 7 is corrupt"), "{error}");
     assert!(reader.read(live(7, 149)).unwrap().is_some());
     assert!(reader.read(live(7, 151)).unwrap().is_some());
+
     drop((store, reader));
     flip("a value to be found");
     let store = open(dir.path());
@@ -456,6 +467,7 @@ fn what_was_damaged_before_a_checkpoint_is_damaged_after_it() {
             ),
         }
     }
+
     assert!(reader.read(live(7, 5)).is_err());
     assert_eq!(reader.remains(live(7, 5)).unwrap().len(), 300, "what is left is kept");
     // Its neighbours may go, which writes the others anew.
@@ -502,7 +514,8 @@ fn a_newer_format_is_refused_untouched() {
     txn.commit().unwrap();
     drop(store);
     let error = Store::open(dir.path(), StoreOptions::default()).unwrap_err().to_string();
-    let (found, known) = (environment::NEWEST_FORMAT + 1, environment::NEWEST_FORMAT);
+    let found = environment::NEWEST_FORMAT + 1;
+    let known = environment::NEWEST_FORMAT;
     let expected = format!("has format {found}, this program supports up to {known}");
     assert!(error.contains(&expected), "{error}");
 }
@@ -514,6 +527,7 @@ fn a_full_map_is_named_and_the_store_stays_usable() {
         StoreOptions { map_bytes: 1 << 20, chunk_bytes: 64 * 1024, ..StoreOptions::default() };
     let store = Store::open(dir.path(), options).unwrap();
     assert!(!store.room().unwrap().is_low(0));
+
     let mut segment = Segment::default();
     let mut first = 0;
     while !store.room().unwrap().is_low(0) {
@@ -521,6 +535,7 @@ fn a_full_map_is_named_and_the_store_stays_usable() {
         store.checkpoint(Checkpoint { messages, ..Checkpoint::default() }, &segment).unwrap();
         first += 100;
     }
+
     let messages = vec![run(&mut segment, live(1, first), &[1000; 1000])];
     let error = store.checkpoint(Checkpoint { messages, ..Checkpoint::default() }, &segment);
     let error = error.unwrap_err().to_string();
@@ -573,6 +588,7 @@ fn the_checkpointer_takes_one_at_a_time_and_reports() {
             }
         }
     }
+
     assert!(refused > 0, "the gate is closed: one runs at most, and one waits");
     for _ in 0..3 {
         open_gate.send(()).unwrap();
@@ -600,10 +616,12 @@ fn a_checkpoint_that_is_abandoned_leaves_nothing_behind() {
     let options = StoreOptions { chunk_bytes: 1 << 14, ..StoreOptions::default() };
     let store = Arc::new(Store::open(dir.path(), options).unwrap());
     let mut segment = Segment::default();
+
     // More than is read at once, and more than one transaction.
     let messages = vec![run(&mut segment, live(1, 0), &[200_000, 200_000, 200_000])];
     let checkpoint = Checkpoint { messages, applied: applied(1), ..Checkpoint::default() };
-    let ((reading, reads), (go, gone)) = (mpsc::channel(), mpsc::channel());
+    let (reading, reads) = mpsc::channel();
+    let (go, gone) = mpsc::channel();
     let gate = Gate(Segment(segment.0.clone()), reading, Mutex::new(gone));
     let checkpointer = Checkpointer::start(Arc::clone(&store), gate, Arc::default()).unwrap();
     let (done, results) = mpsc::channel();
@@ -615,6 +633,7 @@ fn a_checkpoint_that_is_abandoned_leaves_nothing_behind() {
     go.send(()).unwrap();
     assert!(results.recv().unwrap().is_err());
     assert!(reads.try_recv().is_err(), "it is not read to its end");
+
     drop(checkpointer);
     assert_eq!(store.applied().unwrap(), Applied::default());
     // The same checkpoint after the next start.
@@ -644,8 +663,8 @@ fn any_sequence_of_checkpoints_gives_what_a_map_gives() {
             let mut checkpoint = Checkpoint { applied: applied(round), ..Checkpoint::default() };
             for _ in 0..random.random_range(0..6) {
                 let index = random.random_range(0..next.len());
-                let (queue, space) =
-                    (u32::try_from(index).unwrap() / 2, u8::try_from(index % 2).unwrap());
+                let queue = u32::try_from(index).unwrap() / 2;
+                let space = u8::try_from(index % 2).unwrap();
                 let number: &mut u64 = &mut next[index];
                 *number += random.random_range(0..3) * random.random_range(0..100);
                 let first = MessageKey { queue, space, number: *number };
@@ -664,10 +683,11 @@ fn any_sequence_of_checkpoints_gives_what_a_map_gives() {
                 ));
                 checkpoint.messages.push(run(&mut segment, first, &sizes));
             }
+
             for _ in 0..random.random_range(0..8) {
                 let index = random.random_range(0..next.len());
-                let (queue, space) =
-                    (u32::try_from(index).unwrap() / 2, u8::try_from(index % 2).unwrap());
+                let queue = u32::try_from(index).unwrap() / 2;
+                let space = u8::try_from(index % 2).unwrap();
                 let start = random.random_range(0..=next[index]);
                 let typical = 1 << random.random_range(0..12);
                 let numbers = start..start + random.random_range(0..typical);
@@ -676,16 +696,19 @@ fn any_sequence_of_checkpoints_gives_what_a_map_gives() {
                 });
                 checkpoint.removed.push(RemovedRange { queue, space, numbers });
             }
+
             if random.random_ratio(1, 10) {
                 let queue = random.random_range(0..4);
                 model.retain(|key, _| key.queue != queue);
                 checkpoint.dropped_queues.push(queue);
             }
+
             store.checkpoint(checkpoint, &segment).unwrap();
             if random.random_ratio(1, 5) {
                 drop(store);
                 store = Store::open(dir.path(), options).unwrap();
             }
+
             let read = messages(&store);
             assert!(
                 read == model,
@@ -693,6 +716,7 @@ fn any_sequence_of_checkpoints_gives_what_a_map_gives() {
                 read.len(),
                 model.len()
             );
+
             let reader = store.reader();
             for (key, bytes) in model.iter().step_by(17) {
                 assert_eq!(reader.read(*key).unwrap().as_ref(), Some(bytes), "seed {seed}, {key}");

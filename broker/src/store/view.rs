@@ -111,12 +111,14 @@ impl Open {
         else {
             return Ok(None);
         };
+
         #[expect(
             unsafe_code,
             reason = "the bytes are in LMDB's map and stay while `txn` is open; the block is \
                 dropped before it"
         )]
         let block = unsafe { std::mem::transmute::<Block<'_>, Block<'static>>(block) };
+
         // A sequential reader does not need a block again.
         if self.last.is_none_or(|last| last.first().at(last.end()) != key) {
             if self.blocks.len() >= REMEMBERED_MAX {

@@ -186,6 +186,7 @@ impl Tls {
                 Some(()) = async { hangup.as_mut()?.recv().await } => true,
             };
             let now = self.contents().await;
+
             // Files that are being replaced are looked at once more: the certificate may be new and
             // the key still the old one.
             let is_settled = now == last;
@@ -194,6 +195,7 @@ impl Tls {
                 used.clone_from(&last);
                 waiting = self.read_again();
             }
+
             if let Some(shown) =
                 waiting.take_if(|shown: &mut Shown| shown.may_replace(&self.shown.load()))
             {
@@ -234,7 +236,8 @@ impl Tls {
     /// Tells the log and the metrics which certificate is in use, and what clients will dislike
     /// about it.
     fn announce(&self) {
-        let (shown, file) = (self.shown.load(), self.config.certificate.display());
+        let shown = self.shown.load();
+        let file = self.config.certificate.display();
         let identity = &shown.identity;
         let valid_until = identity
             .facts
@@ -257,6 +260,7 @@ impl Tls {
         if let Some(lapse) = identity.lapse() {
             tracing::warn!(%file, "clients refuse the certificate: it {lapse}; {}", lapse.remedy());
         }
+
         if identity.facts.as_ref().is_some_and(|facts| !facts.has_names) {
             tracing::warn!(
                 %file,
@@ -304,6 +308,7 @@ fn read(config: &TlsConfig, peers: Peers) -> Result<Shown, FileError> {
     }
     let trust = config.ca.as_deref().map_or_else(Trust::system, Trust::file)?;
     let admission = config.ca.is_some().then(|| trust.admission()).transpose()?;
+
     // All nodes are to trust the same, so a mistake shows here, before the cluster loses this node.
     let own = trust.check_own(&identity).and_then(|()| match &admission {
         Some(admission) if identity.lapse().is_none() => admission.check(Some(identity.chain())),

@@ -73,6 +73,7 @@ impl Grants {
             );
             return Err(refused(text));
         }
+
         let grant = |given: &wire::TokenRight| {
             let Some(right) = Right::named(&given.right) else {
                 let known = Right::ALL.map(Right::name).join(", ");
@@ -81,6 +82,7 @@ impl Grants {
                     given.right
                 )));
             };
+
             if right == Right::Admin {
                 return match given.queues.as_str() {
                     "" | "*" => Ok(Grant::new(right, "*")),
@@ -90,6 +92,7 @@ impl Grants {
                     ))),
                 };
             }
+
             let grant = Grant::new(right, &given.queues);
             if let Some(owner) = grant.queues.strip_suffix(DLQ_SUFFIX) {
                 // The rights of the source queue apply to its dead letters, so this right would
@@ -102,6 +105,7 @@ impl Grants {
                     needed.name()
                 )));
             }
+
             if !is_pattern(&grant.queues) {
                 return Err(refused(format!(
                     "`{}` is neither the name of a queue nor a pattern; in a pattern `*` stands \
@@ -109,6 +113,7 @@ impl Grants {
                     grant.queues
                 )));
             }
+
             match &grant.groups {
                 Some(_) if !matches!(right, Right::Consume | Right::Manage) => {
                     Err(refused(format!(
@@ -268,6 +273,7 @@ mod tests {
         ] {
             assert_eq!(grants.allow(asked, queue), allowed, "{asked:?} {queue}");
         }
+
         for (queue, allowed) in [
             ("orders.us", true),
             ("orders.us.dlq", false),
@@ -277,6 +283,7 @@ mod tests {
         ] {
             assert_eq!(grants.allow_any(queue), allowed, "{queue}");
         }
+
         let admin = Grants::parse(&[right("admin", "")]).expect("a right");
         assert!(Right::ALL.into_iter().all(|right| admin.allow(right, "orders")
             && admin.allow(right, "orders.dlq")

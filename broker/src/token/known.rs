@@ -67,6 +67,7 @@ impl Known {
                 self.by_hash.remove(hash);
             }
         }
+
         if let Some(record) = record {
             let mut secrets: Vec<(Hash, Arc<Named>)> = Vec::new();
             for (hash, end) in [
@@ -77,15 +78,16 @@ impl Known {
                 let Some(hash) = Hash::try_from(hash.as_slice()).ok().filter(is_new) else {
                     continue;
                 };
-                let (grants, end_ms) = (Grants::stored(&record.rights), end.unwrap_or(u64::MAX));
+                let grants = Grants::stored(&record.rights);
+                let end_ms = end.unwrap_or(u64::MAX);
                 let named = match before
                     .iter()
                     .position(|(other, named)| *other == hash && named.is_same(name, &grants))
                 {
                     Some(at) => before.swap_remove(at).1,
                     None => {
-                        let (expires_at_ms, is_revoked) =
-                            (AtomicU64::default(), AtomicBool::default());
+                        let expires_at_ms = AtomicU64::default();
+                        let is_revoked = AtomicBool::default();
                         Arc::new(Named {
                             name: Arc::clone(name),
                             names_groups: grants.name_groups(),

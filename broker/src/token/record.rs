@@ -92,6 +92,7 @@ impl Record {
                 rotate.name
             )));
         }
+
         // A rotation never lets a secret live longer than it would have.
         let until =
             now.saturating_add(rotate.keep_former_ms).min(self.expires_at_ms().unwrap_or(u64::MAX));
@@ -196,6 +197,7 @@ mod tests {
             ..Record::create(&create("billing"), "admin".to_owned()).expect("a token")
         };
         assert_eq!(record.expires_at_ms(), Some(1_005));
+
         let rotate = |keep_former_ms| wire::TokenRotate {
             name: "billing".to_owned(),
             secret_hash: vec![8; 32].into(),
@@ -208,16 +210,19 @@ mod tests {
             record.clone().rotate(&rotate(60)).expect("a secret").former_hash.is_empty(),
             "the former secret has expired"
         );
+
         let ending = Record { created_at_ms: unix_ms(), valid_ms: 3_600_000, ..record.clone() };
         assert_eq!(
             Some(ending.clone().rotate(&rotate(u64::MAX)).expect("a secret").former_until_ms),
             ending.expires_at_ms()
         );
+
         let kept = Record { valid_ms: 0, ..record }.rotate(&rotate(60)).expect("a secret");
         assert_eq!(
             (&*kept.secret_hash, &*kept.former_hash, kept.former_until_ms),
             (&[8; 32][..], &[7; 32][..], kept.created_at_ms + 60)
         );
+
         let long = Record { former_until_ms: u64::MAX, ..kept };
         let twice = long.clone().rotate(&rotate(60)).expect_err("a token has two secrets at most");
         assert!(twice.message.contains("its former secret is still valid"), "{}", twice.message);

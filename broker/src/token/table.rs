@@ -155,6 +155,7 @@ impl Tokens {
                 .with("the broker is starting; try again in a moment")
                 .retry_after_ms(1_000));
         }
+
         if self.admin.is_none() && !current.is_closed.load(Ordering::Relaxed) {
             return Ok(Some(Who::Anybody(Arc::clone(&current.is_closed))));
         }
@@ -224,7 +225,8 @@ mod tests {
             &[("billing", stored("secret", "orders")), ("shop", stored("other", "carts"))],
         );
         let whose = |secret: &str| tokens.whose(secret).expect("it is loaded");
-        let (billing, shop) = (whose("secret").expect("a token"), whose("other").expect("a token"));
+        let billing = whose("secret").expect("a token");
+        let shop = whose("other").expect("a token");
         assert_eq!(
             (
                 billing.to_string(),
@@ -235,6 +237,7 @@ mod tests {
         );
         assert_eq!(whose("the admin's").map(|who| who.to_string()), Some("admin".to_owned()));
         assert!(whose("").is_none() && whose("wrong").is_none());
+
         load(
             &tokens,
             &[("billing", stored("secret", "orders")), ("shop", stored("newer", "carts"))],
@@ -259,6 +262,7 @@ mod tests {
         let rotated = record.rotate(&rotate(3_600_000)).expect("a secret");
         load(&tokens, &[("billing", rotated.encode_to_vec())]);
         assert!(billing.check().is_ok() && tokens.until_next_end().is_some());
+
         let over = Record { former_until_ms: 1, ..rotated };
         load(&tokens, &[("billing", over.encode_to_vec())]);
         assert!(

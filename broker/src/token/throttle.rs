@@ -36,11 +36,13 @@ impl Throttle {
                 return SLOWEST;
             }
         }
+
         let (count, last) = known.entry(address).or_insert((0, now));
         if now.duration_since(*last) >= FORGOTTEN_AFTER {
             *count = 0;
         }
         (*count, *last) = (count.saturating_add(1), now);
+
         // Only the 1st, 10th, 100th and so on are logged, so that an attacker cannot fill the log.
         if count.ilog10() != (*count - 1).checked_ilog10().unwrap_or(u32::MAX) {
             tracing::warn!(
@@ -61,8 +63,10 @@ mod tests {
 
     #[test]
     fn whoever_goes_on_with_wrong_tokens_waits_longer_and_others_do_not() {
-        let (attempts, now) = (Throttle::default(), Instant::now());
-        let (one, other) = (Ipv4Addr::new(10, 0, 0, 1).into(), Ipv4Addr::new(10, 0, 0, 2).into());
+        let attempts = Throttle::default();
+        let now = Instant::now();
+        let one = Ipv4Addr::new(10, 0, 0, 1).into();
+        let other = Ipv4Addr::new(10, 0, 0, 2).into();
         for _ in 0..FREE {
             assert_eq!(attempts.failed(one, now), Duration::ZERO);
         }

@@ -159,7 +159,9 @@ impl Who {
         if own.is_empty() {
             return error;
         }
-        let (queue, own) = (excerpt(queue), own.join("`, `"));
+
+        let queue = excerpt(queue);
+        let own = own.join("`, `");
         let limit = format!(
             "the token `{self}` may consume the queue `{queue}` only for the group `{}`",
             excerpt(&own)

@@ -52,6 +52,7 @@ impl FromStr for Endpoint {
                 collector that adds the credentials"
                 .to_owned());
         }
+
         let uri: Uri = text.parse().map_err(|_| wrong())?;
         if uri.scheme_str() == Some("https") {
             return Err(
@@ -60,11 +61,13 @@ impl FromStr for Endpoint {
                     .to_owned(),
             );
         }
+
         let parts = uri.into_parts();
         let authority = parts.authority.ok_or_else(wrong)?;
         if parts.scheme.is_none_or(|scheme| scheme.as_str() != "http") {
             return Err(wrong());
         }
+
         let path = parts
             .path_and_query
             .filter(|path| path != "/")
@@ -128,6 +131,7 @@ impl Endpoint {
                 retry_after,
             });
         }
+
         let body =
             timeout_at(until, Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect()).await;
         Ok(body.ok().and_then(Result::ok).map(Collected::to_bytes).unwrap_or_default())

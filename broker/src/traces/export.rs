@@ -44,7 +44,8 @@ impl Exporter {
 
     /// Sends a request with so many spans. Each of them ends up counted as exported or as dropped.
     pub(super) async fn export(&mut self, request: Bytes, spans: u64) {
-        let (began, mut backoff) = (Instant::now(), PAUSE_MIN);
+        let began = Instant::now();
+        let mut backoff = PAUSE_MIN;
         let dropped = loop {
             match self.endpoint.send(request.clone()).await {
                 Ok(answer) => break self.rejected(&answer).min(spans),

@@ -81,7 +81,8 @@ impl Tracer {
 }
 
 async fn export(mut received: mpsc::Receiver<Sent>, endpoint: Endpoint, metrics: Arc<Metrics>) {
-    let (mut epoch, instance) = (Epoch::now(), format!("{:032x}", rand::random::<u128>()));
+    let mut epoch = Epoch::now();
+    let instance = format!("{:032x}", rand::random::<u128>());
     let mut exporter = Exporter::new(endpoint, metrics);
     let mut waiting = Vec::new();
     let mut open = true;

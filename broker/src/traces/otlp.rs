@@ -193,6 +193,7 @@ fn on_wire(span: &Span, epoch: Epoch) -> OtlpSpan {
         let id = hex::encode(message);
         attributes.push(text("messaging.message.id", &id));
     }
+
     if span.attempt > 0 {
         let value = Some(AnyValue { value: Some(Value::Number(span.attempt.into())) });
         attributes.push(KeyValue { key: "qwerq.attempt".to_owned(), value });
@@ -200,6 +201,7 @@ fn on_wire(span: &Span, epoch: Epoch) -> OtlpSpan {
     if let Some(error) = &span.error {
         attributes.push(text("error.type", error));
     }
+
     let operation = span.work.name();
     OtlpSpan {
         trace_id: span.parent.trace_id.to_vec(),

@@ -114,6 +114,7 @@ impl<'a> Alert<'a> {
                 None => report.text(format!("{waiting}. Start a worker.")),
             },
             _ => report.text("for example, ").cite(worst),
+
         };
         if let Some(first) = worst.remedies.first() {
             report.remedy(first.clone());

@@ -66,6 +66,7 @@ fn of_cluster(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
         ));
         return vec![report.detail("node", cluster.node_id).remedy(show()).finish()];
     }
+
     let missing = |member: &Member| {
         let silent_ms =
             member.last_contact_ms.filter(|ms| member.id != cluster.node_id && *ms >= GRACE_MS)?;
@@ -137,6 +138,7 @@ fn of_disk(stats: &Stats) -> Option<wire::Trouble> {
             .text(" for disk space. ")
             .detail("dead_letters_waiting", stats.dead_letters_without_room);
     }
+
     if stats.has_delayed_without_room {
         report.text("Delayed messages are due and wait for disk space. ");
     }
@@ -145,6 +147,7 @@ fn of_disk(stats: &Stats) -> Option<wire::Trouble> {
         report.text("Records of finished messages take at least ").figure(bytes(record_bytes));
         report.text("; a purge with --finished erases them. ").detail("record_bytes", record_bytes);
     }
+
     report.text("Free disk space, or consume or purge the largest queues.");
     Some(
         report
@@ -189,6 +192,7 @@ fn of_certificate(peers: &str, (from, until): (u64, u64), now: u64) -> Option<wi
     match until.checked_sub(now) {
         Some(left) => report.text("expires in ").figure(age(left)).since(since),
         None => report.text("expired ").figure(age(now - until)).text(" ago").since(until),
+
     };
     report
         .end_title(". ")
@@ -219,6 +223,7 @@ mod tests {
                 "{left} of {life}"
             );
         }
+
         assert_eq!(of_certificate("clients", (0, 0), DAY_MS), None);
         let expired = of_certificate("nodes", (0, DAY_MS), 4 * DAY_MS).expect("it has expired");
         assert!(

@@ -67,6 +67,7 @@ pub(crate) fn troubles(
     )]
     let fill_percent = ((queue.fill * 10_000.0).round() / 100.0) as u64;
     let responders = surroundings.responders(queue);
+
     // The messages of a named dead letter queue wait for an operator, unless it has a group.
     let dlq = dlq
         .filter(|dlq| dlq.depth > 0)

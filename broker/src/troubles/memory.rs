@@ -22,6 +22,7 @@ pub(super) fn of_memory(stats: &Stats) -> Option<wire::Trouble> {
     } else {
         return None;
     }
+
     report.end_title(": ").text("it uses ").figure(bytes(used));
     report.text(format!(" of {}. ", bytes(limit)));
     report.detail("used_bytes", used).detail("limit_bytes", limit);
@@ -31,6 +32,7 @@ pub(super) fn of_memory(stats: &Stats) -> Option<wire::Trouble> {
         report.text(if at == 0 { "The largest queues are " } else { ", " }).name(&queue.name);
         report.text(format!(" ({})", bytes(queue.memory_bytes)));
     }
+
     if let Some(queue) = largest.first() {
         report.text(". ").detail("largest_queue", &queue.name);
         report.remedy(remedy::of_queue("queue-info", "Show the largest queue", &queue.name));

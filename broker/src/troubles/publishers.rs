@@ -62,14 +62,15 @@ fn rows<'a>(
 }
 
 fn still_counts(row: &wire::Refusal, queue: &QueueStats, now: u64) -> bool {
-    let (quiet_ms, span_ms) =
-        (now.saturating_sub(row.last_ms), row.last_ms.saturating_sub(row.first_ms));
+    let quiet_ms = now.saturating_sub(row.last_ms);
+    let span_ms = row.last_ms.saturating_sub(row.first_ms);
     let is_steady = row.count > TURNS_MISSED && span_ms >= 60_000;
     if quiet_ms >= COUNTS_MS
         || (is_steady && quiet_ms >= (span_ms * TURNS_MISSED / row.count).max(60_000))
     {
         return false;
     }
+
     match &row.code {
         code if code == ErrorCode::QueueFull.name() => queue.fill >= 1.0 || quiet_ms < LATELY_MS,
         code if code == ErrorCode::StorageFull.name() || code == ErrorCode::Overloaded.name() => {
@@ -95,6 +96,7 @@ pub(crate) fn describe_publishers(
         report.text(" had refusals a moment ago.").remedy(show);
         return;
     };
+
     let verb = match trouble {
         Trouble::Refused(_) => " has refused ",
         _ if row.outcome == Outcome::DeadLettered.word() => " has dead-lettered ",
@@ -128,12 +130,14 @@ pub(crate) fn describe_publishers(
             report.detail("field", &row.field);
         }
     }
+
     if !row.from.is_empty() {
         report.text(format!(" The client is at {}.", row.from)).detail("from", &row.from);
     }
     if now.saturating_sub(row.last_ms) >= 60_000 {
         report.text(format!(" The last one came {} ago.", age(now - row.last_ms)));
     }
+
     if !row.rule.is_empty() {
         report.detail("rule", &row.rule);
     }
@@ -145,11 +149,13 @@ pub(crate) fn describe_publishers(
             counted(others, "message", "messages")
         ));
     }
+
     if let Some(raise) =
         raise.filter(|_| row.code == ErrorCode::QueueFull.name() && queue.fill >= 0.8)
     {
         report.remedy(raise);
     }
+
     report.remedy(show);
     if row.code == ErrorCode::QueueNotFound.name() {
         report.remedy(remedy::of_queue("queue-create", "Create the queue", &queue.name));
@@ -198,6 +204,7 @@ mod tests {
                 "{row:?}"
             );
         }
+
         assert!(!still_counts(
             &wrong(1, (0, 0)),
             &QueueStats { contract_since_ms: 50, ..plain() },

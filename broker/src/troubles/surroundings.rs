@@ -29,10 +29,8 @@ impl Surroundings {
             *responders.entry(queue).or_default() += 1;
         }
         let now = now_ms();
-        let (refused, refusals) = (
-            metrics.publishes_refused_lately(),
-            metrics.refusals_since(now.saturating_sub(COUNTS_MS)),
-        );
+        let refused = metrics.publishes_refused_lately();
+        let refusals = metrics.refusals_since(now.saturating_sub(COUNTS_MS));
         Surroundings { registry: Arc::clone(registry), refused, refusals, now, responders }
     }
 

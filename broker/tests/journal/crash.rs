@@ -149,6 +149,7 @@ impl Run {
         if let Some(mut journal) = self.start() {
             self.work(&mut journal);
         }
+
         let sync_failed = self.disk.sync_failed();
         if self.rng.percent(75) {
             self.disk.power_loss();
@@ -205,7 +206,8 @@ impl Run {
     }
 
     fn work(&mut self, journal: &mut Journal<SimFiles>) {
-        let (mut held, mut ahead) = (Vec::new(), VecDeque::new());
+        let mut held = Vec::new();
+        let mut ahead = VecDeque::new();
         for _ in 0..OPERATIONS_PER_LIFE {
             let outcome = match self.rng.below(100) {
                 0..30 => self.append_ahead(journal, &mut ahead),
@@ -271,6 +273,7 @@ impl Run {
         let (appended, sync) = journal.append_ahead(batch)?;
         self.model.done(false);
         assert!(!appended.synced);
+
         self.note_places(&appended, &offsets);
         ahead.push_back(UnderWay {
             sync: Some(sync),
@@ -315,7 +318,8 @@ impl Run {
     fn batch(&mut self, journal: &Journal<SimFiles>) -> (Batch, Log, Vec<usize>) {
         let records = self.shape.batch_records.unwrap_or_else(|| 1 + self.rng.below(8));
         let mut batch = Batch::new();
-        let (mut entries, mut offsets) = (Vec::new(), Vec::new());
+        let mut entries = Vec::new();
+        let mut offsets = Vec::new();
         for at in 0..records {
             let bytes = self.shape.payload_bytes.unwrap_or_else(|| self.rng.below(300));
             if batch.len() + bytes + 32 > journal.batch_bytes_max() {
@@ -330,6 +334,7 @@ impl Run {
                     *byte = mark;
                 }
             }
+
             let entry = Entry { term: self.life, kind: u8::try_from(at).unwrap(), payload };
             batch.begin_record(entry.term, entry.kind);
             offsets.push(batch.buffer().len());
@@ -361,7 +366,8 @@ impl Run {
         // The store's own commit may come long before the journal hears of it, or never be heard
         // of.
         self.model.checkpoint = applied;
-        let (rng, log) = (&mut self.rng, self.model.log());
+        let rng = &mut self.rng;
+        let log = self.model.log();
         self.staying.retain(|_| rng.percent(80));
         for (index, position) in &self.places {
             let payload = &log[usize::try_from(index - 1).unwrap()].payload;
@@ -369,6 +375,7 @@ impl Run {
                 self.staying.push((*position, payload.clone()));
             }
         }
+
         self.options.kept = self.staying.iter().map(|(position, _)| position.segment).collect();
         if self.rng.percent(80) {
             journal.recycle_through(applied.index, &self.options.kept);

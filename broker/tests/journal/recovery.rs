@@ -88,6 +88,7 @@ fn a_batch_that_nothing_follows_is_a_torn_tail_wherever_it_is_torn() {
                 }
             });
             let replayed = again(&disk).unwrap();
+
             // Cutting zeros off changes nothing.
             let is_whole = disk.contents("0001.seg")[second..end] == contents[second..end];
             let expected: &[_] = match is_whole {
@@ -95,6 +96,7 @@ fn a_batch_that_nothing_follows_is_a_torn_tail_wherever_it_is_torn() {
                 false => &["a", "b"],
             };
             assert_eq!(replayed, expected, "byte {byte}");
+
             // It is gone for good, and the place is used again.
             let (mut journal, _) =
                 open(&disk, options(Durability::Fsync), Applied::default()).unwrap();
@@ -137,6 +139,7 @@ fn what_cannot_be_read_behind_the_end_is_told() {
     append(&mut journal, &["a"]);
     let last = append(&mut journal, &["b", "c"]);
     drop(journal);
+
     // The batch's header has 64 bytes, with its length at byte 12. Each record has 18, and 4 bytes
     // of padding follow.
     for (lost, records, unreadable_bytes) in
@@ -148,6 +151,7 @@ fn what_cannot_be_read_behind_the_end_is_told() {
             open(&disk, options(Durability::Fsync), Applied::default()).unwrap();
         assert_eq!(replayed, ["a"]);
         assert_eq!(journal.found().in_order, Some(false));
+
         let unread = journal.found().unread.as_ref().unwrap();
         assert_eq!(
             (unread.file.as_str(), unread.offset),
@@ -159,6 +163,7 @@ fn what_cannot_be_read_behind_the_end_is_told() {
             (records, unreadable_bytes),
             "bytes {lost:?}"
         );
+
         drop(journal);
         assert_eq!(
             open(&disk, options(Durability::Fsync), Applied::default()).unwrap().0.found().unread,
@@ -179,6 +184,7 @@ fn a_journal_that_was_closed_does_not_end_earlier_the_next_time() {
     drop(journal);
     let (mut journal, _) = open(&disk, options(Durability::Fsync), Applied::default()).unwrap();
     assert_eq!((journal.found().in_order, &journal.found().unread), (Some(true), &None));
+
     journal.close().unwrap();
     drop(journal);
     spoil(&disk, "0001.seg", last as usize + 90);
@@ -198,6 +204,7 @@ fn a_file_that_was_cut_short_refuses_the_start() {
     for _ in 0..5 {
         append(&mut journal, &[&filler]);
     }
+
     drop(journal);
     for file in ["0001.seg", "0002.seg", "0003.seg"] {
         let whole = disk.contents(file);
@@ -318,6 +325,7 @@ fn a_broken_segment_header_refuses_the_start() {
     for _ in 0..3 {
         append(&mut journal, &[&filler]);
     }
+
     drop(journal);
     for file in ["0001.seg", "0002.seg"] {
         for byte in 0..HEADER {
@@ -344,6 +352,7 @@ fn no_flipped_bit_ever_yields_a_wrong_record() {
     for payloads in [&["a", "b"][..], &["c"], &["d", "e", "f"]] {
         append(&mut journal, payloads);
     }
+
     drop(journal);
     let contents = disk.contents("0001.seg");
     let all = again(&disk).unwrap();
@@ -368,11 +377,13 @@ fn records_of_a_segments_former_life_never_return() {
         let payloads: Vec<_> = payloads.iter().map(String::as_str).collect();
         append(journal, &payloads) as usize
     };
+
     // Batches of one shape, so that a former record lies exactly where one that got torn was to be.
     let former = SimFiles::new(0);
     let base = write(&mut fresh(&former, Durability::Fsync), 1);
     let disk = SimFiles::new(0);
     assert_eq!(write(&mut fresh(&disk, Durability::Fsync), 2), base);
+
     let from = base + 64 + RECORD;
     for to in [from + RECORD, from + 2 * RECORD, from + 3 * RECORD] {
         let stale = former.contents("0001.seg");
@@ -435,6 +446,7 @@ fn a_journal_that_does_not_match_the_store_is_refused() {
         let error = with(change).unwrap_err();
         assert!(error.to_string().contains(text), "{error}");
     }
+
     let empty = SimFiles::new(0);
     let error = open(&empty, options(Durability::Fsync), last).err();
     let text = error.unwrap().to_string();
@@ -485,6 +497,7 @@ fn a_position_in_a_recycled_segment_yields_nothing() {
     for _ in 0..6 {
         append(&mut journal, &[&filler]);
     }
+
     let hold = reader.hold(position.segment).unwrap();
     journal.recycle_through(journal.last().index, &BTreeSet::new());
     append(&mut journal, &[&filler]);
@@ -504,6 +517,7 @@ fn entries_before_the_checkpoint_stay_readable_when_asked_for() {
     for _ in 0..8 {
         append(&mut journal, &[&filler]);
     }
+
     let checkpoint = journal.last();
     drop(journal);
     for (keep_from, first) in [(None, 7), (Some(1), 1), (Some(4), 3), (Some(99), 7)] {
@@ -608,11 +622,13 @@ fn segments_with_stored_messages_are_kept_until_the_store_says_otherwise() {
     for _ in 0..8 {
         append(&mut journal, &[&payload(99)]);
     }
+
     let reader = journal.reader();
     for number in [0, 2] {
         assert_eq!(reader.read(positions[number], 1_500).unwrap(), payload(number).as_bytes());
     }
     assert!(matches!(reader.read(positions[4], 1_500), Err(JournalError::Absent { .. })));
+
     let later = BTreeSet::from([positions[2].segment]);
     journal.recycle_through(checkpoint.index, &later);
     assert!(matches!(reader.read(positions[0], 1_500), Err(JournalError::Absent { .. })));
@@ -620,6 +636,7 @@ fn segments_with_stored_messages_are_kept_until_the_store_says_otherwise() {
     for _ in 0..8 {
         append(&mut journal, &[&payload(99)]);
     }
+
     drop(journal);
     let refused = open(&disk, of(&kept), checkpoint).map(|_| ()).unwrap_err();
     assert!(

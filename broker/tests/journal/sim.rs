@@ -239,11 +239,13 @@ impl Inode {
                 if !rng.percent(chance) {
                     continue;
                 }
-                let (mut from, mut to) = (0, bytes.len());
+                let mut from = 0;
+                let mut to = bytes.len();
                 if tears_bytes && rng.percent(30) {
                     from = rng.below(to);
                     to = from + rng.below(to - from + 1);
                 }
+
                 let mut bytes = bytes[from..to].to_vec();
                 if !bytes.is_empty() && rng.percent(3) {
                     let at = rng.below(bytes.len());
@@ -253,6 +255,7 @@ impl Inode {
                 pieces.push((offset + from, bytes));
             }
         }
+
         if rng.percent(50) {
             rng.shuffle(&mut pieces);
         }
@@ -399,6 +402,7 @@ impl File for SimFile {
         if self.told.swap(failures, Ordering::Relaxed) < failures {
             return Err(io::Error::other("simulated I/O error"));
         }
+
         let fails = disk.armed.as_ref().is_some_and(|armed| {
             armed.how == Failure::Sync
                 && disk.steps >= armed.step
@@ -416,6 +420,7 @@ impl File for SimFile {
             self.told.fetch_add(1, Ordering::Relaxed);
             return Err(io::Error::other("simulated I/O error"));
         }
+
         if disk.step()? {
             return Err(down());
         }

@@ -28,6 +28,7 @@ pub async fn read(
         );
         return Err(ErrorCode::Unsupported.with(text));
     }
+
     let peer = request.extensions().get::<Peer>().cloned();
     if let Some(peer) = &peer {
         let length = length_of(request.headers());
@@ -37,6 +38,7 @@ pub async fn read(
         }
         peer.reserve(length).await;
     }
+
     DefaultBodyLimit::max(BYTES_MAX).apply(&mut request);
     let body = Bytes::from_request(request, &()).await.map_err(unread)?;
     let entries_memory = entries_memory(&body)?;

@@ -39,11 +39,13 @@ pub async fn within<F: Future>(
         unread = Arc::downgrade(&alive);
         Body::new(Unread { body, _alive: alive })
     });
+
     // It outlives the timeout, and so does a body that it still waits for.
     let mut running = pin!(run(request));
     if let Ok(response) = tokio::time::timeout(limit, &mut running).await {
         return Ok(response);
     }
+
     let seconds = limit.as_secs();
     if unread.strong_count() > 0 {
         let text = format!(
@@ -52,6 +54,7 @@ pub async fn within<F: Future>(
         );
         return Err(Overdue::Unread(ErrorCode::Timeout.with(text)));
     }
+
     let text = format!(
         "the broker did not finish within {seconds} s; the request may still take effect, so \
          check before you repeat it"

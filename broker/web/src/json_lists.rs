@@ -83,7 +83,10 @@ fn count(json: &[u8], skipped: Option<&[u8]>) -> Counts {
         return counts;
     }
     // `skipping` has the depth of the key whose value is being passed over.
-    let (mut at, mut depth, mut skipping, mut is_array) = (0, 0_usize, None, false);
+    let mut at = 0;
+    let mut depth = 0_usize;
+    let mut skipping = None;
+    let mut is_array = false;
     let mut last_string: &[u8] = &[];
     while let Some(&byte) = json.get(at) {
         at += 1;

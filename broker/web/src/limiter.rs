@@ -182,6 +182,7 @@ impl<'a> Limiter<'a> {
             );
             self.is_full = true;
         }
+
         let (inside, overflow) =
             if inside.is_some() { (inside, None) } else { self.wait_for_slot().await };
         let Accepted { socket, address, .. } = self.next.take().expect("just accepted");

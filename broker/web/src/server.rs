@@ -179,6 +179,7 @@ pub async fn serve(port: Port, Site { clients, router, refuse, connections_max, 
             () = &mut shutdown => break,
         }
     }
+
     drop(limiter);
     drop(listener);
     stop.send_replace(true);
@@ -207,6 +208,7 @@ async fn serve_either(
             false => Ok(None),
         }
     };
+
     // The connection has no request yet, so it closes when others need its slot.
     let handshake = tokio::select! {
         handshake = handshake => handshake,
@@ -242,13 +244,15 @@ async fn serve_stream<S>(peer: Peer, stream: S, router: Router, mut stopped: wat
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
-    let (state, slot) = (Arc::clone(&peer.state), Arc::clone(&peer.slot));
+    let state = Arc::clone(&peer.state);
+    let slot = Arc::clone(&peer.slot);
     let stream = Probing::new(stream, Arc::clone(&peer.long_poll));
     let router = TowerToHyperService::new(router);
     let with_peer = service_fn(move |mut request: Request<Incoming>| {
         peer.state.begin();
         request.extensions_mut().insert(peer.clone());
-        let (router, peer) = (router.clone(), peer.clone());
+        let router = router.clone();
+        let peer = peer.clone();
         async move {
             let is_probe = peer.probes.contains(&request.uri().path());
             let mut response = if is_probe || peer.slot.enter().await {
@@ -310,7 +314,8 @@ mod tests {
         let router = Router::new()
             .route("/", get(|| async { "here" }))
             .route("/", post(|body: String| async { body }));
-        let (descriptors, budget) = (Descriptors::of_process(), Arc::new(Budget::new(64 << 20)));
+        let descriptors = Descriptors::of_process();
+        let budget = Arc::new(Budget::new(64 << 20));
         let port = Port {
             listener,
             descriptors,
@@ -361,6 +366,7 @@ mod tests {
             send(socket, REQUEST).await;
             answered(socket).await;
         }
+
         let mut outside = TcpStream::connect(address).await.unwrap();
         send(&mut outside, REQUEST).await;
         answered(&mut outside).await;
@@ -380,6 +386,7 @@ mod tests {
             100-continue\r\n\r\n",
         )
         .await;
+
         // The server sends this when it begins to read the body.
         let mut go_on = [0; "HTTP/1.1 100 Continue\r\n\r\n".len()];
         inside.read_exact(&mut go_on).await.unwrap();

@@ -69,7 +69,8 @@ fn send(
 ) -> io::Result<u64> {
     stream.set_nodelay(true)?;
     let messages = vec![0x5a; window * payload_bytes];
-    let (mut sent, mut in_flight) = (0, 0);
+    let mut sent = 0;
+    let mut in_flight = 0;
     let started = Instant::now();
     loop {
         let room = window - in_flight;
@@ -94,7 +95,8 @@ fn send(
 fn append_all(mut stream: &TcpStream, mut log: Probe, payload_bytes: usize) -> io::Result<u64> {
     stream.set_nodelay(true)?;
     let mut buffer = vec![0; APPENDED_BYTES_MAX.max(payload_bytes)];
-    let (mut filled, mut commits) = (0, 0);
+    let mut filled = 0;
+    let mut commits = 0;
     loop {
         let read = stream.read(&mut buffer[filled..])?;
         if read == 0 {

@@ -87,7 +87,8 @@ impl Bound {
                 (limit, value <= limit, "at most")
             }
         };
-        let (value, limit) = (readable(value), readable(limit));
+        let value = readable(value);
+        let limit = readable(limit);
         Some((holds, format!("{} is {value}, must be {word} {limit}", self.figure)))
     }
 }

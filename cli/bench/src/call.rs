@@ -44,7 +44,8 @@ pub(crate) async fn run(
     load.prepare(target, sample, contract).await?;
     let queue = load.queue_names().remove(0);
     let window = load.window.min(WINDOW_MAX);
-    let (calling, serving) = (target.connect(1).await?, target.connect(1).await?);
+    let calling = target.connect(1).await?;
+    let serving = target.connect(1).await?;
     let concurrency = u32::try_from(window).expect("at most a thousand");
     let mut responder =
         serving.serve(&queue, ServeOptions { concurrency, ..ServeOptions::default() }).await?;
@@ -100,8 +101,10 @@ async fn windowed(
     // The rate is for the latency; here each caller goes as fast as replies come.
     let each = Load { connections: window, rate: None, ..load.clone() };
     for _ in 0..window {
-        let (client, queue, sample, mut pace) =
-            (client.clone(), queue.to_owned(), sample.clone(), each.pace());
+        let client = client.clone();
+        let queue = queue.to_owned();
+        let sample = sample.clone();
+        let mut pace = each.pace();
         callers.spawn(async move {
             while pace.due(1).await > 0 {
                 client.call(&queue, sample.message(), CALL_TIMEOUT).await?;
@@ -109,6 +112,7 @@ async fn windowed(
             Ok::<u64, Failure>(pace.sent)
         });
     }
+
     let mut calls = 0;
     while let Some(ended) = callers.join_next().await {
         calls += ended.map_err(|error| Failure::failed(error.to_string()))??;

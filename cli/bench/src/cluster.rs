@@ -41,7 +41,10 @@ pub(crate) async fn run(
     for target in &targets {
         publish::warm_up(target, &load, sample).await?;
     }
-    let (mut published, mut publishes, mut round_trips) = (Vec::new(), Vec::new(), Vec::new());
+
+    let mut published = Vec::new();
+    let mut publishes = Vec::new();
+    let mut round_trips = Vec::new();
     for pair in 0..PAIRS {
         let mut rates = [[0.0; 2]; 2];
         for side in pairs::order(pair, [0, 1]) {
@@ -54,6 +57,7 @@ pub(crate) async fn run(
         publishes.push(rates[0][1] / rates[0][0]);
         round_trips.push(rates[1][1] / rates[1][0]);
     }
+
     drop(alone);
     let gap = gap(&mut nodes, sample).await?;
     Ok(Cluster {
@@ -73,7 +77,9 @@ async fn gap(nodes: &mut [BrokerProcess], sample: &Sample) -> Result<Duration, F
         .connect()
         .await?;
     let publisher = client.publisher("qwerq-bench-failover");
-    let (started, mut last, mut gap) = (Instant::now(), Instant::now(), Duration::ZERO);
+    let started = Instant::now();
+    let mut last = Instant::now();
+    let mut gap = Duration::ZERO;
     let mut killed = false;
     while started.elapsed() < 2 * AROUND_A_KILL {
         if !killed && started.elapsed() >= AROUND_A_KILL {

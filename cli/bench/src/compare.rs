@@ -48,8 +48,9 @@ pub(crate) async fn run(
 /// One run on a fresh broker. A rate takes the whole duration: a short run has one checkpoint or
 /// none, and that changes its rate by a quarter.
 async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<Values, Failure> {
-    let (load, sample, contract) =
-        (scenario.load(&bench.load), &bench.sample, bench.contracts.contains(&true));
+    let load = scenario.load(&bench.load);
+    let sample = &bench.sample;
+    let contract = bench.contracts.contains(&true);
     let figure = |name: &str, what: &str, value, unit| {
         (format!("{name}.{}.{what}", contract_word(contract)), value, unit)
     };

@@ -77,7 +77,9 @@ pub(crate) async fn large(launch: &Launch) -> Result<Large, Failure> {
         }
     };
     let broker = BrokerProcess::start(launch)?;
-    let (mut compiling, mut registering, mut checking) = (Vec::new(), Vec::new(), Vec::new());
+    let mut compiling = Vec::new();
+    let mut registering = Vec::new();
+    let mut checking = Vec::new();
     for round in 0..ROUNDS {
         let began = Instant::now();
         let compiled = compile(&file, &includes).map_err(|error| {
@@ -94,6 +96,7 @@ pub(crate) async fn large(launch: &Launch) -> Result<Large, Failure> {
         );
         client.close().await?;
     }
+
     let duration = |seconds| Duration::from_secs_f64(median(seconds));
     Ok(Large {
         compile: duration(compiling),
@@ -110,6 +113,7 @@ pub(crate) async fn many(launch: &Launch) -> Result<Many, Failure> {
     for number in 0..MANY {
         client.register_schema(small(number)).await?;
     }
+
     let per_second = MANY as f64 / began.elapsed().as_secs_f64();
     client.close().await?;
     let anonymous = broker.memory_bytes("RssAnon")?;
@@ -208,7 +212,8 @@ fn small(number: usize) -> NewSchema {
 fn made_up() -> std::io::Result<tempfile::TempDir> {
     let folder = tempfile::tempdir()?;
     let head = "syntax = \"proto3\";\npackage bench;\n";
-    let (mut imports, mut fields) = (String::new(), String::new());
+    let mut imports = String::new();
+    let mut fields = String::new();
     for file in 0..FILES {
         let mut text = head.to_owned();
         for import in file.saturating_sub(3)..file {
@@ -227,10 +232,12 @@ fn made_up() -> std::io::Result<tempfile::TempDir> {
             )
             .expect("a String takes everything");
         }
+
         std::fs::write(folder.path().join(format!("f{file}.proto")), text)?;
         writeln!(imports, "import \"f{file}.proto\";").expect("a String takes everything");
         writeln!(fields, "  M{file}N0 f{file} = {};", file + 1).expect("a String takes everything");
     }
+
     std::fs::write(
         folder.path().join("root.proto"),
         format!("{head}{imports}message Root {{\n{fields}}}\n"),
@@ -256,6 +263,7 @@ mod tests {
         let root = Contract::compile(&compiled.descriptor_set, "bench.Root", None)
             .expect("it is a contract");
         assert_ne!(changed.fingerprint(), root.fingerprint());
+
         let fingerprint = |number: usize| {
             let small = small(number);
             *Contract::compile(&small.descriptor_set, &small.message_type, None)

@@ -61,6 +61,7 @@ pub(crate) async fn run(
                 .run_until(std::future::pending()),
         );
     }
+
     let mut next_of = async |small_lane: bool| loop {
         match timeout(PATIENCE, begun.recv()).await {
             Ok(Some((at, is_small))) if is_small == small_lane => return Ok(at),
@@ -70,7 +71,8 @@ pub(crate) async fn run(
     };
     next_of(false).await?;
     let publisher = target.connect(1).await?.publisher(QUEUE);
-    let (mut seconds, mut waits) = (interval(Duration::from_secs(1)), Latency::new());
+    let mut seconds = interval(Duration::from_secs(1));
+    let mut waits = Latency::new();
     for _ in 0..messages {
         seconds.tick().await;
         let published = Instant::now();

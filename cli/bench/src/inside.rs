@@ -78,6 +78,7 @@ fn run(
         // Whoever waited for it may have given up.
         let _ = ready.send(addresses);
     };
+
     // A dropped sender also stops the broker.
     let stop = async { drop(stopped.await) };
     let served: Result<(), ServeError> =

@@ -55,7 +55,8 @@ pub(crate) async fn filled(
         Layout::Mixed(lanes) => sample.message().lane(format!("tenant-{}", number % lanes)),
         Layout::Sorted(each) => sample.message().lane(format!("tenant-{}", number / each)),
     };
-    let (publisher, mut receipts) = (client.publisher(QUEUE), std::collections::VecDeque::new());
+    let publisher = client.publisher(QUEUE);
+    let mut receipts = std::collections::VecDeque::new();
     for chunk in 0..messages.div_ceil(CHUNK) {
         let end = messages.min((chunk + 1) * CHUNK);
         receipts.push_back(
@@ -92,6 +93,7 @@ pub(crate) async fn rates(
     ] {
         brokers.push(filled(launch, sample, layout, messages).await?);
     }
+
     tokio::time::sleep(UNTIL_STORED).await;
     let mut rates = [0.0; 3];
     let [first, last] = pairs::order(round, [1, 2]);

@@ -30,7 +30,8 @@ impl Latency {
         let nanoseconds = |time: Duration| {
             u64::try_from(time.as_nanos()).unwrap_or(u64::MAX).min(self.nanoseconds.high())
         };
-        let (latency, interval) = (nanoseconds(latency), nanoseconds(interval));
+        let latency = nanoseconds(latency);
+        let interval = nanoseconds(interval);
         self.nanoseconds.record_correct(latency, interval).expect("it is within the bounds");
     }
 

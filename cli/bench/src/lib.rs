@@ -189,11 +189,13 @@ fn prepare(args: &BenchArgs, server: Server) -> Result<Bench, Failure> {
         );
         return Err(Failure::usage(text));
     }
+
     // Scripts that ask for JSON may treat any output on stderr as a problem.
     let is_scripted = args.json && !std::io::stderr().is_terminal();
     if !is_scripted && let Some(warning) = UNOPTIMISED_WARNING {
         output::note(warning);
     }
+
     let cores = Cores::available();
     if cores == Cores::Shared {
         output::note("only one core: broker and bench share it, so results will be lower");

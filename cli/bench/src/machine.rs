@@ -85,7 +85,8 @@ impl Probe {
     /// time from due to synced of each.
     pub(crate) fn appends_when_due(&mut self, mut pace: Pace) -> io::Result<Latency> {
         let max = (LARGE_BYTES / self.payload_bytes).max(1);
-        let (block, mut latency) = (vec![0x5a; max * self.payload_bytes], Latency::new());
+        let block = vec![0x5a; max * self.payload_bytes];
+        let mut latency = Latency::new();
         while let count @ 1.. = pace.due_blocking(max as u64) {
             self.append(
                 &block[..usize::try_from(count).expect("at most `max`") * self.payload_bytes],
@@ -150,6 +151,7 @@ pub(crate) fn ping_pong(cores: Cores, payload_bytes: usize, time: Duration) -> i
         latency.record(now - last);
         last = now;
     }
+
     drop(stream);
     echo.join().map_err(|_| io::Error::other("the echo thread panicked"))??;
     Ok(latency)

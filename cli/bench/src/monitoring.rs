@@ -88,7 +88,8 @@ impl Watcher {
             Failure::failed(format!("no events from http://{address}: {error}"))
         })?;
         let stop = Arc::new(AtomicBool::new(false));
-        let (stops, address) = ([Arc::clone(&stop), Arc::clone(&stop)], address.to_owned());
+        let stops = [Arc::clone(&stop), Arc::clone(&stop)];
+        let address = address.to_owned();
         let [first, second] = stops;
         let threads = match eye {
             Eye::Metrics => vec![
@@ -201,6 +202,7 @@ fn text_message(text: &str) -> Vec<u8> {
             frame.extend((text.len() as u64).to_be_bytes());
         }
     }
+
     frame.extend([0; 4]);
     frame.extend(text.as_bytes());
     frame

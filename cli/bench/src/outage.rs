@@ -84,6 +84,7 @@ async fn fail(client: &Client, queue: &str) -> Result<(), Failure> {
             }
         }
     }
+
     // Dropped, they would cost an attempt, which is the last one.
     for delivery in held {
         delivery.release()?;
@@ -113,6 +114,7 @@ pub(crate) async fn drain(
             last.ack_confirmed().await?;
         }
     }
+
     let elapsed = started.elapsed();
     subscription.close().await?;
     Ok(elapsed)

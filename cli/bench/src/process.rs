@@ -122,6 +122,7 @@ impl BrokerProcess {
             }
             nodes.push(BrokerProcess::spawn(launch, flags)?);
         }
+
         let started = Instant::now();
         loop {
             for node in nodes.iter_mut() {
@@ -306,6 +307,7 @@ fn spawn(launch: &Launch, data: &Path, flags: &[String]) -> Result<Child, Failur
             command.env_remove(name);
         }
     }
+
     command
         .args(["serve", "--durability", &launch.durability])
         .args(["--port", "0", "--metrics-port", "0"])

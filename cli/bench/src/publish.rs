@@ -82,7 +82,9 @@ pub(crate) async fn publish(
     let mut connections = tokio::task::JoinSet::new();
     for (index, client) in clients.iter().enumerate() {
         let publisher = client.publisher(&queues[index % queues.len()]);
-        let (load, sample, sender) = (load.clone(), sample.clone(), sender.clone());
+        let load = load.clone();
+        let sample = sample.clone();
+        let sender = sender.clone();
         connections.spawn(async move {
             let mut pace = load.pace();
             loop {
@@ -91,7 +93,8 @@ pub(crate) async fn publish(
                 if count == 0 {
                     return Ok(());
                 }
-                let (due, interval) = (pace.due_at(first), pace.interval());
+                let due = pace.due_at(first);
+                let interval = pace.interval();
                 let messages: Vec<_> =
                     (first..first + count).map(|n| load.message(&sample, n)).collect();
                 let receipt = publisher.submit_many(messages).await;
@@ -102,6 +105,7 @@ pub(crate) async fn publish(
             }
         });
     }
+
     drop(sender);
     let collected = collect(submitted).await;
     while let Some(ended) = connections.join_next().await {
@@ -126,7 +130,8 @@ struct Submitted {
 async fn collect(
     mut submitted: mpsc::UnboundedReceiver<Submitted>,
 ) -> Result<(u64, Latency), Failure> {
-    let (mut messages, mut latency) = (0, Latency::new());
+    let mut messages = 0;
+    let mut latency = Latency::new();
     while let Some(Submitted { due, interval, receipt }) = submitted.recv().await {
         let mut count = 0;
         for result in receipt.await {

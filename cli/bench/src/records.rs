@@ -39,8 +39,8 @@ impl Bench {
     /// The scenario `records`: round trips with records against those without, in alternating
     /// pairs.
     pub(crate) async fn records(&self, figures: &mut Figures) -> Result<(), Failure> {
-        let (broker, contract) =
-            (self.broker(&self.launch.durability).await?, self.contracts.contains(&true));
+        let broker = self.broker(&self.launch.durability).await?;
+        let contract = self.contracts.contains(&true);
         for pair in 0..pairs::PAIRS {
             let mut rates = [0.0; 2];
             for keeps_records in pairs::order(pair, [false, true]) {
@@ -71,8 +71,8 @@ impl Bench {
             keeps_records: true,
             ..self.load.clone()
         };
-        let (mut broker, queue) =
-            (BrokerProcess::start(&self.launch)?, load.queue_names().remove(0));
+        let mut broker = BrokerProcess::start(&self.launch)?;
+        let queue = load.queue_names().remove(0);
         load.prepare(&Target::of(&broker), &self.sample, true).await?;
         let client = Target::of(&broker).connect(1).await?;
         let id = client
@@ -91,16 +91,16 @@ impl Bench {
             broker.crash_and_restart()?;
             *bytes = broker.memory_bytes("RssAnon").ok();
         }
+
         let client = Target::of(&broker).connect(1).await?;
-        let (kept, ended) = (
-            client.queue_info(&queue).await?.records.map_or(0, |records| records.count),
-            2 * half + 1,
-        );
+        let kept = client.queue_info(&queue).await?.records.map_or(0, |records| records.count);
+        let ended = 2 * half + 1;
         if kept != ended {
             return Err(Failure::failed(format!(
                 "{ended} messages were acknowledged, but {kept} records remain after a kill"
             )));
         }
+
         figures.add("find.records", kept as f64, "msg");
         if let [Some(first), Some(both)] = anonymous {
             figures.add("find.record_bytes", (both as f64 - first as f64) / half as f64, "B");
@@ -121,7 +121,8 @@ impl Bench {
 
     /// Publishes the given number of messages, and acknowledges them.
     async fn finish(&self, target: &Target, load: &Load, messages: u64) -> Result<(), Failure> {
-        let (client, queue) = (target.connect(load.window).await?, load.queue_names().remove(0));
+        let client = target.connect(load.window).await?;
+        let queue = load.queue_names().remove(0);
         let mut left = messages;
         while left > 0 {
             let backlog = left.min(BACKLOG);

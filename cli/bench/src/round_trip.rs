@@ -40,6 +40,7 @@ pub(crate) async fn run(
     for _ in 0..load.connections {
         publishers.push(target.connect(load.window).await?);
     }
+
     let (sender, settled) = mpsc::unbounded_channel();
     let mut consumers = tokio::task::JoinSet::new();
     for index in 0..load.connections.max(load.queues) {
@@ -49,6 +50,7 @@ pub(crate) async fn run(
             consumers.spawn(consume(client, queue, format!("group-{group}"), sender.clone()));
         }
     }
+
     drop(sender);
     let started = Instant::now();
     let (published_sender, published) = tokio::sync::oneshot::channel();
@@ -80,7 +82,8 @@ async fn count(
     groups: u64,
     consumers: &mut tokio::task::JoinSet<Result<(), Failure>>,
 ) -> Result<(), Failure> {
-    let (mut count, mut goal) = (0, None);
+    let mut count = 0;
+    let mut goal = None;
     while goal.is_none_or(|goal| count < goal) {
         tokio::select! {
             Some(n) = settled.recv() => count += n,

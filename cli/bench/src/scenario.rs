@@ -274,6 +274,7 @@ impl Bench {
             if let Some(mean) = run.mean_batch {
                 figures.add(format!("{name}.mean_batch"), mean, "msg");
             }
+
             if self.load.rate.is_some() {
                 add_latency(figures, &name, &run.latency, &[ONE_APPEND]);
                 figures.add(format!("{name}.max_us"), run.latency.max_us(), "us");
@@ -348,11 +349,13 @@ impl Bench {
             figures.add("lanes.mixed_over_plain", mixed / plain, "x");
             figures.add("lanes.sorted_over_plain", sorted / plain, "x");
         }
+
         let [plain, lanes] = lanes::restarts(&self.launch, &self.sample, messages).await?;
         if let Some((plain, lanes)) = plain.anonymous_bytes.zip(lanes.anonymous_bytes) {
             figures.add("lanes.plain.anonymous_bytes", plain as f64, "B");
             figures.add("lanes.more_anonymous_bytes", lanes as f64 - plain as f64, "B");
         }
+
         figures.add(
             "lanes.plain.first_delivery_after_kill_ms",
             plain.first_delivery.as_secs_f64() * 1e3,
@@ -482,6 +485,7 @@ impl Bench {
             }
             figures.add(name, pairs::median(ratios), "x");
         }
+
         drop(broker);
         let scrapes = monitoring::scrapes(&self.launch).await?;
         figures.add("monitoring.scrape_20000_queues_us", scrapes.time.p50_us(), "us");

@@ -22,7 +22,8 @@ pub(crate) async fn run(
     let load = Load { queues: 1, connections: 1, ..load.clone() };
     load.prepare(target, sample, contract).await?;
     let queue = load.queue_names().remove(0);
-    let (publishing, consuming) = (target.connect(load.window).await?, target.connect(1).await?);
+    let publishing = target.connect(load.window).await?;
+    let consuming = target.connect(1).await?;
     let mut subscription = consuming.consume(&queue, ConsumeOptions::new()).await?;
     let publisher = publishing.publisher(&queue);
     let latency = match load.rate {

@@ -39,7 +39,8 @@ enum Api {
 impl Bench {
     pub(crate) async fn sqs(&self, figures: &mut Figures) -> Result<(), Failure> {
         let broker = BrokerProcess::start_with(&self.launch, vec!["--sqs-port=0".to_owned()])?;
-        let (target, load) = (Target::of(&broker), short(&self.load));
+        let target = Target::of(&broker);
+        let load = short(&self.load);
         let sides = [(Api::Rest, broker.http_address()), (Api::Sqs, broker.sqs_address())];
         let mut ratios = Vec::new();
         for pair in 0..PAIRS {
@@ -67,9 +68,11 @@ async fn per_second(api: Api, address: &str, load: &Load) -> io::Result<f64> {
     let queues = load.queue_names().into_iter().cycle().take(load.connections);
     let clients =
         queues.map(|queue| Client::connect(api, address, queue)).collect::<io::Result<Vec<_>>>()?;
-    let (began, mut running) = (Instant::now(), JoinSet::new());
+    let began = Instant::now();
+    let mut running = JoinSet::new();
     for client in clients {
-        let (text, pace) = ("x".repeat(load.payload_bytes.min(PAYLOAD_BYTES_MAX)), load.pace());
+        let text = "x".repeat(load.payload_bytes.min(PAYLOAD_BYTES_MAX));
+        let pace = load.pace();
         running.spawn_blocking(move || client.run(&text, pace));
     }
     let messages = running.join_all().await.into_iter().sum::<io::Result<u64>>()?;

@@ -207,7 +207,8 @@ async fn trickle(client: &Client, queues: u64) -> Failure {
 }
 
 async fn back_up(target: &Target) -> Result<(), Failure> {
-    let (client, mut offset) = (target.connect(1).await?, 0);
+    let client = target.connect(1).await?;
+    let mut offset = 0;
     loop {
         let part = client.backup_part(offset).await?;
         offset += part.data.len() as u64;
@@ -314,6 +315,7 @@ async fn publish(
             acknowledged(receipts.pop_front()).await?;
         }
     }
+
     while let Some(receipt) = receipts.pop_front() {
         acknowledged(Some(receipt)).await?;
     }
@@ -398,7 +400,8 @@ async fn publish_bytes(target: &Target, bytes: u64) -> Result<(), Failure> {
 async fn checkpoint(target: &Target) -> Result<(), Failure> {
     /// The broker makes one within ten seconds after the first entry.
     const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
-    let (before, began) = (target.checkpoints(), Instant::now());
+    let before = target.checkpoints();
+    let began = Instant::now();
     while target.checkpoints() <= before && began.elapsed() < CHECKPOINT_TIMEOUT {
         pause(Duration::from_millis(100)).await?;
     }
@@ -431,7 +434,8 @@ impl Watched {
     fn start(target: &Target) -> Result<Watched, Failure> {
         let stop = Arc::new(AtomicBool::new(false));
         let (began, beginning) = mpsc::channel();
-        let (target, stopped) = (target.clone(), Arc::clone(&stop));
+        let target = target.clone();
+        let stopped = Arc::clone(&stop);
         // A thread of its own: what others get is decoded on the bench's.
         let thread = std::thread::spawn(move || broker::block_on(watch(&target, &stopped, &began)));
         // A closed channel means that the thread exited; `stop` reports why.

@@ -169,15 +169,19 @@ impl Handshakes {
         // it is does not matter here.
         let mut config = ClientConfig::clone(&*Trust::anybody().map_err(|error| failed(&error))?);
         config.resumption = Resumption::disabled();
-        let (config, address) =
-            (Arc::new(config), target.address.trim_start_matches("qwerqs://").to_owned());
+        let config = Arc::new(config);
+        let address = target.address.trim_start_matches("qwerqs://").to_owned();
+
         // Once before anything is measured: handshakes that fail would cost nothing.
         shake(&address, &config).map_err(|error| failed(&error))?;
-        let (began, made, stop) =
-            (Instant::now(), Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
+        let began = Instant::now();
+        let made = Arc::new(AtomicU64::new(0));
+        let stop = Arc::new(AtomicBool::new(false));
         let threads = (0..THREADS).map(|_| {
-            let (address, config, made, stop) =
-                (address.clone(), Arc::clone(&config), Arc::clone(&made), Arc::clone(&stop));
+            let address = address.clone();
+            let config = Arc::clone(&config);
+            let made = Arc::clone(&made);
+            let stop = Arc::clone(&stop);
             std::thread::spawn(move || {
                 let mut due = began;
                 while !stop.load(Ordering::Relaxed) {

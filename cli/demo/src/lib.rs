@@ -91,6 +91,7 @@ pub fn run(args: &DemoArgs, server: Server) -> Result<(), Failure> {
         is_ready.recv().map_or(Ok(()), |addresses| trade(&addresses, past, &stopped))
     });
     let mut traded = None;
+
     // The shop ends first, so that the broker has no clients to wait for.
     let ends = async {
         tokio::select! {
@@ -124,8 +125,10 @@ fn trade(addresses: &Addresses, mut past: Past, stopped: &Receiver<()>) -> Resul
     let mut progress = SeedProgress::start(http_address(addresses));
     let mut shop = Shop::open(addresses.broker)
         .map_err(|error| Failure::failed(format!("cannot start the demo shop: {error}")))?;
-    let (started, step) = (Instant::now(), Duration::from_secs(STEP_S));
-    let (mut skipped, mut next) = (Duration::ZERO, Duration::ZERO);
+    let started = Instant::now();
+    let step = Duration::from_secs(STEP_S);
+    let mut skipped = Duration::ZERO;
+    let mut next = Duration::ZERO;
     let mut is_announced = false;
     loop {
         shop.step();
@@ -151,7 +154,8 @@ fn http_address(addresses: &Addresses) -> SocketAddr {
 }
 
 fn announce(addresses: &Addresses) -> Result<(), Failure> {
-    let (broker, http) = (addresses.broker, http_address(addresses));
+    let broker = addresses.broker;
+    let http = http_address(addresses);
     let mut output = Output::stdout();
     output.lines(&format!(
         "{}

@@ -72,8 +72,10 @@ impl Shop {
                 )?;
             }
         }
-        let (queue, name, cron) =
-            ("reminders".to_owned(), "open-carts".to_owned(), Some("*/10 * * * *".to_owned()));
+
+        let queue = "reminders".to_owned();
+        let name = "open-carts".to_owned();
+        let cron = Some("*/10 * * * *".to_owned());
         storefront.ask(
             Opcode::ScheduleCreate,
             &wire::ScheduleSet { queue, name, cron, ..wire::ScheduleSet::default() },
@@ -127,6 +129,7 @@ impl Shop {
                 &for_queue(&contract(&CONTRACTS.replace("// Version 2 adds: ", "")), &QUEUES[0]),
             );
         }
+
         for (at, queue) in (0..).zip(&QUEUES) {
             // On average this is the queue's rate.
             let count = (queue.per_minute * STEP_S + scatter(self.now_s * 16 + at) % 60) / 60;
@@ -136,6 +139,7 @@ impl Shop {
             if matches!((queue.name, self.now_s), ("orders", ORDER_S) | ("payments", PAYMENT_S)) {
                 items.push(message(queue, ORDER, ORDER_S));
             }
+
             self.made += count;
             if !items.is_empty() {
                 storefront.send(
@@ -148,6 +152,7 @@ impl Shop {
                 );
             }
         }
+
         // A visitor may have deleted or limited a queue. The shop goes on with the others.
         storefront.finish()?;
         if self.now_s >= WRONG_SCHEMA_S && self.now_s.is_multiple_of(5 * STEP_S) {
@@ -183,6 +188,7 @@ impl Service {
         if matches!(worker.habit, Habit::Reports) {
             return advance_jobs(connection);
         }
+
         while !connection.inbox.is_empty() {
             let mut done = Vec::new();
             for message in std::mem::take(&mut connection.inbox) {
@@ -190,8 +196,8 @@ impl Service {
                 match &worker.habit {
                     Habit::Bills => bill(connection, &message),
                     Habit::Hangs(from_s) if now_s >= *from_s && self.troubled.is_none() => {
-                        let (lease_id, text) =
-                            (message.lease_id.clone(), "rendering page 2 of 5".to_owned());
+                        let lease_id = message.lease_id.clone();
+                        let text = "rendering page 2 of 5".to_owned();
                         connection.send(
                             Opcode::Progress,
                             &wire::Progress { lease_id, confirm: true, percent: 40, text },
@@ -220,6 +226,7 @@ impl Service {
                     _ => done.extend(lease),
                 }
             }
+
             connection.send(Opcode::Ack, &settle(done, String::new()));
             connection.finish()?;
             if matches!(worker.habit, Habit::Slow) {
@@ -247,7 +254,9 @@ fn advance_jobs(connection: &mut Connection) -> io::Result<()> {
 }
 
 fn bill(connection: &mut Connection, order: &wire::Delivered) {
-    let (lease, mut id, mut result) = (vec![order.lease_id.clone()], Vec::new(), Vec::new());
+    let lease = vec![order.lease_id.clone()];
+    let mut id = Vec::new();
+    let mut result = Vec::new();
     string::encode(1, &ORDER.to_owned(), &mut id);
     match (1..)
         .zip(ORDER_ERRORS)
@@ -321,7 +330,8 @@ fn for_queue(contract: &wire::SchemaRegister, queue: &Queue) -> wire::SchemaRegi
 
 /// `number` chooses its other fields.
 fn message(queue: &Queue, id: &str, number: u64) -> wire::PublishItem {
-    let (is_stock, chance) = (queue.name == "stock", scatter(number));
+    let is_stock = queue.name == "stock";
+    let chance = scatter(number);
     let subject = if is_stock { SKUS } else { CUSTOMERS }[(chance % 7) as usize].to_owned();
     let mut payload = Vec::new();
     string::encode(1, &id.to_owned(), &mut payload);

@@ -69,6 +69,7 @@ pub(crate) async fn run(args: &RetryArgs) -> Result<(), Failure> {
             failure.next_step(format!("`select id, queue, error from {refused}` lists them"))
         );
     }
+
     if args.json {
         let mut output = Output::stdout();
         output.json(&serde_json::json!({ "retried": rows }))?;

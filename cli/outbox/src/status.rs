@@ -116,8 +116,10 @@ async fn read(database: &Database) -> Result<Status, Problem> {
     );
     let mut queues = Vec::new();
     for row in database.query(&statement, &[]).await? {
-        let (queue, waiting, oldest_ms, refused): (String, i64, Option<i64>, i64) =
-            (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?, row.try_get(3)?);
+        let queue: String = row.try_get(0)?;
+        let waiting: i64 = row.try_get(1)?;
+        let oldest_ms: Option<i64> = row.try_get(2)?;
+        let refused: i64 = row.try_get(3)?;
         let held_by = held_queues
             .lines()
             .find_map(|line| line.strip_prefix(queue.as_str())?.strip_prefix(' '));
@@ -130,6 +132,7 @@ async fn read(database: &Database) -> Result<Status, Problem> {
             last_refusal: row.try_get(4)?,
         });
     }
+
     Ok(Status {
         relay,
         broker_id: binding::read(database).await?,
@@ -149,16 +152,15 @@ fn troubles(status: &Status, max_age_ms: u64) -> Vec<String> {
                 .to_owned(),
         );
     }
+
     for Queue { queue, oldest_ms, held_by, refused, last_refusal, .. } in &status.queues {
         if let Some(ms) = oldest_ms.filter(|ms| *ms > max_age_ms) {
             let reason = held_by.as_ref().map_or_else(String::new, |reason| format!(": {reason}"));
             troubles.push(format!("A row of {queue} has waited for {}{reason}.", age(ms)));
         }
         if let Some(error) = last_refusal {
-            let (rows, step) = (
-                counted(*refused, "refused row", "refused rows"),
-                "Correct the cause, then run `qwer-q outbox retry`",
-            );
+            let rows = counted(*refused, "refused row", "refused rows");
+            let step = "Correct the cause, then run `qwer-q outbox retry`";
             troubles.push(format!("{queue} has {rows}; the last error is {error}. {step}."));
         }
     }
@@ -174,11 +176,13 @@ fn print(status: &Status, output: &mut Output) -> Result<(), Failure> {
     if let Some(id) = &status.broker_id {
         output.line(format!("broker:  {id}"))?;
     }
+
     if !status.queues.is_empty() {
         let mut table = table::Table::new(&["QUEUE", ">WAITING", ">OLDEST", ">REFUSED", "HELD BY"])
             .giving_way(&[("HELD BY", Way::KeepStart(16))]);
         for queue in &status.queues {
-            let (oldest, held_by) = (queue.oldest_ms.map(age), queue.held_by.clone());
+            let oldest = queue.oldest_ms.map(age);
+            let held_by = queue.held_by.clone();
             let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
             table.row(vec![
                 queue.queue.clone(),
@@ -191,6 +195,7 @@ fn print(status: &Status, output: &mut Output) -> Result<(), Failure> {
         output.line("")?;
         table.print(output)?;
     }
+
     for trouble in &status.troubles {
         output.line("")?;
         output.line(trouble)?;

@@ -114,12 +114,14 @@ impl Failure {
                 failure = failure.context(format!("{name}: {value}"));
             }
         }
+
         // A request/reply queue exists only once a responder serves it.
         if let Some(qwerq_proto::ErrorCode::QueueNotFound | qwerq_proto::ErrorCode::NoResponders) =
             refusal.known()
         {
             failure.missing_queue = refusal.detail("queue").or(queue).map(str::to_owned);
         }
+
         match next_step(refusal, queue) {
             Some(step) => failure.next_step(step),
             None => failure,
@@ -218,8 +220,8 @@ fn place_in_expression(refusal: &Refusal) -> Option<[String; 2]> {
     /// Characters that are shown before the place, and from it on.
     const AROUND: usize = 60;
     let index = |name| refusal.detail(name)?.parse::<usize>().ok()?.checked_sub(1);
-    let (line, column) =
-        (refusal.detail("expression")?.split('\n').nth(index("line")?)?, index("column")?);
+    let line = refusal.detail("expression")?.split('\n').nth(index("line")?)?;
+    let column = index("column")?;
     let skipped = column.saturating_sub(AROUND);
     let part = |from, count| {
         printable::line(&line.chars().skip(from).take(count).collect::<String>()).into_owned()
@@ -240,6 +242,7 @@ fn next_step(refusal: &Refusal, queue: Option<&str>) -> Option<String> {
         // The broker's message already suggests a command.
         return None;
     }
+
     let queue = refusal.detail("queue").or(queue).unwrap_or("QUEUE");
     let step = match refusal.known()? {
         Code::QueueNotFound if queue.ends_with(".dlq") => {
@@ -348,8 +351,8 @@ mod tests {
         let report = |code: ErrorCode| {
             Failure::from(qwerq::Error::from(code.with(text).detail("path", "x\nnext: y"))).report()
         };
-        let (list, other) =
-            (report(ErrorCode::SchemaIncompatible), report(ErrorCode::InvalidArgument));
+        let list = report(ErrorCode::SchemaIncompatible);
+        let other = report(ErrorCode::InvalidArgument);
         assert!(
             list.starts_with(
                 "error: schema-incompatible: a:\n  b\n    c\\u0007\n  path: x\\nnext: y\n"
@@ -375,7 +378,8 @@ mod tests {
         };
         assert_eq!(shown("a > 1 &&\n\t\"ä\" == b", 2, 9), ["\\t\"ä\" == b", "         ^"]);
         assert_eq!(shown("a >", 1, 4), ["a >", "   ^"]);
-        let (long, sixty) = ("x".repeat(300), "x".repeat(60));
+        let long = "x".repeat(300);
+        let sixty = "x".repeat(60);
         assert_eq!(
             shown(&long, 1, 101),
             [format!("...{sixty}{sixty}..."), format!("{}^", " ".repeat(63))]

@@ -72,6 +72,7 @@ pub(super) fn complete(bytes: &[u8], shown: &str) -> Result<CompleteSet, Compile
             "check that you passed the right file",
         ));
     }
+
     for file in &set.file {
         if !matches!(file.syntax.as_deref(), None | Some("" | "proto2" | "proto3" | "editions")) {
             return Err(refuse(
@@ -80,6 +81,7 @@ pub(super) fn complete(bytes: &[u8], shown: &str) -> Result<CompleteSet, Compile
             ));
         }
     }
+
     let mut missing = missing_imports(&set.file);
     let mut raw = Vec::new();
     let mut files = Vec::new();
@@ -94,6 +96,7 @@ pub(super) fn complete(bytes: &[u8], shown: &str) -> Result<CompleteSet, Compile
             files.extend(one.file);
         }
     }
+
     if let Some(name) = missing.first() {
         return Err(refuse(
             format!("the import '{name}' is not in the descriptor set"),
@@ -101,6 +104,7 @@ pub(super) fn complete(bytes: &[u8], shown: &str) -> Result<CompleteSet, Compile
              includes them by default",
         ));
     }
+
     raw.extend_from_slice(bytes);
     files.extend(set.file);
     let raw_files: Vec<Bytes> = files.iter().map(|file| file.encode_to_vec().into()).collect();
@@ -110,6 +114,7 @@ pub(super) fn complete(bytes: &[u8], shown: &str) -> Result<CompleteSet, Compile
     soundness::check(&files).map_err(|what| {
         refuse(what, "the descriptors are malformed; rebuild the set with protoc or buf")
     })?;
+
     // Check the raw bytes, which still contain the custom options.
     let own = RawFiles::decode(raw.as_slice()).expect("it has just been decoded").file;
     // There are no rules to check for an unknown edition.
@@ -129,6 +134,7 @@ fn missing_imports(files: &[FileDescriptorProto]) -> BTreeSet<String> {
         .filter(|name| !present.contains(name.as_str()))
         .cloned()
         .collect();
+
     // The built-in files that import another one.
     if missing.contains("google/protobuf/api.proto")
         || missing.contains("google/protobuf/type.proto")
@@ -137,6 +143,7 @@ fn missing_imports(files: &[FileDescriptorProto]) -> BTreeSet<String> {
             ["any", "source_context", "type"].map(|name| format!("google/protobuf/{name}.proto"));
         missing.extend(needed.into_iter().filter(|name| !present.contains(name.as_str())));
     }
+
     if missing.contains("google/protobuf/compiler/plugin.proto")
         && !present.contains("google/protobuf/descriptor.proto")
     {

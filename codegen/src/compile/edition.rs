@@ -67,7 +67,8 @@ impl Edition {
 
     fn message(&self, path: &[i32], raw: &[u8]) -> Vec<u8> {
         let mut out = Vec::with_capacity(raw.len());
-        let (mut messages, mut enums) = (0.., 0..);
+        let mut messages = 0..;
+        let mut enums = 0..;
         for field in split(raw).expect("the library's own output decodes") {
             let inner = |at: Option<i32>| {
                 [path, &[field.number.cast_signed(), at.unwrap_or_default()]].concat()

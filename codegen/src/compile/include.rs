@@ -48,6 +48,7 @@ impl IncludeDirs {
             let dirs = includes.iter().cloned().chain([own]).collect();
             return Ok(IncludeDirs::of_root(dirs, PIPE.to_owned(), file, bytes));
         }
+
         let bare = file.file_name().map(|name| name.to_string_lossy().into_owned());
         let root_name =
             includes.iter().find_map(|dir| name_in(dir, file)).or(bare).ok_or_else(|| {
@@ -162,6 +163,7 @@ impl Sources {
                     .help("save it as UTF-8, the only encoding that protobuf supports"),
             )
         };
+
         // Without a BOM, ASCII encoded as UTF-16 is valid UTF-8 with interleaved NUL bytes.
         if matches!(
             bytes[..],
@@ -169,6 +171,7 @@ impl Sources {
         ) {
             return Err(refused("the file is UTF-16", &[]));
         }
+
         let text = String::from_utf8(bytes).map_err(|error| {
             let valid = error.utf8_error().valid_up_to();
             refused("the file is not UTF-8", &error.as_bytes()[..valid])
@@ -267,6 +270,7 @@ pub(super) fn import_help(missing: &str, includes: &[PathBuf], root: &Path) -> S
         };
         return format!("the file is in {}: add `-I {}`", dir.display(), dir.display());
     }
+
     let searched: Vec<String> = includes.iter().map(|dir| dir.display().to_string()).collect();
     let searched =
         if searched.is_empty() { String::new() } else { format!("{}, ", searched.join(", ")) };

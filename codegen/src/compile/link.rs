@@ -77,6 +77,7 @@ pub(super) fn link(parsed: Vec<ParsedFile>) -> Result<Linked, SourceError> {
             file.syntax = None;
         }
     }
+
     let places: Vec<Option<SourceCodeInfo>> =
         files.iter_mut().map(|file| file.source_code_info.take()).collect();
     let raw: Vec<Bytes> = files.iter().map(|file| file.encode_to_vec().into()).collect();
@@ -96,6 +97,7 @@ pub(super) fn link(parsed: Vec<ParsedFile>) -> Result<Linked, SourceError> {
         pool.add_file_descriptor_proto(file)
             .map_err(|error| refused(&error, &files[at], places[at].as_ref()))?;
     }
+
     let linked = files.into_iter().zip(places).enumerate().map(|(at, (file, places))| {
         if is_replaced(&file) {
             return newer_descriptor();
@@ -122,6 +124,7 @@ pub(super) fn link(parsed: Vec<ParsedFile>) -> Result<Linked, SourceError> {
     if editions.iter().any(Option::is_some) {
         linked = with_editions(&linked, &editions, &breaches)?;
     }
+
     // Only a set with descriptor.proto can have custom options.
     if pool.get_file_by_name(DESCRIPTOR).is_some() {
         linked = with_sorted_options(linked);
@@ -159,12 +162,14 @@ fn with_editions(
     if let Some(breach) = breaches.iter().find(|breach| in_editions.contains(&breach.file)) {
         return Err(SourceError::of_breach(breach));
     }
+
     let files = EditionFiles::link(linked).map_err(|error| {
         breaches.first().map_or_else(|| too_much(error), SourceError::of_breach)
     })?;
     if let Some(breach) = files.breaches().map_err(too_much)?.first() {
         return Err(SourceError::of_breach(breach));
     }
+
     // proto2 and proto3 files keep source-retention options, which are part of their fingerprints.
     let strips = editions
         .iter()

@@ -53,6 +53,7 @@ pub(super) fn load(root: &str, files: &mut impl Files) -> Result<Vec<ParsedFile>
             done.extend(stack.pop().map(|done| done.file));
             continue;
         };
+
         let at = *next;
         *next += 1;
         match states.get(&import) {
@@ -87,6 +88,7 @@ fn open(name: &str, files: &mut impl Files) -> Result<Option<ParsedFile>, Source
             .expect("prost-reflect carries the well-known files");
         return Ok(Some(ParsedFile { proto: file.file_descriptor_proto().clone(), edition: None }));
     }
+
     let opened = files
         .open(name)
         .map_err(|mistake| mistake.with_best_suggestion(|suggestions| files.has(suggestions)));

@@ -230,7 +230,9 @@ fn compiled(
     files: &[FileDescriptorProto],
     roots: Vec<String>,
 ) -> Compiled {
-    let (mut messages, mut imported_messages, mut services) = (Vec::new(), Vec::new(), Vec::new());
+    let mut messages = Vec::new();
+    let mut imported_messages = Vec::new();
+    let mut services = Vec::new();
     let is_root: HashSet<&str> = roots.iter().map(String::as_str).collect();
     for file in files {
         let root = is_root.contains(file.name());
@@ -242,6 +244,7 @@ fn compiled(
             services.extend(services_of(file));
         }
     }
+
     Compiled {
         descriptor_set,
         sources,

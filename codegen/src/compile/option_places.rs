@@ -70,7 +70,9 @@ impl<'a> OptionPlaces<'a> {
             .or_else(|| DescriptorPool::global().get_message_by_name(&kind));
         let mut lengths: HashMap<Vec<i32>, i32> = HashMap::new();
         let sets = written.options.iter().map(|option| {
-            let (mut numbers, mut message, mut is_list) = (Vec::new(), options.clone(), false);
+            let mut numbers = Vec::new();
+            let mut message = options.clone();
+            let mut is_list = false;
             for part in &option.name {
                 let Some(within) = message.take() else { break };
                 let (number, kind, list) = match part.is_extension {
@@ -84,6 +86,7 @@ impl<'a> OptionPlaces<'a> {
                 is_list = list;
                 message = message_of(kind);
             }
+
             if is_list {
                 let length = lengths.entry(numbers.clone()).or_default();
                 numbers.push(*length);

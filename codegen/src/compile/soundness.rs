@@ -68,7 +68,8 @@ fn identifier(name: &str) -> Result<(), String> {
 fn acyclic(files: &[FileDescriptorProto]) -> Result<(), String> {
     let by_name: HashMap<&str, &FileDescriptorProto> =
         files.iter().map(|file| (file.name(), file)).collect();
-    let (mut done, mut above) = (HashSet::new(), HashSet::new());
+    let mut done = HashSet::new();
+    let mut above = HashSet::new();
     for root in files {
         // The traversal stack: each file, with the number of its imports already visited.
         let mut stack: Vec<(&str, usize)> = vec![(root.name(), 0)];
@@ -121,6 +122,7 @@ impl<'a> Names<'a> {
                 ));
             }
         }
+
         let imports = i32::try_from(file.dependency.len()).unwrap_or(i32::MAX);
         if file
             .public_dependency
@@ -130,12 +132,14 @@ impl<'a> Names<'a> {
         {
             return Err("a public or weak import index is out of range".to_owned());
         }
+
         for message in &file.message_type {
             self.message(file.package(), message, true)?;
         }
         for enumeration in &file.enum_type {
             self.enumeration(file.package(), enumeration)?;
         }
+
         for extension in &file.extension {
             self.enter(file.package(), extension.name(), Named::Other)?;
         }
@@ -162,6 +166,7 @@ impl<'a> Names<'a> {
                 return Err(format!("{name} has two fields with number {}", field.number()));
             }
         }
+
         for oneof in &message.oneof_decl {
             self.enter(&name, oneof.name(), Named::Other)?;
         }
@@ -171,12 +176,14 @@ impl<'a> Names<'a> {
                 return Err(format!("{name}.{} is a oneof without fields", oneof.name()));
             }
         }
+
         for extension in &message.extension {
             self.enter(&name, extension.name(), Named::Other)?;
         }
         for nested in &message.nested_type {
             self.message(&name, nested, false)?;
         }
+
         for enumeration in &message.enum_type {
             self.enumeration(&name, enumeration)?;
         }
@@ -192,10 +199,8 @@ impl<'a> Names<'a> {
         enumeration: &'a EnumDescriptorProto,
     ) -> Result<(), String> {
         let name = self.enter(scope, enumeration.name(), Named::Enum(enumeration))?;
-        let (mut numbers, aliases) = (
-            HashSet::new(),
-            enumeration.options.as_ref().is_some_and(|options| options.allow_alias()),
-        );
+        let mut numbers = HashSet::new();
+        let aliases = enumeration.options.as_ref().is_some_and(|options| options.allow_alias());
         if enumeration.value.is_empty() {
             return Err(format!("{name} is an enum without values"));
         }
@@ -235,6 +240,7 @@ impl<'a> Names<'a> {
                      field"
                 ));
             }
+
             if field.oneof_index.is_some() && field.label() != Label::Optional {
                 return Err(format!("{path} is in a oneof, so it cannot be repeated or required"));
             }
@@ -245,6 +251,7 @@ impl<'a> Names<'a> {
                     "{path} is a proto3 optional field without its synthetic oneof"
                 ));
             }
+
             if !(1..=FIELD_NUMBER_MAX).contains(&field.number()) {
                 return Err(format!("{path} has the invalid field number {}", field.number()));
             }
@@ -256,6 +263,7 @@ impl<'a> Names<'a> {
                 return Err(format!("{path} uses the entry type of another map field"));
             }
         }
+
         for extension in &message.extension {
             self.extension(&name, extension)?;
         }
@@ -288,6 +296,7 @@ impl<'a> Names<'a> {
         ) else {
             return Err(format!("{path} has a missing or unknown type"));
         };
+
         let named = self.get(field.type_name());
         let fits = match kind {
             Type::Message | Type::Group => {
@@ -497,12 +506,14 @@ mod tests {
             report(|file| file.message_type[1].field[0].default_value = Some("x".to_owned())),
             line
         );
+
         let status = "shop/order.proto: shop.v1.Order.status has an invalid type \
             '.shop.v1.Status' or default value \"GONE\"";
         assert_eq!(
             report(|file| file.message_type[0].field[5].default_value = Some("GONE".to_owned())),
             status
         );
+
         let address = "shop/order.proto: shop.v1.Order.address has an invalid type \
             '.shop.v1.Gone' or default value \"\"";
         assert_eq!(
@@ -511,12 +522,14 @@ mod tests {
             ),
             address
         );
+
         let method = "shop/order.proto: shop.v1.Desk.Take: '.shop.v1.Status' is not a message in \
             the descriptor set";
         assert_eq!(
             report(|file| file.service[0].method[0].input_type = Some(".shop.v1.Status".to_owned())),
             method
         );
+
         let extended = "shop/order.proto: shop.v1.more extends 'Order', which is not a message in \
             the descriptor set";
         assert_eq!(report(|file| file.extension[0].extendee = Some("Order".to_owned())), extended);
@@ -534,12 +547,14 @@ mod tests {
         );
         let twice = "shop/order.proto: shop.v1.Order has two fields with number 2";
         assert_eq!(report(|file| file.message_type[0].field[0].number = Some(2)), twice);
+
         let oneof = "shop/order.proto: shop.v1.Order.id has an invalid oneof index, or is an \
             extension listed as a regular field";
         assert_eq!(report(|file| file.message_type[0].field[0].oneof_index = Some(9)), oneof);
         let entry = "shop/order.proto: shop.v1.Order.LinesEntry is marked as a map entry, but is \
             not a valid one";
         assert_eq!(report(|file| drop(file.message_type[0].nested_type[0].field.pop())), entry);
+
         let value = "shop/order.proto: shop.v1.Status has two values with number 1";
         assert_eq!(report(|file| file.enum_type[0].options = None), value);
         assert_eq!(

@@ -54,6 +54,7 @@ fn imports_are_found_by_include_then_beside_the_file() {
     );
     assert_eq!(outcome(&dir, "beside.proto", &[]), "ok: B");
     assert_eq!(outcome(&dir, "beside.proto", &["protos"]), "ok: B");
+
     let compiled =
         compile(&dir.path().join("protos/shop/v1/order.proto"), &[dir.path().join("protos")])
             .expect("compiles");

@@ -73,6 +73,7 @@ mod tests {
             compiled.sources.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(),
             ["order.proto", "shop/item.proto"]
         );
+
         let error = compile_texts("order.proto", &files(&[("order.proto", order)]))
             .expect_err("an import is missing")
             .to_string();

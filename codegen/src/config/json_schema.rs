@@ -106,6 +106,7 @@ fn section(section: Section) -> Value {
         };
         properties.insert(key, schema);
     }
+
     let mut schema =
         json!({ "type": "object", "additionalProperties": false, "properties": properties });
     let needs = |key: &str| json!({ "required": [key] });

@@ -146,6 +146,7 @@ impl Config {
                 outer_has_outputs: false,
             }));
         }
+
         mistakes.sort_by_key(|mistake| mistake.at);
         let placed = |it: table::ConfigError| {
             Diagnostic::error(it.what)

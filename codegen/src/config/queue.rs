@@ -131,6 +131,7 @@ pub(super) fn queues(
     });
     let routers = router::tables(&tables, mistakes);
     let queues: Vec<QueueConfig> = tables.into_iter().map(|(queue, _)| queue).collect();
+
     // `gen push` has always accepted a queue that is named twice with nothing but contracts.
     let single =
         || queues.iter().filter(|queue| !matches!(queue.carried, Some(Carried::Service(_))));
@@ -195,6 +196,7 @@ fn queue(table: &mut Table<'_, '_>) -> Option<QueueConfig> {
         (_, false) if !has_name => table.missing("`name`", "add `name = \"orders\"`"),
         _ => {}
     }
+
     let carried = message
         .map(|message| Carried::Message { message, reply, result })
         .or(service.or(jobs).map(Carried::Service));
@@ -217,7 +219,9 @@ fn queue(table: &mut Table<'_, '_>) -> Option<QueueConfig> {
 }
 
 fn group(table: &mut Table<'_, '_>) -> Option<GroupConfig> {
-    let (from, filter, options) = (table.text("from"), table.text("where"), table.options());
+    let from = table.text("from");
+    let filter = table.text("where");
+    let options = table.options();
     Some(GroupConfig {
         name: name(table, "group", "add `name = \"billing\"`")?,
         from,
@@ -228,13 +232,15 @@ fn group(table: &mut Table<'_, '_>) -> Option<GroupConfig> {
 
 fn schedule(table: &mut Table<'_, '_>) -> Option<ScheduleConfig> {
     let count = |keys: &[&str]| keys.iter().filter(|key| table.has(key)).count();
-    let (timings, messages, at) =
-        (count(&["cron", "every"]), count(&["body", "hex", "raw"]), table.span.start);
+    let timings = count(&["cron", "every"]);
+    let messages = count(&["body", "hex", "raw"]);
+    let at = table.span.start;
     let [cron, tz, missed, hex, raw, key, lane] =
         ["cron", "tz", "missed", "hex", "raw", "key", "lane"].map(|key| table.text(key));
     let [every, jitter, priority, ttl] =
         ["every", "jitter", "priority", "ttl"].map(|key| table.flag_value(key));
-    let (body, headers) = (body(table), headers(table));
+    let body = body(table);
+    let headers = headers(table);
     let name = name(table, "schedule", "add `name = \"nightly\"`");
     match timings {
         0 => table.missing(
@@ -244,6 +250,7 @@ fn schedule(table: &mut Table<'_, '_>) -> Option<ScheduleConfig> {
         1 => {}
         _ => table.note(at, "`cron` and `every` cannot be used together", "remove one of them"),
     }
+
     if messages > 1 {
         table.note(at, "only one of `body`, `hex` and `raw` can be set", "keep one of them");
     }
@@ -368,6 +375,7 @@ fn attributes(table: &mut Table<'_, '_>, key: &str) -> Option<Spanned<BTreeMap<S
         );
         return None;
     };
+
     let attribute = |(name, value): (&Spanned<std::borrow::Cow<'_, str>>, &Value<'_>)| {
         let text = match value.get_ref() {
             plain @ (DeValue::Boolean(_) | DeValue::Integer(_)) => json(plain),

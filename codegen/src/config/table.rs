@@ -55,6 +55,7 @@ pub(super) fn each<'i, T>(
         mistakes.push(no_table(at));
         return Vec::new();
     };
+
     let mut found = Vec::new();
     for item in list {
         let span = item.span();
@@ -193,6 +194,7 @@ fn advice(section: Section, key: &str) -> String {
         }
         None => {}
     }
+
     let names = section.names();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     match get_close_matches(

@@ -69,6 +69,7 @@ impl Workspace {
                 }
                 nearest.get_or_insert(workspace);
             }
+
             if folder.join(".git").exists() {
                 break;
             }

@@ -148,6 +148,7 @@ impl Files {
             .filter(|at| !is_set(&paths[*at]))
             .map(|at| names[at].as_str())
             .collect();
+
         // Compile as many files as possible together, to share imports. The rest are compiled
         // individually below.
         if let Some(compiled) = compile_batch(texts, includes) {
@@ -159,8 +160,10 @@ impl Files {
             known.extend(run.by_name.iter().map(|(name, place)| (name.clone(), (0, *place))));
             files.runs.push(run);
         }
+
         for at in importers_first(&paths, &names) {
-            let (name, is_set) = (names[at].clone(), is_set(&paths[at]));
+            let name = names[at].clone();
+            let is_set = is_set(&paths[at]);
             // Reuse a file that was already compiled as an import.
             if let Some((run, place)) = known.get(&name).copied().filter(|_| !is_set) {
                 files.all.push(FolderFile {
@@ -172,6 +175,7 @@ impl Files {
                 });
                 continue;
             }
+
             let compiled = match compile(&paths[at], includes) {
                 Ok(compiled) => compiled,
                 Err(error) => {
@@ -179,12 +183,14 @@ impl Files {
                     continue;
                 }
             };
+
             // Violations in a shared import are reported by every importer, so deduplicate them.
             for breach in compiled.breaches {
                 if !files.breaches.contains(&breach) {
                     files.breaches.push(breach);
                 }
             }
+
             let run = Run::new(
                 files_of(&compiled.descriptor_set),
                 compiled.sources.into_iter().collect(),
@@ -192,6 +198,7 @@ impl Files {
             );
             let roots =
                 compiled.roots.iter().filter_map(|root| run.by_name.get(root).copied()).collect();
+
             // An import found next to this run's root may resolve differently for other roots.
             let is_anywhere = |name: &String| {
                 compile::is_built_in(name)
@@ -202,6 +209,7 @@ impl Files {
                     known.entry(name.clone()).or_insert((files.runs.len(), *place));
                 }
             }
+
             files.all.push(FolderFile {
                 name,
                 is_set,
@@ -211,6 +219,7 @@ impl Files {
             });
             files.runs.push(run);
         }
+
         files.all.sort_by(|a, b| (a.is_set, &a.name).cmp(&(b.is_set, &b.name)));
         // Once, though many files may import it.
         for diagnostic in broken.into_values() {
@@ -252,7 +261,9 @@ impl Files {
                 ..Closure::default()
             };
         }
-        let (mut closure, mut seen) = (Closure::default(), BTreeSet::new());
+
+        let mut closure = Closure::default();
+        let mut seen = BTreeSet::new();
         // The traversal stack: each file, with the number of its imports already visited.
         let mut stack: Vec<(usize, usize)> = file.roots.iter().map(|root| (*root, 0)).collect();
         seen.extend(&file.roots);
@@ -274,6 +285,7 @@ impl Files {
                 );
                 continue;
             }
+
             closure.texts.extend(
                 run.texts
                     .get_key_value(descriptor.proto.name())
@@ -282,6 +294,7 @@ impl Files {
             closure.files.push(descriptor.clone());
             stack.pop();
         }
+
         // A contract has the descriptor.proto that it has when it is compiled alone, whatever other
         // files of the run need.
         if !closure.files.iter().any(|file| needs_newer_descriptor(&file.proto))
@@ -347,6 +360,7 @@ impl Closure {
         let is_new = |file: &&Descriptor| {
             !self.files.iter().any(|known| known.proto.name() == file.proto.name())
         };
+
         // The files of the other one may not link with the older descriptor.proto.
         if let Some(newer) = other
             .files
@@ -449,6 +463,7 @@ fn importers_first(paths: &[PathBuf], names: &[String]) -> Vec<usize> {
             }
         }
     }
+
     let mut places: Vec<usize> = (0..paths.len()).collect();
     places.sort_by_key(|at| imported.contains(&names[*at]));
     places

@@ -78,10 +78,12 @@ impl Walk {
         self.seen.insert(path.clone());
         let mut entries =
             fs::read_dir(dir).map_err(fail)?.collect::<Result<Vec<_>, _>>().map_err(fail)?;
+
         // The last link is followed first.
         entries.sort_by_key(|entry| std::cmp::Reverse(entry.file_name()));
         for entry in entries {
-            let (entry_path, kind) = (entry.path(), entry.file_type().map_err(fail)?);
+            let entry_path = entry.path();
+            let kind = entry.file_type().map_err(fail)?;
             let name = entry.file_name();
             let is_file = is_schema(&entry_path);
             if is_artifact(&entry_path) {
@@ -91,6 +93,7 @@ impl Walk {
                 self.installed.push(entry_path);
                 continue;
             }
+
             if kind.is_symlink() && (is_file || entry_path.is_dir()) {
                 self.links.push(entry_path);
             } else if kind.is_dir() {

@@ -180,6 +180,7 @@ impl Layout {
             let list = if is_built { &mut self.inputs } else { &mut self.skipped };
             list.push(Input { name: buf_name(&input), ..input });
         }
+
         for module in modules {
             match module.root.strip_prefix(absolute) {
                 Ok(below) => self.import_dirs.push(dir.join(below).components().collect()),

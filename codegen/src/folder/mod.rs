@@ -189,6 +189,7 @@ fn compile(
     if !missing.is_empty() && files.broken.is_empty() && layout.add_definitions(&missing, config) {
         files = Files::compile(&layout);
     }
+
     if layout.inputs.is_empty() {
         let what = if layout.has_excluded {
             "`exclude` leaves out every .proto file of this folder"
@@ -229,7 +230,9 @@ fn contracts(
     mut warnings: Vec<Diagnostic>,
 ) -> Result<Folder, Diagnostics> {
     let mut errors = Diagnostics::default();
-    let (mut contracts, mut tables, mut sources) = (Vec::new(), Vec::new(), BTreeMap::new());
+    let mut contracts = Vec::new();
+    let mut tables = Vec::new();
+    let mut sources = BTreeMap::new();
     for (table, queue) in config.queues().iter().enumerate() {
         let is_router = config.router_name(table).is_some();
         match queues::contracts(files, config, queue, is_router, &mut warnings) {
@@ -243,6 +246,7 @@ fn contracts(
             Err(error) => errors.push(error),
         }
     }
+
     if errors.has_errors() {
         // One missing import would otherwise be reported again for every queue.
         if files.broken.iter().any(|error| missing_imports::name(error).is_some()) {
@@ -252,6 +256,7 @@ fn contracts(
         let broken = files.broken.iter().cloned().map(with_exclude);
         return Err(Diagnostics(broken.chain(errors.0).collect()));
     }
+
     if contracts.is_empty() {
         warnings.push(
             Diagnostic::warning("no queue is named, so message types are emitted without clients")
@@ -259,6 +264,7 @@ fn contracts(
                 .help("add `[[queue]]` with `name = \"orders\"` and `message = \"shop.v1.Order\"`"),
         );
     }
+
     let groups = config.groups();
     let mut folder = Folder {
         contracts,

@@ -59,6 +59,7 @@ pub(super) fn contracts(
         }
         .help("use a path relative to the .proto folder: `proto = \"shop/v1/order.proto\"`"));
     }
+
     let (named, mut definitions) = match &queue.carried {
         None => return Ok(Vec::new()),
         Some(Carried::Message { message, reply, result }) => {
@@ -68,6 +69,7 @@ pub(super) fn contracts(
             (service, rpcs(files, config, queue, service, is_router, warnings)?)
         }
     };
+
     // Among equivalent definitions, prefer the file whose path matches its package.
     let package = folder_of(named.get_ref());
     let rank =
@@ -101,6 +103,7 @@ pub(super) fn contracts(
             Diagnostic { place: Some(config.place(named)), ..Diagnostic::error(what) }.help(help)
         );
     }
+
     let descriptor_set = first.closure.descriptor_set();
     let texts: Vec<(String, String)> = first.closure.texts.clone().into_iter().collect();
     let found = |(name, message_type, answer): Rpc| {
@@ -163,6 +166,7 @@ fn messages(
                 .map(|closure| (message.get_ref().clone(), Rc::new(closure))),
         );
     }
+
     if found.is_empty() {
         let of = queue.proto.as_ref().map_or("no file of the folder defines".to_owned(), |proto| {
             format!("{} does not define", proto.get_ref())
@@ -173,6 +177,7 @@ fn messages(
         }
         .help("write the full name, package included: `message = \"shop.v1.Order\"`"));
     }
+
     let name = queue.name.as_ref().expect("a queue that carries a message has a name").get_ref();
     let rpc =
         || (name.clone(), message.get_ref().clone(), reply.map(|reply| reply.get_ref().clone()));
@@ -202,17 +207,20 @@ fn messages(
                 .map(|file| (file.name.clone(), files.closure(file)))
                 .collect();
         }
+
         if replies.is_empty() {
             replies.extend(
                 Closure::well_known(reply.get_ref())
                     .map(|closure| (reply.get_ref().clone(), Rc::new(closure))),
             );
         }
+
         for (other, of_reply) in replies {
             let both = Rc::new(of_reply.joined(&closure));
             definitions.push(Definition { reply_file: Some(other), ..whole((file.clone(), both)) });
         }
     }
+
     if definitions.is_empty() {
         let (key, example) =
             if has_result(queue) { ("result", "Invoice") } else { ("reply", "Quote") };
@@ -237,7 +245,8 @@ fn rpcs(
     let placed =
         |diagnostic: Diagnostic| Diagnostic { place: Some(config.place(name)), ..diagnostic };
     let prefix = queue.name.as_ref().map(|name| name.get_ref().as_str());
-    let (mut definitions, mut streaming) = (Vec::new(), BTreeMap::new());
+    let mut definitions = Vec::new();
+    let mut streaming = BTreeMap::new();
     for file in files.all.iter().filter(|file| is_chosen(file, queue)) {
         let Some(service) = files
             .roots(file)
@@ -246,6 +255,7 @@ fn rpcs(
         else {
             continue;
         };
+
         let queues = ServiceQueues::of(&service, prefix).map_err(placed)?;
         streaming.extend(
             queues.warning(&service.name).map(|warning| (warning.message.clone(), placed(warning))),
@@ -253,6 +263,7 @@ fn rpcs(
         if is_router {
             routers::check_job_names(&queues).map_err(placed)?;
         }
+
         let rpc = |RpcQueue { queue, message_type, reply_type }| {
             (queue, message_type, Some(reply_type).filter(|name| !is_router || name != NO_RESULT))
         };
@@ -263,6 +274,7 @@ fn rpcs(
             rpcs: queues.rpcs.into_iter().map(rpc).collect(),
         });
     }
+
     warnings.extend(streaming.into_values());
     if definitions.is_empty() {
         let key = if is_router { "jobs" } else { "service" };

@@ -64,6 +64,7 @@ pub(super) fn all(
             .cloned()
             .for_each(|descriptor| add(file, descriptor, true));
     }
+
     for (file, descriptor) in files.everything() {
         add(file, descriptor.clone(), false);
     }
@@ -84,8 +85,10 @@ impl Types {
         {
             return;
         }
+
         let place = same_name.unwrap_or(self.entries.len());
-        let (mut winners, mut has_newer) = (Vec::new(), false);
+        let mut winners = Vec::new();
+        let mut has_newer = false;
         for (type_name, definition) in definitions(&new.descriptor.proto) {
             let Some(known) = self.types.get(&type_name).map(|at| &self.entries[*at]) else {
                 winners.push(type_name);
@@ -94,6 +97,7 @@ impl Types {
             if known.is_chosen {
                 continue;
             }
+
             let old = definitions(&known.descriptor.proto)
                 .find(|(name, _)| *name == type_name)
                 .expect("it is defined there")
@@ -121,6 +125,7 @@ impl Types {
                 ),
             }
         }
+
         if let Some(at) = same_name {
             let old = &self.entries[at];
             if old.is_chosen || winners.is_empty() {
@@ -143,6 +148,7 @@ impl Types {
             self.by_name.insert(name.clone(), place);
             self.entries.push(new);
         }
+
         for type_name in winners {
             if self.types.insert(type_name.clone(), place).is_some_and(|before| before != place) {
                 self.definitions.insert(type_name, name.clone());

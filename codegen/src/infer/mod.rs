@@ -45,7 +45,9 @@ pub struct Inferred {
 /// # Errors
 /// When the compiler refuses the result, as it does if `full_name` is in a package of protobuf.
 pub fn infer<S: AsRef<[u8]>>(samples: &[S], full_name: &str) -> Result<Inferred, String> {
-    let (mut shape, mut refused, mut first_non_object) = (Shape::default(), BTreeMap::new(), None);
+    let mut shape = Shape::default();
+    let mut refused = BTreeMap::new();
+    let mut first_non_object = None;
     for (at, sample) in samples.iter().enumerate() {
         match read(sample.as_ref()) {
             Ok(json) => {
@@ -56,17 +58,20 @@ pub fn infer<S: AsRef<[u8]>>(samples: &[S], full_name: &str) -> Result<Inferred,
             Err(why) => drop(refused.insert(at, why)),
         }
     }
+
     let (text, message_type) = types::file(&shape, full_name);
     let compiled = compile_texts(FILE, &BTreeMap::from([(FILE.to_owned(), text.clone())]))
         .map_err(|error| error.to_string())?;
     if let Some(breach) = compiled.breaches.first() {
         return Err(breach.diagnostic.to_string());
     }
+
     let contract = Contract::compile(&compiled.descriptor_set, &message_type, None)
         .map_err(|error| error.to_string())?;
     let message = message_descriptor(&compiled.descriptor_set, &message_type)
         .map_err(|error| error.to_string())?;
     let mut differences = Differences::default();
+
     // The samples are read again, because their trees take many times the memory of their text.
     let mut check = |sample: &[u8]| {
         let json = read(sample)?;
@@ -83,6 +88,7 @@ pub fn infer<S: AsRef<[u8]>>(samples: &[S], full_name: &str) -> Result<Inferred,
             refused.extend(check(sample.as_ref()).err().map(|why| (at, why)));
         }
     }
+
     Ok(Inferred {
         text,
         message_type,

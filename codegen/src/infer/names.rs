@@ -47,7 +47,8 @@ pub(super) fn fields(keys: &[&str]) -> Vec<String> {
     let mut order: Vec<usize> = (0..keys.len()).collect();
     // A key that is a good name keeps it.
     order.sort_by_key(|at| preferred_names[*at] != keys[*at]);
-    let (mut names, mut taken) = (vec![String::new(); keys.len()], HashSet::new());
+    let mut names = vec![String::new(); keys.len()];
+    let mut taken = HashSet::new();
     for at in order {
         let mut tries = std::iter::once(preferred_names[at].clone())
             .chain((2..).map(|number| format!("{}_{number}", preferred_names[at])));

@@ -81,6 +81,7 @@ impl<'s> ClientModel<'s> {
                 });
             }
         }
+
         let is_old =
             |rpcs: &[ServiceRpc]| rpcs.iter().any(|rpc| words.contains_key(queues[rpc.member]));
         let (old, new): (Vec<_>, Vec<_>) = rpcs.into_iter().partition(|(_, rpcs)| is_old(rpcs));

@@ -53,6 +53,7 @@ fn lower_message(message: &mut DescriptorProto, features: &MessageFeatures) {
         let of_map = in_map_entry || entries.contains(type_name);
         lower_field(field, *features, of_map, in_map_entry);
     }
+
     for (nested, features) in message.nested_type.iter_mut().zip(&features.nested) {
         lower_message(nested, features);
     }
@@ -80,6 +81,7 @@ fn lower_field(
         }
         return;
     }
+
     if in_map_entry || field.oneof_index.is_some() || field.extendee.is_some() {
         return;
     }

@@ -82,6 +82,7 @@ impl Linked {
                 choose(&sources, &mut chosen, Chosen { source: source_at, file }, diagnostics);
             }
         }
+
         if diagnostics.has_errors() {
             return None;
         }
@@ -112,8 +113,8 @@ impl Linked {
                     source.file_of_message(name).expect("looked up when the schema was resolved"),
                 )
             };
-            let (reply, result) =
-                (contract.reply_type.as_ref().map(of), contract.result_type.as_ref().map(of));
+            let reply = contract.reply_type.as_ref().map(of);
+            let result = contract.result_type.as_ref().map(of);
             (
                 contract.queue.clone(),
                 ContractFiles { message: of(&contract.message_type), reply, result },
@@ -183,6 +184,7 @@ fn choose(
         chosen.insert(FileKey::of(proto), candidate);
         return;
     };
+
     let (old, old_raw) = get(*current);
     if is_same(raw, old_raw) || holds(old, proto) {
         return;
@@ -191,12 +193,15 @@ fn choose(
         *current = candidate;
         return;
     }
+
     // The language's protobuf library brings its own, and two versions of descriptor.proto each
     // have what the other lacks.
     if is_built_in(proto.name()) {
         return;
     }
-    let (first, second) = (&sources[current.source].label, &sources[candidate.source].label);
+
+    let first = &sources[current.source].label;
+    let second = &sources[candidate.source].label;
     diagnostics.push(
         Diagnostic::error(format!(
             "{} is not the same in {first} and in {second}, and neither is a superset of the other",

@@ -63,14 +63,17 @@ impl Locations {
                 messages.push(message);
             }
         }
+
         let mut enums = Vec::new();
         for (at, enumeration) in std::mem::take(&mut file.enum_type).into_iter().enumerate() {
             if keep_enum(at) {
-                let (from, to) = ([FILE_ENUM, index(at)], [FILE_ENUM, index(enums.len())]);
+                let from = [FILE_ENUM, index(at)];
+                let to = [FILE_ENUM, index(enums.len())];
                 kept.enumeration(enumeration.value.len(), &from, &to);
                 enums.push(enumeration);
             }
         }
+
         file.message_type = messages;
         file.enum_type = enums;
         file.service.clear();
@@ -93,6 +96,7 @@ impl Kept {
         for at in 0..message.oneof_decl.len() {
             self.child(from, to, MESSAGE_ONEOF, at);
         }
+
         for (at, nested) in message.nested_type.iter().enumerate() {
             let step = [MESSAGE_NESTED, index(at)];
             self.message(nested, &[from, &step].concat(), &[to, &step].concat());

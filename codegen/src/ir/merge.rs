@@ -139,7 +139,9 @@ pub(super) fn sources(
 ) -> (Vec<Source>, Vec<BTreeSet<usize>>) {
     let mut contracts: Vec<&ContractSource> = request.contracts.iter().collect();
     contracts.sort_by(|a, b| a.queue.cmp(&b.queue));
-    let (mut sources, mut wanted, mut decoded) = (Vec::new(), Vec::new(), Decoded::default());
+    let mut sources = Vec::new();
+    let mut wanted = Vec::new();
+    let mut decoded = Decoded::default();
     for contract in contracts {
         let label = match contract.version {
             0 => format!("queue {}", contract.queue),
@@ -154,6 +156,7 @@ pub(super) fn sources(
         ) else {
             continue;
         };
+
         source.queue = Some(contract.queue.clone());
         let mut roots = BTreeSet::new();
         for full_name in [
@@ -181,6 +184,7 @@ pub(super) fn sources(
         wanted.push(roots);
         sources.push(source);
     }
+
     if let Some(types) = &request.types
         && let Some(source) = Source::decode(
             "the folder".to_owned(),
@@ -238,7 +242,8 @@ impl Set {
         files: Vec<(Rc<FileDescriptorProto>, Bytes)>,
         definitions: &BTreeMap<String, String>,
     ) -> Set {
-        let (mut types, mut by_file) = (HashMap::new(), Vec::new());
+        let mut types = HashMap::new();
+        let mut by_file = Vec::new();
         for (file_at, (file, _)) in files.iter().enumerate() {
             let messages = file.message_type.iter().enumerate().map(|(at, m)| (m.name(), at, true));
             let enums = file.enum_type.iter().enumerate().map(|(at, e)| (e.name(), at, false));
@@ -255,6 +260,7 @@ impl Set {
             }
             by_file.push(names);
         }
+
         let by_name =
             files.iter().enumerate().map(|(at, (file, _))| (file.name().to_owned(), at)).collect();
         Set { files, by_name, types, by_file }
@@ -347,12 +353,14 @@ fn choose(
                 chosen.insert(name.clone(), candidate);
                 continue;
             };
-            let (old, new) = (&sources[current], &sources[candidate]);
+            let old = &sources[current];
+            let new = &sources[candidate];
             if Rc::ptr_eq(&old.set, &new.set)
                 || Rc::ptr_eq(old.file_of_type(name), new.file_of_type(name))
             {
                 continue;
             }
+
             match compare(old.file_and_definition(name), new.file_and_definition(name), name) {
                 Difference::None => {}
                 Difference::FirstAdds => diagnostics.push(older_text(name, new, old)),
@@ -403,7 +411,8 @@ pub(crate) fn compare(
     b: (&FileDescriptorProto, Definition<'_>),
     name: &str,
 ) -> Difference {
-    let ((file_a, a), (file_b, b)) = (a, b);
+    let (file_a, a) = a;
+    let (file_b, b) = b;
     if normal_syntax(file_a) != normal_syntax(file_b) {
         return Difference::Conflict(format!(
             "one is {}, the other {}",
@@ -411,11 +420,13 @@ pub(crate) fn compare(
             normal_syntax(file_b)
         ));
     }
+
     let missing = |x: Definition<'_>, y: Definition<'_>| match (x, y) {
         (Definition::Message(x), Definition::Message(y)) => first_missing(x, y, name),
         (Definition::Enum(x), Definition::Enum(y)) => first_missing_value(x, y, name),
         _ => Some("one is a message, the other an enum".to_owned()),
     };
+
     // Find the elements that each definition lacks.
     let missing_in_a = missing(a, b);
     let missing_in_b = missing(b, a);
@@ -452,6 +463,7 @@ pub(super) fn first_missing(
             None => return Some(format!("field {path} = {} is missing", field.number())),
         }
     }
+
     let types: HashMap<&str, &DescriptorProto> =
         message.nested_type.iter().map(|nested| (nested.name(), nested)).collect();
     for nested in &other.nested_type {
@@ -465,6 +477,7 @@ pub(super) fn first_missing(
             None => return Some(format!("message {path} is missing")),
         }
     }
+
     let enums: HashMap<&str, &EnumDescriptorProto> =
         message.enum_type.iter().map(|nested| (nested.name(), nested)).collect();
     for enumeration in &other.enum_type {
@@ -538,6 +551,7 @@ fn collect(sources: &[Source], chosen: &BTreeMap<String, usize>) -> Vec<ModelFil
             files.push(ModelFile { proto, raw: raw.clone() });
         }
     }
+
     files.sort_by(|a, b| {
         (a.proto.package(), a.proto.name()).cmp(&(b.proto.package(), b.proto.name()))
     });

@@ -99,6 +99,7 @@ impl Model {
         if matches!(request.language, Language::Go(_)) {
             unique_names::make_names_unique(&mut reconciled, &settings.file_paths);
         }
+
         let files = merge::merge(&reconciled, diagnostics);
         if diagnostics.has_errors() {
             return None;

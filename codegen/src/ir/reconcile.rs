@@ -70,7 +70,8 @@ pub(crate) fn reconcile<'r>(request: &'r Request, warnings: &mut Diagnostics) ->
 
     // Declarations that only an outdated version has are dropped, unless something refers to them.
     for keeps_outdated in [false, true] {
-        let (mut files, mut found) = (BTreeMap::new(), Vec::new());
+        let mut files = BTreeMap::new();
+        let mut found = Vec::new();
         for (key, versions) in &versions {
             let mut of_file = Vec::new();
             if let Some(choices) = choose_types(versions, &mut of_file)
@@ -90,7 +91,8 @@ pub(crate) fn reconcile<'r>(request: &'r Request, warnings: &mut Diagnostics) ->
 
 /// Returns the files that have several versions, except those that protobuf libraries provide.
 fn disputed_files(request: &Request) -> BTreeSet<FileKey> {
-    let (mut first, mut disputed) = (HashMap::new(), BTreeSet::new());
+    let mut first = HashMap::new();
+    let mut disputed = BTreeSet::new();
     for (key, raw) in file_paths::files(request) {
         let is_provided = is_built_in(&key.name) || key.name == bundled::VALIDATE;
         if !is_provided && !is_same(first.entry(key.clone()).or_insert_with(|| raw.clone()), &raw) {
@@ -180,7 +182,8 @@ impl<'a> Choice<'a> {
     /// Makes the definition cover that of another contract. Returns `None` on a conflict.
     fn extend(&mut self, other: Choice<'a>, warnings: &mut Vec<Diagnostic>) -> Option<()> {
         let name = &other.full_name;
-        let (old, new) = (self.origins[0].user_of(name)?, other.origins[0].user_of(name)?);
+        let old = self.origins[0].user_of(name)?;
+        let new = other.origins[0].user_of(name)?;
         match merge::compare(old.file_and_definition(name), new.file_and_definition(name), name) {
             Difference::None => {}
             Difference::FirstAdds => warnings.push(merge::older_text(name, new, old)),
@@ -221,13 +224,15 @@ fn combine<'a>(
         let agreed = choices.iter().filter(|choice| version.agrees_with(choice) == Some(true));
         Reverse((agreed.count(), version.tree.size()))
     })?;
-    let (mut tree, mut origins) = (base.tree.clone(), vec![base]);
+    let mut tree = base.tree.clone();
+    let mut origins = vec![base];
     for choice in choices {
         if base.agrees_with(choice) != Some(true) || base.user_of(&choice.full_name).is_none() {
             tree.put(choice.kind, choice.element.clone());
             origins.extend(&choice.origins);
         }
     }
+
     for version in versions.iter().filter(|it| keeps_outdated || !it.is_outdated(choices)) {
         for kind in [FILE_MESSAGE, FILE_ENUM, FILE_SERVICE, FILE_EXTENSION] {
             for element in version.tree.children(kind) {
@@ -238,6 +243,7 @@ fn combine<'a>(
             }
         }
     }
+
     if origins.iter().any(|origin| origin.dialect() != base.dialect()) {
         return None;
     }
@@ -250,11 +256,13 @@ fn combine<'a>(
             }
         }
     }
+
     for kind in [FILE_MESSAGE, FILE_ENUM] {
         tree.children_mut(kind).retain(|element| {
             !has_moved(&qualified(base.proto.package(), &element.name), versions, &imports)
         });
     }
+
     let names: Vec<String> = imports.iter().map(|(name, _)| (*name).clone()).collect();
     tree.set_strings(DEPENDENCY, &names);
     Some(Reconciled { raw: tree.encode_file(), imports })
@@ -305,7 +313,8 @@ fn descriptor_set<'a>(source: &'a Source, files: &BTreeMap<&FileKey, Reconciled<
         Visit(&'a str, &'a Source),
         Emit(Bytes),
     }
-    let (mut set, mut seen) = (RawFiles::default(), HashSet::new());
+    let mut set = RawFiles::default();
+    let mut seen = HashSet::new();
     let mut tasks: Vec<_> =
         source.files.iter().rev().map(|(file, _)| Task::Visit(file.name(), source)).collect();
     while let Some(task) = tasks.pop() {

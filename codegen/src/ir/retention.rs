@@ -54,6 +54,7 @@ mod tests {
             out.extend_from_slice(content);
             out
         };
+
         // Extension range 100 to 200, with a declaration, a verification and a custom option.
         let range = |options: &[u8]| {
             inside(4, &inside(5, &[&[0x08, 100, 0x10, 200, 1][..], &inside(3, options)].concat()))
@@ -61,6 +62,7 @@ mod tests {
         let custom = inside(50_000, b"kept");
         let declared = range(&[inside(2, &[0x08, 100]), vec![0x18, 0], custom.clone()].concat());
         assert_eq!(strip(&declared), range(&custom));
+
         // File features that set both the naming style and field presence.
         let file =
             |features: &[u8]| [inside(1, b"a.proto"), inside(8, &inside(50, features))].concat();

@@ -66,11 +66,13 @@ pub(super) fn of_messages(first: &Element, second: &Element) -> Option<Element> 
 }
 
 fn of_fields<'a>(first: &'a Element, second: &'a Element) -> Option<Vec<Field<'a>>> {
-    let (mut all, others) = (fields(first)?, fields(second)?);
+    let mut all = fields(first)?;
+    let others = fields(second)?;
     let required = |fields: &[Field<'_>]| {
         fields.iter().filter(|field| field.proto.label() == Label::Required).count()
     };
     let required_by_each = [required(&all), required(&others)];
+
     // Without a common or a reserved field, they are different types that share a name.
     let mut are_related = all.is_empty()
         || others.is_empty()
@@ -108,6 +110,7 @@ fn set_fields(message: &mut Element, fields: &[Field<'_>]) {
     for oneof in real.iter().chain(&synthetic).filter_map(|field| field.oneof) {
         message.put(MESSAGE_ONEOF, oneof.clone());
     }
+
     for field in fields {
         let mut element = field.element.clone();
         let mut oneofs = message.children(MESSAGE_ONEOF).iter();

@@ -53,6 +53,7 @@ pub(crate) fn files(
     for (name, raws) in chosen(schema, diagnostics) {
         files.extend(raws.first().and_then(|raw| read(raw, diagnostics)).map(|file| (name, file)));
     }
+
     remove_copies(&mut files);
     let mut defines: HashMap<String, &str> = HashMap::new();
     // If several files define a type, prefer the file chosen by `merge`.
@@ -63,6 +64,7 @@ pub(crate) fn files(
             defines.entry(full_name).or_insert(name);
         });
     }
+
     // A queue may carry a well-known type, whose file the schema does not have.
     let carried = schema.contracts.iter().flat_map(|contract| {
         std::iter::once(&contract.message_type)
@@ -79,6 +81,7 @@ pub(crate) fn files(
             files.insert(name, file);
         }
     }
+
     let rule_files = rule_files(&known);
     for is_for_rules in [false, true] {
         let mut open: Vec<String> = files.keys().cloned().collect();
@@ -179,6 +182,7 @@ fn chosen(schema: &Model, diagnostics: &mut Diagnostics) -> BTreeMap<String, Vec
             raws.push(file.raw.clone());
         }
     }
+
     for (name, raws) in &chosen {
         if raws.len() > 1 {
             diagnostics.push(
@@ -204,12 +208,15 @@ pub(crate) fn read(raw: &Bytes, diagnostics: &mut Diagnostics) -> Option<WholeFi
         );
         return None;
     }
+
     comments::clean(proto.source_code_info.as_mut());
-    let (built_in, edition) = (is_built_in(proto.name()), proto.syntax() == "editions");
+    let built_in = is_built_in(proto.name());
+    let edition = proto.syntax() == "editions";
     if !built_in && let Err(what) = editions::lower(&mut proto, raw) {
         diagnostics.push(Diagnostic::error(what).at(proto.name(), None));
         return None;
     }
+
     Some(WholeFile {
         descriptor: retention::strip(&without_locations(raw)),
         proto,
@@ -231,7 +238,8 @@ fn needs(file: &FileDescriptorProto, defines: &HashMap<String, &str>) -> BTreeSe
 
 /// Whether a field, an extension or an rpc of `file` names a type of that package.
 pub(super) fn refers_to_package(file: &FileDescriptorProto, package: &str) -> bool {
-    let (prefix, mut refers) = (format!(".{package}."), false);
+    let prefix = format!(".{package}.");
+    let mut refers = false;
     for_each_reference_of(file, |name| refers |= name.starts_with(&prefix));
     refers
 }

@@ -259,6 +259,7 @@ impl Lock {
                 text.format
             ));
         }
+
         if text.descriptors.file != DESCRIPTORS {
             return Err(format!(
                 "names the descriptor file {:?} instead of {DESCRIPTORS:?}",
@@ -378,22 +379,26 @@ impl Lock {
             if let Some(reply_type) = &contract.reply_type {
                 line("reply_type", quoted(reply_type));
             }
+
             // Use a key rather than a comment, so that older versions reject a contract whose
             // fingerprint they cannot compute.
             if let Some(result_type) = &contract.result_type {
                 line("result_type", quoted(result_type));
             }
+
             line("fingerprint", quoted(&hex::encode(contract.fingerprint)));
             let names: String =
                 files.iter().map(|name| format!("    {},\n", quoted(name))).collect();
             line("files", format!("[\n{names}]"));
         }
+
         // The rest is comments, because older versions refuse keys that they do not know.
         let groups = self.groups.lines();
         if !groups.is_empty() {
             write!(text, "\n# The declared consumer groups:\n{groups}")
                 .expect("writing to a String cannot fail");
         }
+
         if !self.routers.is_empty() {
             text.push_str("\n# The job types of routers:\n");
         }
@@ -401,18 +406,21 @@ impl Lock {
             writeln!(text, "# job {queue} of service {service}")
                 .expect("writing to a String cannot fail");
         }
+
         if !self.go_imports.is_empty() {
             text.push_str("\n# Go packages that are imported instead of generated:\n");
         }
         for (out, package) in &self.go_imports {
             writeln!(text, "# import {package} in {out}").expect("writing to a String cannot fail");
         }
+
         if !self.skipped.is_empty() {
             text.push_str("\n# Contracts that conflict with others, and so have no client:\n");
         }
         for (out, queue) in &self.skipped {
             writeln!(text, "# skip {queue} in {out}").expect("writing to a String cannot fail");
         }
+
         if !self.file_paths.is_empty() {
             text.push_str("\n# Files that share a name keep their numbers:\n");
         }
@@ -420,6 +428,7 @@ impl Lock {
         if !self.members.is_empty() {
             text.push_str("\n# Members keep the names that they had before other queues came:\n");
         }
+
         for ((out, queue), name) in &self.members {
             writeln!(text, "{} in {out}", members::line(queue, name))
                 .expect("writing to a String cannot fail");

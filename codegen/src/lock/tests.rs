@@ -23,8 +23,9 @@ fn contract(queue: &str, files: &[Bytes]) -> ContractSource {
 }
 
 fn lock() -> Lock {
-    let (money, old, new) =
-        (file("money.proto", "a"), file("order.proto", "a"), file("order.proto", "b"));
+    let money = file("money.proto", "a");
+    let old = file("order.proto", "a");
+    let new = file("order.proto", "b");
     Lock::new(vec![contract("pricing", &[money.clone(), new]), contract("orders", &[money, old])])
 }
 
@@ -48,7 +49,8 @@ fn what_is_read_is_what_was_written() {
 fn the_lock_is_sorted_text_and_shared_files_are_stored_once() {
     let folder = written();
     let text = fs::read_to_string(folder.path().join(LOCK)).expect("is there");
-    let (orders, pricing) = (text.find("queue = \"orders\""), text.find("queue = \"pricing\""));
+    let orders = text.find("queue = \"orders\"");
+    let pricing = text.find("queue = \"pricing\"");
     assert!(orders.is_some() && orders < pricing, "{text}");
     assert!(text.contains("files = [\n    \"money.proto\",\n    \"order.proto\",\n]\n"), "{text}");
     assert!(
@@ -100,6 +102,7 @@ fn a_damaged_lock_is_refused_with_its_reason() {
         let error = Lock::read(folder.path()).expect_err("is damaged").to_string();
         assert!(error.contains(expected), "{error}");
     }
+
     let folder = written();
     fs::remove_file(folder.path().join(DESCRIPTORS)).expect("was there");
     let error = Lock::read(folder.path()).expect_err("is damaged").to_string();

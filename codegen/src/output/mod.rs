@@ -133,6 +133,7 @@ impl Output {
                 _ => pending.push(file),
             }
         }
+
         for file in pending {
             put(&folder.join(&file.path), &file.text)?;
             result.written.push(file.path.clone());
@@ -144,6 +145,7 @@ impl Output {
             remove_empty_folders(folder, &full);
             result.removed.push(path);
         }
+
         let manifest = self.manifest();
         let path = folder.join(MANIFEST);
         if read(&path)?.as_deref() != Some(manifest.as_str()) {

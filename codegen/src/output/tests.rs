@@ -55,6 +55,7 @@ fn stale_own_files_go_and_foreign_files_stay() {
         .write(dir.path())
         .expect("writes");
     fs::write(dir.path().join("mine.rs"), "fn mine() {}\n").expect("write");
+
     // Somebody took over a file that was ours.
     fs::write(dir.path().join("edited.rs"), "fn taken_over() {}\n").expect("write");
     let fresh = output(&[("mod.rs", "root")]);
@@ -62,6 +63,7 @@ fn stale_own_files_go_and_foreign_files_stay() {
         fresh.check(dir.path()).expect("readable"),
         [Stale::Leftover("old/deep/mod.rs".into())]
     );
+
     let second = fresh.write(dir.path()).expect("writes");
     assert_eq!(second.removed, [PathBuf::from("old/deep/mod.rs")]);
     assert!(!dir.path().join("old").exists());
@@ -105,7 +107,8 @@ fn the_attributes_name_only_our_files_and_keep_what_the_user_has_written() {
 #[test]
 fn a_manifest_does_not_reach_outside() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let (inside, outside) = (dir.path().join("out"), dir.path().join("outside.rs"));
+    let inside = dir.path().join("out");
+    let outside = dir.path().join("outside.rs");
     fs::create_dir(&inside).expect("mkdir");
     fs::write(&outside, format!("// {MARK}\n")).expect("write");
     fs::write(inside.join(MANIFEST), format!("../outside.rs\n{}\n", outside.display()))

@@ -44,6 +44,7 @@ impl Admission {
                 is_unsupported: false,
             });
         };
+
         let now = UnixTime::now();
         let checked = match is_pinned(&self.pinned, certificate, now) {
             Ok(true) => return Ok(()),

@@ -55,7 +55,9 @@ impl Facts {
         if fields.first() == Some(&VERSION) {
             next(&mut fields)?;
         }
-        let (_serial, _algorithm) = (next(&mut fields)?, next(&mut fields)?);
+
+        let _serial = next(&mut fields)?;
+        let _algorithm = next(&mut fields)?;
         let issuer = value(&mut fields, SEQUENCE)?;
         let mut validity = value(&mut fields, SEQUENCE)?;
         let subject = value(&mut fields, SEQUENCE)?;

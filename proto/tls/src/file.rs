@@ -130,6 +130,7 @@ fn read(path: &Path, what: &str) -> Result<Vec<Block>, FileError> {
         );
         return Err(FileError { name: format!("the file of the {what}"), reason });
     }
+
     if bytes.len() as u64 > BYTES_MAX {
         return Err(FileError::new(path, "it is too long to be a certificate or key file"));
     }
@@ -139,6 +140,7 @@ fn read(path: &Path, what: &str) -> Result<Vec<Block>, FileError> {
             format_args!("it is not PEM; convert it with `{remedy}`"),
         ));
     }
+
     let text = pem::text(&bytes);
     let blocks = pem::blocks(&text).map_err(|why| FileError::new(path, why))?;
     // In base64, `LS0t` is a run of dashes, and `MI`, `MH` or `MC` starts a certificate or key.

@@ -47,6 +47,7 @@ impl Identity {
                  least 2048 bits",
             ));
         }
+
         // Move the certificate that matches the key to the front. Prefer a valid one, because a
         // renewed certificate may have been appended to the old one.
         let pairs = (0..chain.len()).filter_map(|own| {

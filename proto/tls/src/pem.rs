@@ -76,7 +76,8 @@ pub(crate) fn text(bytes: &[u8]) -> String {
 /// Splits the output of [`text`] into blocks. The error is a message for the user.
 pub(crate) fn blocks(text: &str) -> Result<Vec<Block>, String> {
     let lines = |text: &str| text.matches('\n').count();
-    let (mut blocks, mut line) = (Vec::new(), 1);
+    let mut blocks = Vec::new();
+    let mut line = 1;
     for (number, part) in text.split(BEGIN).enumerate() {
         let mut outside = part;
         if number > 0 {
@@ -91,6 +92,7 @@ pub(crate) fn blocks(text: &str) -> Result<Vec<Block>, String> {
             });
             (line, outside) = (line + lines(inside), rest);
         }
+
         if let Some((before, _)) = outside.split_once(END) {
             return Err(damaged(
                 line + lines(before),

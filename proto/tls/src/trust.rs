@@ -97,6 +97,7 @@ impl Trust {
         if self.pinned.contains(certificate) {
             return Ok(());
         }
+
         let algorithms = provider().signature_verification_algorithms.all;
         let checked = ParsedCertificate::try_from(certificate).and_then(|parsed| {
             verify_server_cert_signed_by_trust_anchor(
@@ -294,6 +295,7 @@ impl ServerCertVerifier for ExplainingVerifier {
             Ok(false) => {}
             Err(error) => return Err(explain(&error)),
         }
+
         let verified = self.ca_verifier.verify_server_cert(
             end_entity,
             intermediates,

@@ -38,6 +38,7 @@ impl Lapse {
         if let Some(own) = lapse(&signed, None) {
             return Some(own);
         }
+
         // Clients have their own copy of the root. The file may also contain unrelated
         // certificates, or an expired one next to its replacement.
         let mut others: Vec<Facts> = intermediates

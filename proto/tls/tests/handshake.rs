@@ -97,7 +97,8 @@ fn refused(client: Arc<ClientConfig>, server: Arc<ServerConfig>, name: &str) -> 
 
 #[test]
 fn a_certificate_is_trusted_for_its_names_and_its_time_by_those_who_know_its_authority() {
-    let (own, other) = (Certificates::new(), Certificates::new());
+    let own = Certificates::new();
+    let other = Certificates::new();
     let trust = |certificates: &Certificates| {
         Trust::file(&certificates.ca()).unwrap().client(None).unwrap()
     };
@@ -177,6 +178,7 @@ fn files_are_read_as_people_save_them() {
         let client = Trust::file(&path).unwrap().client(None).unwrap();
         shake(client, certificates.server([2020, 2120]), "broker.test").unwrap();
     }
+
     let key = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
     for (name, bytes, why) in [
         ("ca.der", &certificates.authority.der()[..], "openssl x509 -inform der"),
@@ -285,7 +287,8 @@ fn a_chain_and_its_key_are_whole_in_every_form() {
 #[test]
 fn a_refusal_names_what_is_wrong_with_the_chain_or_the_names() {
     let certificates = Certificates::new();
-    let (key, root) = (KeyPair::generate().unwrap(), &certificates.authority);
+    let key = KeyPair::generate().unwrap();
+    let root = &certificates.authority;
     let below = |between: CertificateParams| {
         let between =
             CertifiedIssuer::signed_by(between, KeyPair::generate().unwrap(), root).unwrap();
@@ -296,8 +299,8 @@ fn a_refusal_names_what_is_wrong_with_the_chain_or_the_names() {
         params.subject_alt_names = names;
         params.signed_by(&key, root).unwrap().pem()
     };
-    let (expired, no_authority) =
-        (below(params("Between", 2021)), below(params("No Authority", 2120)));
+    let expired = below(params("Between", 2021));
+    let no_authority = below(params("No Authority", 2120));
     for (chain, name, said) in [
         (
             expired.0 + &expired.1,

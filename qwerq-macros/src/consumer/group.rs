@@ -48,7 +48,8 @@ impl Group {
     ) -> TokenStream {
         // If the consumer needs the lock file, this error has already been reported.
         let Ok(lock) = Lock::load(Span::call_site(), schema) else { return TokenStream::new() };
-        let (declared, tracked) = (lock.groups(queue), lock.tracked());
+        let declared = lock.groups(queue);
+        let tracked = lock.tracked();
         match self {
             _ if declared.is_empty() => tracked,
             Group::Text(text) => {

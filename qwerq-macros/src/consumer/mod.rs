@@ -35,6 +35,7 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     ) else {
         return quote!(#errors #item);
     };
+
     let options = Options::read(arguments, &mut errors);
     let Some(signature) = Signature::read(&function, &mut errors) else {
         return quote!(#errors #item);
@@ -46,8 +47,8 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
             ..ContractTokens::default()
         },
     };
-    let (worker, assertions) =
-        (worker(&function, &options, &signature, &locked), &locked.assertions);
+    let worker = worker(&function, &options, &signature, &locked);
+    let assertions = &locked.assertions;
     let named = options.group.as_ref().zip(options.queue.as_ref());
     let group = named
         .map(|(group, queue)| group.check(&queue.value(), options.schema.as_ref(), &mut errors));
@@ -83,6 +84,7 @@ fn contract(
     let Some(contract) = errors.keep(lock.contract(&typed)) else {
         return ContractTokens { assertions: tracked, ..ContractTokens::default() };
     };
+
     let message = &signature.message;
     let scope = Scope { lock: &lock, contract };
     let type_assertion = (!options.unchecked)
@@ -115,8 +117,9 @@ fn worker(
         outer.iter().copied().filter(|attribute| attribute.path().is_ident("cfg")).collect();
 
     let Signature { message, others, output } = signature;
-    let (inputs, block, asyncness) =
-        (&function.sig.inputs, &function.block, &function.sig.asyncness);
+    let inputs = &function.sig.inputs;
+    let block = &function.block;
+    let asyncness = &function.sig.asyncness;
     let arguments: Vec<Ident> =
         (0..=others.len()).map(|at| format_ident!("__qwerq_argument_{at}")).collect();
     let (first, rest) = arguments.split_first().expect("a consumer takes its message");
@@ -126,7 +129,8 @@ fn worker(
 
     let queue = options.queue.as_ref().map(LitStr::value).unwrap_or_default();
     let path = name.unraw().to_string();
-    let (options, contract) = (&options.calls, &locked.call);
+    let options = &options.calls;
+    let contract = &locked.call;
     let decode = quote_spanned!(message.span()=> <#message as ::qwerq::worker::Body>::from_payload);
     let make: Vec<TokenStream> = others
         .iter()
@@ -136,6 +140,7 @@ fn worker(
         .iter()
         .map(|other| quote_spanned!(other.span()=> <#other as ::qwerq::FromCtx>::check))
         .collect();
+
     // Generated names must not shadow the user's function. Hygiene covers variables, but not items.
     let ctx = Ident::new("ctx", Span::mixed_site());
     let returned = match locked.returns_results {

@@ -49,12 +49,14 @@ impl Options {
         if let Some(group) = &group {
             calls.extend(quote!(.group(#group)));
         }
+
         if let Some(messages) = arguments.positive("concurrency", errors) {
             calls.extend(quote!(.concurrency(#messages)));
         }
         if let Some(messages) = arguments.positive("prefetch", errors) {
             calls.extend(quote!(.prefetch(#messages)));
         }
+
         let timeout = arguments.text("visibility_timeout").map(visibility_timeout_ms);
         if let Some(ms) = timeout.and_then(|ms| errors.keep(ms)) {
             calls.extend(quote!(.visibility_timeout_ms(#ms)));
@@ -64,18 +66,21 @@ impl Options {
         {
             calls.extend(quote!(.timeout_ms(#ms)));
         }
+
         let starts = [("beginning", quote!(Beginning)), ("end", quote!(End))];
         if let Some(start) =
             arguments.text("start_at").and_then(|start| errors.keep(one_of(start, &starts)))
         {
             calls.extend(quote!(.start_at(::qwerq::StartAt::#start)));
         }
+
         let policies = [("reject", quote!(Reject)), ("nack", quote!(Nack))];
         if let Some(policy) =
             arguments.text("undecodable").and_then(|policy| errors.keep(one_of(policy, &policies)))
         {
             calls.extend(quote!(.on_undecodable(::qwerq::worker::OnUndecodable::#policy)));
         }
+
         Options {
             queue,
             group,

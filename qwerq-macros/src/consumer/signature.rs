@@ -28,12 +28,14 @@ impl Signature {
         if signature.asyncness.is_none() {
             found.on(&signature.fn_token, "a consumer must be an `async fn`");
         }
+
         if let Some(constness) = &signature.constness {
             found.on(constness, "a consumer cannot be const");
         }
         if let Safety::Unsafe(token) = &signature.safety {
             found.on(token, "a consumer cannot be unsafe: a worker calls it");
         }
+
         if let Some(abi) = &signature.abi {
             found.on(abi, "a consumer cannot be `extern`");
         }
@@ -43,6 +45,7 @@ impl Signature {
                 "a consumer cannot be generic: the worker that calls it needs one message type",
             );
         }
+
         if let Some(variadic) = &signature.variadic {
             found.on(variadic, "a consumer cannot be variadic");
         }
@@ -71,6 +74,7 @@ impl Signature {
                 },
             }
         }
+
         if signature.inputs.is_empty() {
             found.on(&signature.ident, "a consumer must take the message as its first argument");
         }
@@ -81,12 +85,14 @@ impl Signature {
             );
             found.on(&types[ARGUMENTS_MAX], what);
         }
+
         if let Some(first) = types.first()
             && let Some(name) =
                 last_segment(first).filter(|name| AFTER_THE_MESSAGE.contains(&name.as_str()))
         {
             found.on(first, format!("the message must be the first argument, before `{name}`"));
         }
+
         let output = match &signature.output {
             ReturnType::Type(_, output) => Some((**output).clone()),
             ReturnType::Default => {
@@ -94,7 +100,8 @@ impl Signature {
                 None
             }
         };
-        let (valid, mut types) = (found.is_empty(), types.into_iter());
+        let valid = found.is_empty();
+        let mut types = types.into_iter();
         errors.extend(found);
         let message = types.next().filter(|_| valid)?;
         Some(Signature { message, others: types.collect(), output: output? })

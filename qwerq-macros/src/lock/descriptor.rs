@@ -94,6 +94,7 @@ impl DescriptorProto {
             .iter()
             .map(|field| field.resolve(&self.oneof_decl, &maps, features))
             .collect::<Result<Vec<_>, _>>()?;
+
         // The synthetic oneofs of proto3 `optional` fields have no members at this point.
         let oneofs = self
             .oneof_decl

@@ -182,8 +182,8 @@ impl Lock {
 
     /// Like [`Self::tracked`], but for both files. Meant for macros that are used once per crate.
     pub(crate) fn tracked_with_descriptors(&self) -> TokenStream {
-        let (lock, descriptors) =
-            (tracked(&self.location.path), tracked(&self.location.descriptors()));
+        let lock = tracked(&self.location.path);
+        let descriptors = tracked(&self.location.descriptors());
         quote!(#lock #descriptors)
     }
 
@@ -202,6 +202,7 @@ impl Lock {
                 text.descriptors
             )));
         }
+
         let bytes = match fs::read(location.descriptors()) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -216,6 +217,7 @@ impl Lock {
                 "{DESCRIPTORS} does not match the recorded hash; commit both files together"
             )));
         }
+
         let no_descriptors = |_| broken(format!("{DESCRIPTORS} is not a valid descriptor set"));
         let decoded = descriptor::decode(&bytes).map_err(no_descriptors)?;
         let mut keys: Vec<String> = Vec::with_capacity(decoded.len());
@@ -231,6 +233,7 @@ impl Lock {
             );
             files.push(file);
         }
+
         let contracts = text.contracts.into_iter().map(|locked| {
             let file = |name: &String| {
                 let at = keys.iter().position(|key| key == name);

@@ -40,6 +40,7 @@ fn types_are_read_as_proto3_says_them() {
         (contract.version, contract.versioned("shop.v1.Order").as_str()),
         (4, "shop.v1.Order v4")
     );
+
     let order = lock.message(contract, "shop.v1.Order").unwrap();
     assert_eq!(
         shown(order),
@@ -59,6 +60,7 @@ fn types_are_read_as_proto3_says_them() {
     );
     assert_eq!(order.oneofs, ["delivery"]);
     assert_eq!(order.members("delivery").count(), 2);
+
     let status = lock.enumeration(contract, "shop.v1.Status").unwrap();
     assert_eq!(
         status.values,
@@ -70,6 +72,7 @@ fn types_are_read_as_proto3_says_them() {
     );
     // Another contract's types are not this one's.
     assert!(lock.message(contract, "shop.v1.Sample").is_none());
+
     let samples = lock.contract(&lit("samples")).unwrap();
     assert!(
         lock.message(samples, "shop.v1.Sample.Part").is_some()
@@ -138,6 +141,7 @@ fn the_lock_is_looked_for_from_the_crate_upwards() {
         Location::named(&below, "../../..").unwrap().path,
         below.join("../../..").join(LOCK)
     );
+
     let error = Location::found(Path::new("/nowhere/at/all")).unwrap_err();
     assert!(
         error.contains(
@@ -145,6 +149,7 @@ fn the_lock_is_looked_for_from_the_crate_upwards() {
         ),
         "{error}"
     );
+
     let error = Location::named(&folder, "other.lock").unwrap_err();
     assert!(
         error.contains(
@@ -169,7 +174,8 @@ fn a_queue_that_is_not_there_is_answered_with_the_one_that_was_meant() {
 #[test]
 fn a_lock_that_does_not_fit_its_descriptors_is_refused() {
     let folder = tempfile::tempdir().unwrap();
-    let (lock, descriptors) = (folder.path().join(LOCK), folder.path().join(DESCRIPTORS));
+    let lock = folder.path().join(LOCK);
+    let descriptors = folder.path().join(DESCRIPTORS);
     let text = fs::read_to_string(fixture().join(LOCK)).unwrap();
     let bytes = fs::read(fixture().join(DESCRIPTORS)).unwrap();
     let refused = |text: &str, bytes: Option<&[u8]>| {
@@ -262,6 +268,7 @@ fn two_texts_of_one_file_are_told_apart() {
         Err(error) => error.to_string(),
     };
     assert_eq!(named("shop.v1.Address", None), "shop.v1.Address", "both texts say the same of it");
+
     let ambiguous = named("shop.v1.Line", None);
     assert!(
         ambiguous.contains(

@@ -29,6 +29,7 @@ pub(super) fn of_struct(item: &Item<'_>, wire: &Codec<'_>) -> TokenStream {
         encoded.push(quote!(#(#cfgs)* #place: #to_wire));
         decoded.push(quote!(#(#cfgs)* #place: #from_wire));
     }
+
     for Member { cfgs, place, ty, .. } in item.skipped {
         let default = quote_spanned!(ty.span()=> ::qwerq::__private::skipped::<#ty>());
         decoded.push(quote!(#(#cfgs)* #place: #default));

@@ -165,6 +165,7 @@ fn converts(item: &Item<'_>, value: &Value<'_>, hops: Option<u8>) -> TokenStream
         let wire = value.wire_type();
         return quote!(::qwerq::__private::probe::Same::<#ty, #wire>::DIFFERS);
     };
+
     if matches!(value.via, Via::Payload) && value.is_unchecked {
         return quote!(false);
     }

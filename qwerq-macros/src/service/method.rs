@@ -43,6 +43,7 @@ impl Method {
         if signature.asyncness.is_none() {
             found.on(&signature.fn_token, format!("a {kind} method must be an `async fn`"));
         }
+
         if let Some(body) = &method.default {
             found.on(
                 body,
@@ -52,12 +53,14 @@ impl Method {
                 ),
             );
         }
+
         if !signature.generics.params.is_empty() || signature.generics.where_clause.is_some() {
             found.on(
                 &signature.generics,
                 format!("a {kind} method cannot be generic: its contract has one request type"),
             );
         }
+
         let mut inputs = signature.inputs.iter();
         let mut arguments = Vec::new();
         match inputs.next() {
@@ -82,6 +85,7 @@ impl Method {
                 ),
             ),
         }
+
         arguments.extend(inputs.filter_map(argument));
         if let Some((_, extra)) = arguments.get(2) {
             found.on(
@@ -92,8 +96,10 @@ impl Method {
                 ),
             );
         }
+
         let mut arguments = arguments.into_iter();
-        let (request, info) = (arguments.next(), arguments.next());
+        let request = arguments.next();
+        let info = arguments.next();
         match &request {
             None if signature.receiver().is_some() => found.on(
                 name,
@@ -104,6 +110,7 @@ impl Method {
             }
             _ => {}
         }
+
         let output = match &signature.output {
             ReturnType::Type(_, output) => Some((**output).clone()),
             ReturnType::Default => None,
@@ -116,9 +123,12 @@ impl Method {
             }
             _ => {}
         }
+
         let valid = found.is_empty();
         errors.extend(found);
-        let (request, reply, output) = (request.filter(|_| valid)?, reply?, output?);
+        let request = request.filter(|_| valid)?;
+        let reply = reply?;
+        let output = output?;
         Some(Method {
             attributes: method.attrs.clone(),
             name: name.clone(),

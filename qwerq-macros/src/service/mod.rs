@@ -30,11 +30,13 @@ pub(crate) fn expand(tokens: TokenStream, item: TokenStream) -> TokenStream {
     else {
         return quote!(#errors #item);
     };
+
     let arguments = Arguments::read(tokens, (&["schema"], &[], &[]), &mut errors);
     let methods = methods(&service, &mut errors);
     let name = arguments
         .required_name("missing service name, as in `#[qwerq::service(\"pricing\")]`", &mut errors);
     let name = name.filter(|name| errors.keep(name::check(name)).is_some());
+
     // Without a service name, every method would report a redundant error about its queue.
     let lock =
         name.and_then(|_| errors.keep(Lock::load(Span::call_site(), arguments.text("schema"))));
@@ -46,11 +48,9 @@ pub(crate) fn expand(tokens: TokenStream, item: TokenStream) -> TokenStream {
 
     let tracked = lock.map(|lock| lock.tracked());
     let assertions = rpcs.iter().map(|rpc| &rpc.assertions);
-    let (interface, client, server) = (
-        interface(&service, rpcs.iter().map(|rpc| &rpc.method)),
-        client(&service, &name, &rpcs),
-        server(&service, &name, &rpcs),
-    );
+    let interface = interface(&service, rpcs.iter().map(|rpc| &rpc.method));
+    let client = client(&service, &name, &rpcs);
+    let server = server(&service, &name, &rpcs);
     quote!(#errors #interface #client #server #tracked #(#assertions)*)
 }
 
@@ -66,6 +66,7 @@ fn methods(service: &ItemTrait, errors: &mut Diagnostics) -> Vec<Method> {
              QuoteRequest) -> Result<Quote, Status>;`",
         );
     }
+
     let mut methods = Vec::new();
     for item in &service.items {
         match item {
@@ -100,6 +101,7 @@ impl Rpc {
         else {
             return unbound(method);
         };
+
         let Some(reply_type) = &contract.reply_type else {
             let what = format!(
                 "the contract of queue `{queue}` has no reply type; register it with `--service` \
@@ -108,6 +110,7 @@ impl Rpc {
             errors.on(&method.name, what);
             return unbound(method);
         };
+
         let scope = Scope { lock, contract };
         let request = binding::assert_message_type(
             &method.request.1,
@@ -149,7 +152,8 @@ pub(crate) fn interface<'m>(
 }
 
 fn client(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
-    let (vis, cfgs) = (&service.vis, cfgs(service));
+    let vis = &service.vis;
+    let cfgs = cfgs(service);
     let client = format_ident!("{}Client", service.ident);
     let methods = rpcs.iter().map(|Rpc { method, info, reply_type, .. }| {
         let Method { name, request: (_, request), reply, attributes, .. } = method;
@@ -202,7 +206,9 @@ fn client(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
 }
 
 fn server(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
-    let (vis, ident, cfgs) = (&service.vis, &service.ident, cfgs(service));
+    let vis = &service.vis;
+    let ident = &service.ident;
+    let cfgs = cfgs(service);
     let server = format_ident!("{}Server", ident);
     let methods = rpcs.iter().map(|Rpc { method, info, .. }| {
         let Method { name: method_name, request: (_, request), info: wants_info, output, reply, .. } = method;

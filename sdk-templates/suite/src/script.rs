@@ -301,6 +301,7 @@ impl Script {
                 self.reply(&frame)?;
                 continue;
             }
+
             let items = frame.fields["items"].as_array().context("a PUBLISH has items")?;
             let mut results = Vec::new();
             for item in items {
@@ -316,6 +317,7 @@ impl Script {
                     |error| json!({"error": error}),
                 ));
             }
+
             let fields =
                 over(json!({"durability": "DURABILITY_FSYNC", "results": results}), Map::new());
             self.send(Opcode::PublishAck, frame.request_id, fields)?;
@@ -366,6 +368,7 @@ impl Script {
         if first {
             self.runner.tell(&self.address.to_string())?;
         }
+
         match offline {
             Offline::ForMs(time) => std::thread::sleep(Duration::from_millis(*time)),
             Offline::Until(word) => self.runner.told(word, STEP_TIMEOUT)?,

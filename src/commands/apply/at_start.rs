@@ -68,13 +68,16 @@ impl StartFile {
             prunes: false,
         };
         let mut report = Report::to_log(&self.path);
-        let (mut queues, mut skipped, mut races) = (self.queues.clone(), Vec::new(), 0);
+        let mut queues = self.queues.clone();
+        let mut skipped = Vec::new();
+        let mut races = 0;
         loop {
             let found = super::read_broker(&client, &queues).await?;
             let mut plans = super::plan_all(&run, &queues, &found).await?;
             if skipped.is_empty() {
                 self.refuse_invalid(&plans, &mut report).await?;
             }
+
             let known = skipped.len();
             drift::skip_conflicts(&mut queues, &plans, &mut skipped);
             if skipped.len() > known {
@@ -88,12 +91,14 @@ impl StartFile {
                     it from its router"
                 );
             }
+
             report.plans(&plans, &found)?;
             let Some((queue, error)) = super::first_error(&client, &plans).await else {
                 let changes = plans.iter().map(|plan| plan.changes.len() as u64).sum();
                 report.summary(&format!("made {}", counted(changes, "change", "changes")))?;
                 break;
             };
+
             if steps::is_conflict(&error) && races < PLANS_MAX {
                 races += 1;
             } else if let Some(refusal) = error.refusal().filter(|_| is_about_state(&error)) {
@@ -104,6 +109,7 @@ impl StartFile {
                 return Err(crate::broker::failure(error, Some(&queue)));
             }
         }
+
         for Skipped { queue, subject, reason } in &skipped {
             tracing::warn!("--apply: queue {queue}: skipped {subject}: {reason}");
         }

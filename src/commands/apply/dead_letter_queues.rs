@@ -110,10 +110,11 @@ pub(super) async fn check(
         unknown.extend(link.iter().map(|link| link.target.clone()));
         links.insert(name, link);
     }
+
     for (wanted, plan) in queues.iter().zip(plans).filter(|(_, plan)| !plan.link.target.is_empty())
     {
-        let (Link { target, message_type, .. }, is_new) =
-            (&plan.link, plan.steps.iter().any(|(phase, _)| *phase == Phase::DeadLetters));
+        let Link { target, message_type, .. } = &plan.link;
+        let is_new = plan.steps.iter().any(|(phase, _)| *phase == Phase::DeadLetters);
         let next = |name: &&String| links.get(*name)?.as_ref().map(|link| &link.target);
         let is_circle = std::iter::successors(Some(target), next)
             .take(links.len())
@@ -166,7 +167,8 @@ pub(super) type Wave<'a> = Vec<(&'a str, &'a [(Phase, Step)])>;
 pub(super) fn waves(plans: &[Plan]) -> Vec<Wave<'_>> {
     let targets: BTreeMap<&str, &str> =
         plans.iter().map(|plan| (plan.queue.as_str(), plan.link.target.as_str())).collect();
-    let (mut others, mut naming) = (BTreeMap::<_, Wave<'_>>::new(), BTreeMap::<_, Wave<'_>>::new());
+    let mut others = BTreeMap::<_, Wave<'_>>::new();
+    let mut naming = BTreeMap::<_, Wave<'_>>::new();
     for plan in plans {
         let chain =
             std::iter::successors(Some(plan.queue.as_str()), |name| targets.get(name).copied())

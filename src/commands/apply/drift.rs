@@ -70,6 +70,7 @@ fn remove(queue: &mut Queue, places: &[Place]) -> Vec<String> {
     if queue.contract.take_if(|contract| is_hit(&contract.place)).is_some() {
         removed.push("the contract".to_owned());
     }
+
     if queue.sqs.take_if(|sqs| is_hit(&sqs.place)).is_some() {
         removed.push("the SQS attributes and tags".to_owned());
     }

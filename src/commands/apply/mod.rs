@@ -123,6 +123,7 @@ fn read(config: &Path, report: &mut Report) -> Result<Vec<wanted::Queue>, Failur
                 let `qwer-q export` write the file",
         ));
     }
+
     repository.compile(|found| {
         report.mistakes(
             found,
@@ -149,6 +150,7 @@ async fn apply(
             unrelated queues",
         );
     }
+
     if !found.has_0_1_3 && queues.iter().any(|queue| queue.owner.is_some()) {
         note("warning: the broker is too old to record owners, so `owner` protects nothing yet");
     }
@@ -167,6 +169,7 @@ async fn apply(
             "run `qwer-q apply` without --dry-run"
         }));
     }
+
     let mut made = 1;
     while let Some((queue, error)) = first_error(client, &plans).await {
         if !steps::is_conflict(&error) || made == PLANS_MAX {
@@ -227,6 +230,7 @@ async fn judged(
         }
         return Ok((plans, found));
     }
+
     report.breaks(&plans)?;
     Err(report.mistakes(
         &mistakes.sorted(),
@@ -286,6 +290,7 @@ fn check_room(plans: &mut [Plan], stored: usize) {
             "let one message start several jobs",
         );
     }
+
     if bytes > SCHEDULES_BYTES_MAX {
         let what = format!(
             "the messages of all schedules are limited to {} in total",

@@ -61,6 +61,7 @@ impl Declared {
             add_locked_contract(queue, &lock);
             remove_unchecked(queue);
         }
+
         for queue in &mut self.queues {
             add_locked_contract(queue, &lock);
             if !base.queues.iter().any(|old| old.name == queue.name && old.contract.is_some()) {
@@ -133,9 +134,11 @@ fn state_after(queue: &Queue, plan: Plan) -> Setup {
             step => groups.extend(step.as_group_update()),
         }
     }
+
     for wire::GroupUpdate { group, update, .. } in groups {
         let wire::OptionChanges { set, filter, .. } = update.unwrap_or_default();
-        let (options, filter) = (set.unwrap_or_default(), filter.unwrap_or_default());
+        let options = set.unwrap_or_default();
+        let filter = filter.unwrap_or_default();
         setup.groups.insert(group, Group { options, filter, ..Group::default() });
     }
     setup

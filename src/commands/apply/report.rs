@@ -148,6 +148,7 @@ impl Report {
             };
             self.line(undeclared_line(shared.item, &subject, &self.config))?;
         }
+
         let others = &found.others;
         let shown = if self.is_json { others.len() } else { OTHERS_MAX };
         for queue in others.iter().take(shown) {
@@ -161,6 +162,7 @@ impl Report {
                 },
             )?;
         }
+
         if others.len() > shown {
             self.line(format!(
                 "? {} more queues are not in {}, and stay",
@@ -168,6 +170,7 @@ impl Report {
                 self.config
             ))?;
         }
+
         self.other_routers(&found.other_jobs)?;
         for plan in plans {
             plan.leftover.iter().try_for_each(|leftover| self.leftover(&plan.queue, leftover))?;
@@ -310,11 +313,9 @@ impl Report {
             if self.is_json {
                 let (line, column) =
                     spot.as_ref().map_or((None, None), |spot| (spot.line, spot.column));
-                let (file, message, help) = (
-                    mistake.place.as_ref().map(|place| &place.file),
-                    &mistake.message,
-                    &mistake.help,
-                );
+                let file = mistake.place.as_ref().map(|place| &place.file);
+                let message = &mistake.message;
+                let help = &mistake.help;
                 let _ = self
                     .output
                     .json(&json!({"action": "error", "file": file, "line": line, "column": column, "message": message, "help": help}));
@@ -322,6 +323,7 @@ impl Report {
                 let _ = self.output.line(annotation(annotator, mistake));
             }
         }
+
         let _ = self.output.flush();
         let more = found.0.len() - shown.0.len();
         failure.excerpt(shown.to_string()).context(if more > 0 {
@@ -335,14 +337,15 @@ impl Report {
         if self.is_json {
             return self.output.json(&change_json(queue, change));
         }
-        let ((sign, word), subject) =
-            (change.action.sign_and_word(), change.kind.subject(&change.name, queue));
+        let (sign, word) = change.action.sign_and_word();
+        let subject = change.kind.subject(&change.name, queue);
         let lines = lines(change, &mut self.printed_diffs);
         self.line(format!("{sign} {subject}"))?;
         lines.iter().try_for_each(|line| self.line(line))?;
         if self.is_log {
             return change.findings.iter().try_for_each(|finding| self.line(describe(finding)));
         }
+
         print_findings(&change.findings, &mut self.output)?;
         let Some(annotator) = &self.annotator else { return Ok(()) };
         let title = format!("{word} {subject}");
@@ -417,6 +420,7 @@ fn lines(change: &Change, printed: &mut PrintedDiffs) -> Vec<String> {
     for line in new.into_iter().flat_map(|diff| diff.lines()) {
         lines.push(format!("    {}", printable::line(line)).trim_end().to_owned());
     }
+
     if !repeated.is_empty() {
         let files = counted(repeated.len() as u64, "file changes", "files change");
         lines.push(format!("    {files} as shown above"));

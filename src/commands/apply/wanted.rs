@@ -157,6 +157,7 @@ impl Queue {
             (None, sqs) => self.sqs = sqs,
             (Some(_), None) => {}
         }
+
         for group in own.groups {
             let Some(inherited) = self.groups.iter_mut().find(|it| it.name == group.name) else {
                 self.groups.push(group);
@@ -177,7 +178,8 @@ fn override_options(inherited: &mut Vec<GivenOption>, own: Vec<GivenOption>) {
 
 /// The queues in the order of the files.
 pub(super) fn queues(repository: &Repository, mistakes: &mut Mistakes) -> Vec<Queue> {
-    let (mut queues, mut positions) = (Vec::<Queue>::new(), BTreeMap::new());
+    let mut queues = Vec::<Queue>::new();
+    let mut positions = BTreeMap::new();
     for (number, config) in repository.files.iter().enumerate() {
         let mut reader = Reader { config, mistakes };
         for (at, table) in config.queues().iter().enumerate() {
@@ -221,6 +223,7 @@ pub(super) fn queues(repository: &Repository, mistakes: &mut Mistakes) -> Vec<Qu
         queue.owner = owner.map(str::to_owned);
         queue.protect_readers = queue.protect_readers.or(protect_readers);
     }
+
     if let Some(config) = repository.files.first() {
         set_extents(&mut queues, config);
     }
@@ -275,6 +278,7 @@ impl Reader<'_> {
         else {
             return Vec::new();
         };
+
         let named: Vec<_> = match (type_name, &table.name) {
             (Some(type_name), _) => {
                 let given = |contract: &(wire::SchemaRegister, Fingerprint)| Given {
@@ -313,6 +317,7 @@ impl Reader<'_> {
                     help,
                 );
             }
+
             let groups = table.groups.iter().map(|group| self.group(group)).collect();
             let schedules =
                 table.schedules.iter().map(|schedule| self.schedule(schedule)).collect();
@@ -360,7 +365,8 @@ impl Reader<'_> {
     }
 
     fn group(&mut self, group: &GroupConfig) -> Group {
-        let (name, place) = (group.name.get_ref().clone(), self.config.place(&group.name));
+        let name = group.name.get_ref().clone();
+        let place = self.config.place(&group.name);
         if name == HOLDING_GROUP {
             self.mistakes.note(
                 &place,
@@ -368,6 +374,7 @@ impl Reader<'_> {
                 "choose another name",
             );
         }
+
         let from = |text: &str| start_at::parse(text).map(|start| (start, text.to_owned()));
         let from = self.parsed(
             "from",

@@ -53,6 +53,7 @@ pub(crate) fn run(args: BackupArgs) -> Result<(), Failure> {
         return Err(Failure::usage("--json and the backup cannot both use stdout")
             .next_step("leave out --json, or write to a file"));
     }
+
     let interrupted = interruption();
     let contents = broker::block_on(async {
         tokio::select! {
@@ -64,6 +65,7 @@ pub(crate) fn run(args: BackupArgs) -> Result<(), Failure> {
         summary::damaged(&contents).for_each(output::note);
         return Ok(());
     }
+
     let mut output = Output::stdout();
     if args.json {
         output.json(&summary::json(&contents))?;
@@ -90,6 +92,7 @@ async fn back_up(broker: &BrokerArgs, target: Target, sink: Sink) -> Result<Cont
         let _ = timeout(Duration::from_millis(500), outcome).await;
         return Err(failure);
     }
+
     let contents = match timeout(2 * STALL_TIMEOUT, outcome).await.map_err(|_| stalled())? {
         Ok(Ok(contents)) => contents,
         Ok(Err(RestoreError::File(ReadError::Io { source, .. }))) => {

@@ -43,6 +43,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
             survivor.cluster_id
         )));
     }
+
     let name = recovery.finish().map_err(|error| failure(&error))?;
     say(format!(
         "node {} is the only member of the new cluster {name}. Start it with the flags that it \

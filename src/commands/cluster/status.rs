@@ -56,12 +56,14 @@ pub(super) async fn run(args: StatusArgs) -> Result<(), Failure> {
     let mut output = Output::stdout();
     if args.json {
         // These two were released with an empty text, where REST has null.
-        let (cluster_id, state) = (Some(status.cluster_id.clone()), Some(status.state.clone()));
+        let cluster_id = Some(status.cluster_id.clone());
+        let state = Some(status.state.clone());
         output.json(&Cluster { cluster_id, state, ..Cluster::new(status.clone(), &versions) })?;
     } else {
         output.line(headline(&status))?;
         table(&status, &versions).print(&mut output)?;
     }
+
     output.flush()?;
     if status.healing {
         output::note(format!(
@@ -69,6 +71,7 @@ pub(super) async fn run(args: StatusArgs) -> Result<(), Failure> {
             status.node_id
         ));
     }
+
     match status.leader {
         Some(_) => Ok(()),
         None if status.state.starts_with("waiting") => {
@@ -119,6 +122,7 @@ async fn best_answer(broker: &BrokerArgs) -> Option<ClusterStatus> {
             }));
             asked.insert(address);
         }
+
         while let Some(answer) = answers.join_next().await {
             let Ok(Ok(Ok(status))) = answer else { continue };
             if status.leader == Some(status.node_id) {
@@ -128,6 +132,7 @@ async fn best_answer(broker: &BrokerArgs) -> Option<ClusterStatus> {
                 best = Some(status);
             }
         }
+
         let named = best
             .iter()
             .flat_map(|status| &status.members)
@@ -158,6 +163,7 @@ async fn ask_versions(broker: &BrokerArgs, status: &ClusterStatus) -> Versions {
             client.cluster_status().await.map(|own| (own, client.broker_version()))
         }));
     }
+
     let mut versions = Versions::new();
     while versions.len() < heard.len()
         && let Some(answer) = answers.join_next().await

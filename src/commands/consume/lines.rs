@@ -108,6 +108,7 @@ impl Lines {
                 }
             }
         }
+
         if let Some(pipe) = &mut self.pipe {
             pipe.lines = pipe.lines.saturating_add(1);
             if pipe.lines == SINGLE_LINES {

@@ -156,6 +156,7 @@ async fn subscribe(
             }
         };
     output::search::note_unevaluated(&subscription.unevaluated());
+
     // Releases unsettled messages without using an attempt.
     let _ = subscription.close().await;
     outcome
@@ -190,6 +191,7 @@ async fn print(
         let Some(mut batch) = next else {
             return Ok(());
         };
+
         release_beyond(left, &mut batch)?;
         left -= u64::try_from(batch.len()).expect("no more than is left");
         // Settling frees prefetch capacity. Avoid taking unneeded messages from other consumers.
@@ -204,6 +206,7 @@ async fn print(
             printer.settle_read(&mut hold).await?;
             continue;
         }
+
         hold(printer.held_up(0))?;
         if printer.print(batch, &mut hold, interruption.happened()).await? {
             return print_last(subscription, printer, left).await;
@@ -293,6 +296,7 @@ async fn fetch(
             start_at: args.from,
             ..FetchOptions::default()
         };
+
         // A fetch that is given up releases what still comes.
         let fetched = tokio::select! {
             fetched = client.fetch(&args.target.queue, options) => fetched.map_err(|error| broker::failure(error, Some(&args.target.queue)))?,
@@ -302,11 +306,13 @@ async fn fetch(
         if std::mem::take(&mut is_first) {
             before.tell(args, group, before.has_group(group));
         }
+
         if fetched.is_empty() && args.wait.is_some() {
             return Ok(());
         }
         left =
             left.saturating_sub(u64::try_from(fetched.len()).expect("no more than was asked for"));
+
         // Each fetch specifies its own count.
         let mut hold = |_| Ok(());
         if printer.print(fetched, &mut hold, interruption.happened()).await? {

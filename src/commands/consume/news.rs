@@ -30,6 +30,7 @@ impl Before {
         if !is_terminal && args.from.is_none() {
             return Ok(before);
         }
+
         match client.queue_info(&args.target.queue).await {
             Ok(queue) => {
                 before.is_stream =
@@ -61,6 +62,7 @@ impl Before {
                  effect; `qwer-q group seek {group} -q {queue} --from ...` moves it"
             ));
         }
+
         if !self.is_terminal {
             return;
         }

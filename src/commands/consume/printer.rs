@@ -37,7 +37,8 @@ pub(super) struct Printer<'a> {
 
 impl<'a> Printer<'a> {
     pub(super) fn new(client: &'a Client, settle: &'a Settle) -> Printer<'a> {
-        let (contracts, lines) = (MessageLines::default(), Lines::new());
+        let contracts = MessageLines::default();
+        let lines = Lines::new();
         Printer {
             client,
             settle,
@@ -171,6 +172,7 @@ async fn settle(
     if leases.is_empty() {
         return Ok(());
     }
+
     let results = client.settle_leases(settlement.clone(), &leases).await?;
     for (seq, result) in seqs.into_iter().zip(results) {
         match result {

@@ -75,6 +75,7 @@ pub(super) async fn run(args: CheckArgs) -> Result<(), Failure> {
         if let Some(shadow) = &shadow {
             shadow.print(&mut output)?;
         }
+
         if !checked.refused {
             let version = &checked.version;
             let news = if checked.existed { "which is known" } else { "a new one" };
@@ -89,6 +90,7 @@ pub(super) async fn run(args: CheckArgs) -> Result<(), Failure> {
             ))?;
         }
     }
+
     output.flush()?;
     let refused_messages = shadow.map_or(0, |shadow| shadow.refused());
     match (checked.refused, refused_messages) {

@@ -34,7 +34,8 @@ pub(super) async fn run(args: DiffArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
     let from = fetch(&client, &args.queue, Some(args.from)).await?;
     let to = fetch(&client, &args.queue, args.to).await?;
-    let (old, new) = (linked(&from)?, linked(&to)?);
+    let old = linked(&from)?;
+    let new = linked(&to)?;
     let changes = compare(&old, &new).map_err(|error| Failure::failed(error.to_string()))?;
     let mut output = Output::stdout();
     if args.json {

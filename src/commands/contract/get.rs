@@ -107,6 +107,7 @@ fn write_files(files: &[SourceFile], folder: &Path, output: &mut Output) -> Resu
             ))
             .next_step("use --format json, which has the text too"));
         }
+
         let path = folder.join(relative);
         let written = path
             .parent()

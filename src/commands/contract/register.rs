@@ -57,6 +57,7 @@ pub(super) async fn run(args: RegisterArgs) -> Result<(), Failure> {
     if candidates.len() > 1 {
         check_all(&client, &candidates, &args).await?;
     }
+
     if let Some(refusal) = args.file.refusal() {
         refuse_new(&client, &candidates, refusal).await?;
     }
@@ -109,7 +110,8 @@ async fn check_all(
     candidates: &[SchemaRegister],
     args: &RegisterArgs,
 ) -> Result<(), Failure> {
-    let (mut output, force) = (Output::stdout(), args.force);
+    let mut output = Output::stdout();
+    let force = args.force;
     for candidate in candidates {
         let dry_run = SchemaRegister { dry_run: true, force, ..candidate.clone() };
         let checked = args.protected.register(client, dry_run, args.rules.as_deref()).await;

@@ -115,7 +115,8 @@ async fn newest(
     let mut span = u64::from(last);
     loop {
         let start = next_seq.saturating_sub(span).max(first_seq);
-        let (mut seqs, mut from) = (Vec::new(), start);
+        let mut seqs = Vec::new();
+        let mut from = start;
         while from < next_seq {
             let messages = peek(client, queue, from).await?;
             let Some(newest) = messages.last().map(|message| message.seq) else { break };
@@ -147,13 +148,15 @@ impl Shadow {
                 .iter()
                 .filter(|refused| refused.violation.kind != ViolationKind::Rule);
             for refused in others.chain(&queue.breaking_rules) {
-                let (seq, version, violation) =
-                    (refused.seq, refused.schema_version, &refused.violation);
+                let seq = refused.seq;
+                let version = refused.schema_version;
+                let violation = &refused.violation;
                 output.line(format!(
                     "stored: {} position {seq}, accepted under version {version}: {violation}",
                     queue.queue
                 ))?;
             }
+
             if self.has_rules {
                 let count = queue.breaking_rules.len();
                 output.line(format!(
@@ -161,6 +164,7 @@ impl Shadow {
                     queue.queue, queue.messages
                 ))?;
             }
+
             output.line(format!(
                 "stored: {}: {} of {} messages would be refused",
                 queue.queue,

@@ -68,7 +68,9 @@ impl FileArgs {
                 }));
             }
         }
-        let (queue, message_type) = (queue.to_owned(), message_type.to_owned());
+
+        let queue = queue.to_owned();
+        let message_type = message_type.to_owned();
         let [reply_type, result_type] =
             [reply, result].map(|name| name.unwrap_or_default().to_owned());
         Ok(SchemaRegister { queue, message_type, reply_type, result_type, ..schema(&compiled) })

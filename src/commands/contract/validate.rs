@@ -63,8 +63,10 @@ pub(super) async fn run(args: ValidateArgs) -> Result<(), Failure> {
     } else {
         Unknown::Accept
     };
-    let (set, version) = (&schema.descriptor_set, &schema.version);
+    let set = &schema.descriptor_set;
+    let version = &schema.version;
     let contract = restore(&schema)?;
+
     // The value rules of the active version hold for the publishers of every version.
     let active = if version.active {
         None
@@ -93,6 +95,7 @@ pub(super) async fn run(args: ValidateArgs) -> Result<(), Failure> {
     if let Some(first) = broken.first().filter(|_| options.rules() == "enforce") {
         verdict = Err((first.clone(), ruling_version));
     }
+
     if args.json {
         let violation = verdict.as_ref().err().map(|(violation, _)| violation);
         let mut output = Output::stdout();
@@ -109,6 +112,7 @@ pub(super) async fn run(args: ValidateArgs) -> Result<(), Failure> {
         }))?;
         output.flush()?;
     }
+
     match verdict {
         Err((violation, version)) => {
             let failure = Failure::failed(format!(

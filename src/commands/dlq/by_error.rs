@@ -29,6 +29,7 @@ pub(super) async fn run(
     if kinds.is_empty() && !json {
         choice.note_source(client, "list").await;
     }
+
     let mut output = Output::stdout();
     let (shown, rest) = kinds.split_at(if json { kinds.len() } else { kinds.len().min(SHOWN_MAX) });
     for kind in shown {
@@ -41,6 +42,7 @@ pub(super) async fn run(
             output.line(format!("    {command}"))?;
         }
     }
+
     let more = others + rest.iter().map(|kind| kind.count).sum::<u64>();
     match (json, more) {
         (true, 0) => {}
@@ -59,6 +61,7 @@ pub(super) async fn run(
 /// `212 x partner answered 502, 15:59 to 17:54 UTC`.
 fn sentence(kind: &DeadLetterKind) -> String {
     let error = if kind.error.is_empty() { "(no error)" } else { &kind.error };
-    let (first, last) = (time::to_the_minute(kind.first_ms), time::to_the_minute(kind.last_ms));
+    let first = time::to_the_minute(kind.first_ms);
+    let last = time::to_the_minute(kind.last_ms);
     format!("{} x {error}, {first} to {last} UTC", kind.count)
 }

@@ -257,6 +257,7 @@ impl<'a> DeadLetters<'a> {
         let page = page.map_err(|error| broker::failure(error, Some(self.choice.queue())))?;
         self.left =
             self.left.saturating_sub(u64::try_from(page.letters.len()).expect("a page is small"));
+
         // A search has read beyond its last match, and must not count those dead letters twice.
         let after_last = page
             .letters

@@ -46,6 +46,7 @@ pub(crate) fn table(rows: Vec<Vec<String>>) -> Table {
     };
     let shown: Vec<usize> = (0..columns.len()).filter(|at| !is_unused(*at)).collect();
     let head: Vec<&str> = shown.iter().map(|at| columns[*at]).collect();
+
     // The id is what `--id` takes.
     let mut ways = vec![
         ("ERROR", Way::KeepStart(20)),

@@ -30,6 +30,7 @@ pub(super) async fn run(mut args: ListArgs) -> Result<(), Failure> {
     if args.by_error {
         return by_error::run(&client, &args.choice, &args.broker, args.json).await;
     }
+
     let mut output = Output::stdout();
     let mut rows = Vec::new();
     let mut dead_letters = DeadLetters::new(&args.choice);
@@ -43,6 +44,7 @@ pub(super) async fn run(mut args: ListArgs) -> Result<(), Failure> {
             rows.extend(letters.map(dead_letter::row));
         }
     }
+
     drop(dead_letters);
     if !args.json {
         if rows.is_empty() {

@@ -37,6 +37,7 @@ pub(super) async fn run(mut args: PurgeArgs) -> Result<(), Failure> {
     if purged == 0 && !args.json {
         args.choice.note_source(&client, "purge").await;
     }
+
     let noun = |count: u64| if count == 1 { "dead letter" } else { "dead letters" };
     let kept = args.choice.kept_in_own_dlq(&client).await;
     let mut output = Output::stdout();
@@ -48,6 +49,7 @@ pub(super) async fn run(mut args: PurgeArgs) -> Result<(), Failure> {
         )?,
         false => output.line(format!("removed {purged} {} of {queue}", noun(purged)))?,
     }
+
     if let Some(kept) = kept.filter(|_| !args.json) {
         let own = args.choice.dead_letter_queue();
         output.line(format!(

@@ -52,12 +52,14 @@ pub(super) async fn run(mut args: RedriveArgs) -> Result<(), Failure> {
     if done.redriven + done.refused == 0 && !args.json {
         args.choice.note_source(&client, "redrive").await;
     }
+
     let mut output = Output::stdout();
     match args.json {
         true => {
             let refusal =
                 done.refusal.as_ref().map(|refusal| NestedError::Text(refusal.to_string()));
-            let (redriven, refused) = (done.redriven, done.refused);
+            let redriven = done.redriven;
+            let refused = done.refused;
             let outcome =
                 json::Redriven { redriven, refused, refusal, next: None, wait_ms: None, searched };
             output.json(&args.choice.json(&outcome, outcome.searched.as_ref()))?;

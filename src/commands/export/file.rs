@@ -33,6 +33,7 @@ pub(super) fn text(
     if !contracts.is_empty() {
         file.text.push_str(&format!("from = \"{PROTO}\"\n"));
     }
+
     for (name, queue) in queues {
         if let Some(router) = routers.iter().find(|router| router.queues.contains(name)) {
             if router.queues[0] == *name {
@@ -203,6 +204,7 @@ impl File {
             let count = counted(from_code.len() as u64, "schedule", "schedules");
             self.notes.push(format!("left out {count} of {name} that an application manages"));
         }
+
         for (schedule, found) in declared {
             self.add("queue.schedule", schedule, keys::of_new_schedule(&found.set, json.as_ref()));
             if found.is_paused {

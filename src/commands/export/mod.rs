@@ -59,6 +59,7 @@ pub(crate) fn run(args: &ExportArgs) -> Result<(), Failure> {
     let tree = tree::of(&contracts, router::find(&queues, &contracts), &names_in(&folder))?;
     let (text, notes) = file::text(&queues, &contracts, &tree, args.all_options);
     let in_folder = tree.files.into_iter().map(|(name, bytes)| (folder.join(name), bytes));
+
     // qwerq.toml comes last, so a folder that has it is complete.
     let mut files: Vec<_> =
         in_folder.chain([(args.output.join(CONFIG), text.into_bytes())]).collect();
@@ -77,18 +78,21 @@ pub(crate) fn run(args: &ExportArgs) -> Result<(), Failure> {
             "choose another directory with --output, or replace the files with --force",
         ));
     }
+
     let mut output = Output::stdout();
     for (path, bytes) in &files {
         write(path, bytes).map_err(|error| {
             Failure::failed(format!("cannot write {}: {error}", path.display()))
         })?;
     }
+
     for (path, _) in &files {
         output.line(format!("wrote {}", path.strip_prefix(".").unwrap_or(path).display()))?;
     }
     if files.is_empty() {
         output.line("the files are up to date")?;
     }
+
     output.flush()?;
     tree.notes.iter().chain(&notes).for_each(note);
     Ok(())
@@ -116,6 +120,7 @@ async fn read(
         return Err(Failure::failed(format!("{what}; nothing is written"))
             .next_step("`qwer-q queue list` shows the queues that the token can view"));
     }
+
     // CreateQueue of SQS gives a queue no backoff.
     let is_of_sqs = |queue: &Setup| {
         queue.info.name.ends_with(".fifo") || queue.options.retry_backoff_max_ms == Some(0)
@@ -126,6 +131,7 @@ async fn read(
              them; upgrade the broker to include them",
         );
     }
+
     let active = queues.values().filter_map(|queue| queue.info.contract.as_ref());
     let mut contracts = BTreeMap::new();
     for schema in

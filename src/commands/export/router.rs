@@ -109,6 +109,7 @@ pub(super) fn take_common_groups(jobs: &mut [BTreeMap<String, Keys>]) -> BTreeMa
         }
         common.insert(name, shared);
     }
+
     for groups in jobs {
         groups.retain(|name, keys| !keys.is_empty() || !common.contains_key(name));
     }

@@ -64,7 +64,8 @@ pub(super) fn of(
 ) -> Result<Tree, Failure> {
     let predefined = Predefined::default();
     let mut ungrouped: BTreeMap<&String, &Schema> = contracts.iter().collect();
-    let (mut entries, mut notes) = (Vec::new(), Vec::new());
+    let mut entries = Vec::new();
+    let mut notes = Vec::new();
     for router in routers {
         if let Some(entry) = router_entry(&router, contracts, &predefined) {
             ungrouped.retain(|queue, _| !router.queues.contains(queue));
@@ -83,6 +84,7 @@ pub(super) fn of(
         let content = (&schema.version.fingerprint, predefined.of_stored(schema));
         by_content.entry(content).or_default().push(schema);
     }
+
     entries.extend(by_content.into_values().map(|schemas| Entry::new(schemas, None, &predefined)));
     // Routers come first, so that the outdated files of a removed job type are the ones to move.
     entries.sort_by_key(|entry| (entry.router.is_none(), &entry.schemas[0].version.queue));
@@ -130,6 +132,7 @@ fn arrange(mut entries: Vec<Entry<'_>>, present: &[String]) -> Result<Tree, Fail
         {
             return Ok(plain);
         }
+
         let choosing = tree(&entries, true);
         let Err(why) = check(&choosing, &entries) else { return Ok(choosing) };
         let mut texts: Vec<_> =
@@ -142,6 +145,7 @@ fn arrange(mut entries: Vec<Entry<'_>>, present: &[String]) -> Result<Tree, Fail
                     `qwer-q contract get --format descriptor`",
             ));
         }
+
         let mut has_culprit = false;
         for entry in &mut texts {
             let alone = std::slice::from_ref(&**entry);
@@ -151,6 +155,7 @@ fn arrange(mut entries: Vec<Entry<'_>>, present: &[String]) -> Result<Tree, Fail
                 has_culprit = true;
             }
         }
+
         if !has_culprit {
             texts.into_iter().for_each(|entry| entry.form = Form::Descriptors);
         }
@@ -233,6 +238,7 @@ impl<'a> Entry<'a> {
             }
             self.form = Form::Printed;
         }
+
         let printed = (self.form == Form::Printed)
             .then(|| proto_text::print(&schema.descriptor_set).ok())
             .flatten();
@@ -252,6 +258,7 @@ impl<'a> Entry<'a> {
         {
             return self.files.first().map(|(path, _)| path.clone());
         }
+
         let file = match &self.router {
             Some(router) => service::defining_file(&schema.descriptor_set, &router.service)?,
             None => {
@@ -295,6 +302,7 @@ fn tree(entries: &[Entry<'_>], chooses: bool) -> Tree {
                 entry.schemas.iter().map(|schema| (schema.version.queue.clone(), main.clone())),
             );
         }
+
         let queue = &entry.schemas[0].version.queue;
         if entry.form == Form::Descriptors {
             tree.notes.push(format!(
@@ -323,6 +331,7 @@ fn check(tree: &Tree, entries: &[Entry<'_>]) -> Result<(), String> {
         super::write(&folder.path().join(path), bytes)
             .map_err(|error| format!("cannot write {path}: {error}"))?;
     }
+
     let text = entries.iter().map(|entry| entry.table(&tree.chosen)).collect();
     let config = Config::of(Path::new(CONFIG), Ok(text)).map_err(|found| found.to_string())?;
     let written = repository::identities(folder.path(), &config.unwrap_or_default())?;

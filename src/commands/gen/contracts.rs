@@ -113,6 +113,7 @@ pub(super) async fn of_broker(
             descriptor_set: schema.descriptor_set,
         });
     }
+
     client.close().await?;
     let mut of_broker = Groups::new();
     for (queue, groups) in known {
@@ -127,6 +128,7 @@ pub(super) async fn of_broker(
             of_broker.insert(queue.clone(), groups.clone());
         }
     }
+
     // On other queues every consumer creates its group, so their groups come and go, and may be
     // mistyped.
     let declared = queues.into_iter().filter(|queue| {
@@ -135,6 +137,7 @@ pub(super) async fn of_broker(
     for queue in declared.filter(|queue| wants(&queue.name) && !queue.groups.is_empty()) {
         of_broker.insert(queue.name, queue.groups.into_iter().map(|group| group.name).collect());
     }
+
     Ok(Input {
         groups: DeclaredGroups { of_broker, ..DeclaredGroups::default() },
         routers,
@@ -166,8 +169,10 @@ pub(super) fn of_folder(
 /// Like `of_folder`, for a directory that is already compiled.
 pub(super) fn of_compiled(folder: Folder, all_types: bool, known: &Lock) -> Result<Input, Failure> {
     warn(&folder.warnings);
-    let (mut contracts, mut linked) = (folder.contracts, Linked::default());
-    let (mut known_files, mut new_files) = (BTreeSet::new(), BTreeSet::new());
+    let mut contracts = folder.contracts;
+    let mut linked = Linked::default();
+    let mut known_files = BTreeSet::new();
+    let mut new_files = BTreeSet::new();
     for contract in &mut contracts {
         contract.fingerprint = fingerprint(linked.files(contract)?, contract)?;
         let locked = known.contract(&contract.queue);
@@ -180,7 +185,9 @@ pub(super) fn of_compiled(folder: Folder, all_types: bool, known: &Lock) -> Resu
         let files = if is_known { &mut known_files } else { &mut new_files };
         files.extend(linked.files(contract)?.names().map(str::to_owned));
     }
-    let (mut told, mut refused) = (Vec::new(), Vec::new());
+
+    let mut told = Vec::new();
+    let mut refused = Vec::new();
     for Breach { file, diagnostic } in folder.breaches {
         match (new_files.contains(&file), known_files.contains(&file)) {
             // A broker refuses a new contract with such a file.
@@ -190,6 +197,7 @@ pub(super) fn of_compiled(folder: Folder, all_types: bool, known: &Lock) -> Resu
             _ => told.push(Diagnostic { severity: Severity::Warning, ..diagnostic }),
         }
     }
+
     warn(&Diagnostics(told));
     if !refused.is_empty() {
         return Err(failure(&Diagnostics(refused)));

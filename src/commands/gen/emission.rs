@@ -124,6 +124,7 @@ impl Emission {
                 }
                 output::note(untyped(target));
             }
+
             warn_of_removed(plan, target, contracts, &settings.known);
             // Several outputs can produce the same warning for one schema.
             generated.warnings.0.retain(|warning| said.insert(warning.to_string()));
@@ -133,6 +134,7 @@ impl Emission {
             warn(&unchecked_outbox::warnings(target, &request.contracts, &generated.members));
             outputs.push((target.out.clone(), generated));
         }
+
         warn(&one_program::clashes(&outputs));
         let lock = plan.keeps_lock.then(|| (plan.folder.clone(), lock));
         Ok(Emission { outputs, lock, schema_first: plan.is_schema_first() })
@@ -140,7 +142,9 @@ impl Emission {
 
     /// Writes what differs, the lock last: it speaks of code that is there.
     pub(super) fn write(&self, locks: &mut FolderLocks, mut output: Output) -> Result<(), Failure> {
-        let (mut written, mut removed, mut unchanged) = (0, 0, 0);
+        let mut written = 0;
+        let mut removed = 0;
+        let mut unchanged = 0;
         for (out, generated) in &self.outputs {
             locks.add_output(out);
             let done = generated.write(out).map_err(|error| Failure::failed(error.to_string()))?;
@@ -158,6 +162,7 @@ impl Emission {
             removed += done.removed.len();
             unchanged += done.unchanged;
         }
+
         if let Some((folder, lock)) = &self.lock {
             let names = lock.write(folder).map_err(|error| lock_failure(&error))?;
             for name in &names {
@@ -192,6 +197,7 @@ impl Emission {
             (Some(_), false) => stale.push(("qwerq.lock".to_owned(), found)),
             (None, _) => {}
         }
+
         for (out, generated) in &self.outputs {
             let found = generated.check(out).map_err(|error| Failure::failed(error.to_string()))?;
             match found.is_empty() {
@@ -202,6 +208,7 @@ impl Emission {
                 }
             }
         }
+
         output.flush()?;
         let names: Vec<&str> = stale.iter().map(|(name, _)| name.as_str()).collect();
         let failure = match names.as_slice() {
@@ -231,6 +238,7 @@ impl Emission {
             let found = generated.check(out).map_err(|error| Failure::failed(error.to_string()))?;
             stale.extend(found.into_iter().map(|one| (out.as_path(), one)));
         }
+
         if let Some((folder, _)) = &self.lock {
             stale.extend(self.stale_lock()?.into_iter().map(|one| (folder.as_path(), one)));
         }
@@ -252,6 +260,7 @@ impl Emission {
                 ))?,
             }
         }
+
         if stale.is_empty() {
             output.line("nothing would change")?;
         }
@@ -324,6 +333,7 @@ fn request(target: &Target, contracts: &Input, groups: &Groups) -> Result<Reques
             failure.next_step("register one, or remove the queue from `queues` in qwerq.toml")
         });
     }
+
     if let Some(unknown) =
         target.subset.keys().find(|queue| !queues.contains(&queue.as_str()) || !target.wants(queue))
     {
@@ -333,11 +343,13 @@ fn request(target: &Target, contracts: &Input, groups: &Groups) -> Result<Reques
         ));
         return Err(failure.next_step("correct its name in qwerq.toml"));
     }
+
     for contract in &contracts.contracts {
         if let Some(fields) = target.subset.get(&contract.queue) {
             check_subset(contract, fields)?;
         }
     }
+
     let wanted: Vec<_> = contracts
         .contracts
         .iter()
@@ -357,7 +369,8 @@ fn no_contract(target: &Target) -> String {
 }
 
 fn untyped(target: &Target) -> String {
-    let (why, out) = (no_contract(target), target.out.display());
+    let why = no_contract(target);
+    let out = target.out.display();
     format!(
         "note: {why}, so the client in {out} is untyped; register a contract with `qwer-q \
          contract register`, and run this again"

@@ -96,6 +96,7 @@ impl Foreign {
         if !kept.is_empty() {
             output::note(format!("note: using the locked contract of {}: {why}", kept.join(", ")));
         }
+
         let is_missing =
             |pattern: &&str| !input.contracts.iter().any(|known| matches(pattern, &known.queue));
         let is_expected = |pattern: &&String| {

@@ -119,6 +119,7 @@ impl GoImports {
         if copies.is_empty() {
             return Diagnostics::default();
         }
+
         let more = match copies.len().saturating_sub(LISTED_MAX) {
             0 => String::new(),
             count => format!(" and {count} more"),

@@ -18,6 +18,7 @@ pub(super) fn warnings(contracts: &[ContractSource]) -> Diagnostics {
         else {
             continue;
         };
+
         for rule in contract.value_rules().senseless() {
             let warning = Diagnostic::warning(rule.to_string()).help(
                 "correct the rule; the broker skips it, and a client with `validate` may refuse \

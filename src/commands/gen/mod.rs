@@ -223,6 +223,7 @@ fn generate(args: &RunArgs) -> Result<(), Failure> {
         }
         return proto_tree::write(&contracts.contracts, folder);
     }
+
     let emission = Emission::compile(&plan, &contracts, args.locked || args.check)?;
     match (args.check, args.dry_run) {
         (true, _) => {

@@ -18,7 +18,8 @@ pub(super) fn clashes(outputs: &[(PathBuf, Output)]) -> Diagnostics {
         for (second, other) in
             go[at + 1..].iter().filter(|(second, _)| module_folder(first) == module_folder(second))
         {
-            let (first, second) = (first.display(), second.display());
+            let first = first.display();
+            let second = second.display();
             let files: Vec<_> = one
                 .registered
                 .files

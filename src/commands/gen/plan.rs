@@ -72,6 +72,7 @@ impl Plan {
                 keeps_lock: false,
             });
         }
+
         if let Some(config) = read(&args.config.config)? {
             let is_frozen = args.locked || args.check;
             return Ok(Plan { is_frozen, ..Plan::of_config(&config, is_frozen)? });
@@ -79,6 +80,7 @@ impl Plan {
         if args.emit_proto.is_none() {
             return Err(no_config(&args.config.config));
         }
+
         let source = if args.locked { Source::Lock } else { Source::Broker };
         Ok(Plan {
             targets: Vec::new(),
@@ -106,6 +108,7 @@ impl Plan {
                 Failure::usage(format!("two [[output]] tables write to {}", twice.out.display()));
             return Err(failure.next_step("give each its own `out`"));
         }
+
         let source = match config.from() {
             Some(dir) => {
                 let queues = if config.names_queues() {

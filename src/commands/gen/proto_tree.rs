@@ -72,6 +72,7 @@ fn files(contracts: &[ContractSource]) -> Result<BTreeMap<String, (&str, String)
             }
         }
     }
+
     // Other tools do not have the bundled `validate.proto`.
     let import = format!("\"{}\";\n", bundled::VALIDATE);
     let importer = tree.values().find(|(_, text)| text.contains(&import)).map(|(queue, _)| *queue);

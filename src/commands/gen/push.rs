@@ -45,6 +45,7 @@ pub(super) fn run(args: &PushArgs) -> Result<(), Failure> {
             "set `from = \"proto\"`, and give each queue its message with `[[queue]]`",
         ));
     }
+
     let mut contracts = plan.contracts(&args.broker)?;
     args.force.check(contracts.sources.keys())?;
     let forced = |candidate: wire::SchemaRegister| wire::SchemaRegister {
@@ -78,7 +79,8 @@ async fn push(
 ) -> Result<Vec<Schema>, Failure> {
     let client = args.broker.connect().await?;
     let mut output = Output::stdout();
-    let (mut refused, mut allowed) = (Vec::new(), Vec::new());
+    let mut refused = Vec::new();
+    let mut allowed = Vec::new();
     for candidate in &candidates {
         let checked = client
             .register_contract(&wire::SchemaRegister { dry_run: true, ..candidate.clone() })
@@ -90,6 +92,7 @@ async fn push(
         }
         allowed.push(checked);
     }
+
     if !refused.is_empty() {
         output.flush()?;
         let failure = refused.into_iter().fold(
@@ -101,22 +104,22 @@ async fn push(
              remaining client is affected",
         ));
     }
+
     if !args.check {
         create_streams(&client, &allowed, files, jobs).await?;
     }
     let registered = if args.check { allowed } else { register(&client, candidates).await? };
     for schema in &registered {
         let version = &schema.version;
-        let (verb, news) = (
-            if args.check { "would be" } else { "is" },
-            if schema.existed { "known" } else { "new" },
-        );
+        let verb = if args.check { "would be" } else { "is" };
+        let news = if schema.existed { "known" } else { "new" };
         output.line(format!(
             "{}: {} {verb} version {} ({news})",
             version.queue, version.message_type, version.version
         ))?;
         print_findings(&schema.findings, &mut output)?;
     }
+
     output.flush()?;
     if !args.check {
         routers::record(&client, jobs).await?;

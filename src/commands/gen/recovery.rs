@@ -129,6 +129,7 @@ impl<'a> Recovery<'a> {
                 None if newest == Some(0) || self.adopt_newest(queue) => {}
                 None => drop(self.lost.insert(queue.to_owned())),
             }
+
             if let Some((newest, kept)) = newest.zip(self.lock.contract(queue))
                 && kept.version < newest
             {

@@ -81,6 +81,7 @@ impl Repository {
         else {
             return Ok(());
         };
+
         let compiled = folder::read_queues(dir, includes, queues).map_err(|found| wrong(&found))?;
         let tables = compiled.tables.clone();
         let input =

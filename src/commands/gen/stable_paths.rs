@@ -37,6 +37,7 @@ impl StablePaths {
         if request.language == Language::Rust {
             return StablePaths { paths: FilePaths::default(), needs_history: false, name_in_lock };
         }
+
         let recorded = match text::file(&target.out.join(RECORD)) {
             Ok(text) => FilePaths::parse(text.lines()),
             Err(_) => before.paths(&name),
@@ -45,6 +46,7 @@ impl StablePaths {
         if !before.contracts().is_empty() {
             previous.contracts = before.contracts().to_vec();
         }
+
         previous.contracts.retain(|contract| {
             known.queues.contains(&contract.queue) || known.names.contains_key(&contract.queue)
         });

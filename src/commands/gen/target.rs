@@ -146,6 +146,7 @@ impl Target {
                 "in Rust, put `subset` on your own type: `#[qwerq::queue(\"orders\", subset)]`",
             ));
         }
+
         let otel = output.with.contains(&Addition::Otel);
         check_runtime(&out, output.lang, output.runtime, otel)?;
         let language = match output.lang {

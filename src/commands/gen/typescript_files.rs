@@ -25,6 +25,7 @@ pub(super) fn resolve(config: &Config, output: &OutputConfig) -> BTreeMap<String
             let is_imported = client.contains(&format!("\"./{specifier}/"));
             (folder.join(fixed_folder(key)).is_dir(), folder.is_dir(), is_imported)
         };
+
         // The code may not be generated yet. Then `../gen` is more likely to be beside the output
         // than outside the project.
         let leads_up = location.starts_with("..");

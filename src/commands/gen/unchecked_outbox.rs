@@ -68,8 +68,9 @@ fn uses_in_project(target: &Target) -> BTreeMap<String, (PathBuf, usize)> {
             (&["package.json", "deno.json"], &["ts", "tsx", "mts", "cts", "js", "mjs", "cjs"])
         }
     };
-    let (mut folders, mut used, mut room) =
-        (VecDeque::from([project(&target.out, manifests)]), BTreeMap::new(), ENTRIES_MAX);
+    let mut folders = VecDeque::from([project(&target.out, manifests)]);
+    let mut used = BTreeMap::new();
+    let mut room = ENTRIES_MAX;
     while let Some(folder) = folders.pop_front().filter(|_| room > 0) {
         let mut entries: Vec<_> = fs::read_dir(Path::new(".").join(&folder))
             .into_iter()
@@ -81,7 +82,8 @@ fn uses_in_project(target: &Target) -> BTreeMap<String, (PathBuf, usize)> {
         room -= entries.len();
         for entry in entries {
             let (name, Ok(kind)) = (entry.file_name(), entry.file_type()) else { continue };
-            let (path, name) = (folder.join(&name), name.to_string_lossy());
+            let path = folder.join(&name);
+            let name = name.to_string_lossy();
             if kind.is_dir()
                 && !name.starts_with('.')
                 && !FOREIGN.contains(&name.as_ref())
@@ -121,7 +123,8 @@ fn beginning(file: &Path) -> String {
 /// The members in `outbox.orders.publish` and `outbox().orders().row`, each with its line.
 fn uses(source: &str) -> Vec<(String, usize)> {
     let source = source.to_ascii_lowercase();
-    let (mut line, mut counted) = (1, 0);
+    let mut line = 1;
+    let mut counted = 0;
     let used = |(at, _): (usize, &str)| {
         line += source[counted..at].matches('\n').count();
         counted = at;

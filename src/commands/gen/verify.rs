@@ -124,6 +124,7 @@ pub(super) fn run(args: &VerifyArgs) -> Result<(), Failure> {
         output.line(format!("{}: {}", one.queue, one.what))?;
         print_findings(&one.findings, &mut output)?;
     }
+
     output.flush()?;
     let Some(worst) = checked.iter().max_by_key(|one| one.standing) else { return Ok(()) };
     let is_own = plan.is_schema_first() && !plan.fetches(&worst.queue, &lock);
@@ -172,12 +173,14 @@ async fn check_all(args: &VerifyArgs, plan: &Plan, lock: &Lock) -> Result<Vec<Ch
             }
         });
     }
+
     for one in &mut checked {
         if let Some(change) = router_change(&one.queue, lock, &active) {
             one.standing = one.standing.max(Standing::Compatible);
             one.what = format!("{}; {change}", one.what);
         }
     }
+
     let unlocked = active.keys().filter(|queue| {
         plan.fetches(queue, lock) && !locked.iter().any(|contract| contract.queue == **queue)
     });
@@ -297,6 +300,7 @@ async fn check(
             refusal = UNSORTED_REFUSAL;
         }
     }
+
     if number == Some(active.version) {
         return Ok(Checked::same(active));
     }

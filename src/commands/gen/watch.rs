@@ -64,7 +64,8 @@ pub(super) fn run(args: &RunArgs) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime =
         runtime.map_err(|error| Failure::failed(format!("cannot start the runtime: {error}")))?;
-    let (mut client, mut last) = (None, None);
+    let mut client = None;
+    let mut last = None;
     loop {
         let seen = runtime.block_on(look(args, &mut client));
         if last.as_ref() != Some(&seen) {

@@ -41,6 +41,7 @@ pub(super) async fn run(args: CreateArgs) -> Result<(), Failure> {
         )
         .await;
     }
+
     // Brokers of every version create a group without options.
     let created = match (&args.filter, args.options.0.set) {
         (None, None) => client.create_group(queue, group, args.from).await.map(|()| Vec::new()),

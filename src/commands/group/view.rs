@@ -107,6 +107,7 @@ pub(super) fn print(group: &Group, output: &mut Output) -> Result<(), Failure> {
             ))?;
         }
     }
+
     let own = Scope::Group.options().filter(|option| group.in_force.own.contains(&option.name));
     let own: Vec<String> = own.filter_map(|option| Some(option.flag?.replace('-', "_"))).collect();
     let mut options = Table::new(&["OPTION", "VALUE", "FROM"]);

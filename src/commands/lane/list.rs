@@ -31,7 +31,8 @@ pub(super) struct ListArgs {
 }
 
 pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
-    let (client, group) = (args.broker.connect().await?, args.target.group.as_deref());
+    let client = args.broker.connect().await?;
+    let group = args.target.group.as_deref();
     let lanes = match client.list_lanes(&args.target.queue, group, args.limit).await {
         Ok(lanes) => lanes,
         Err(error) => return Err(control::failure(&client, error, &args.target.queue, group).await),
@@ -73,7 +74,8 @@ fn table(lanes: &Lanes) -> Table {
 }
 
 fn footer(lanes: &Lanes) -> String {
-    let (shown, total) = (lanes.lanes.len() as u64, lanes.total);
+    let shown = lanes.lanes.len() as u64;
+    let total = lanes.total;
     let part = if shown < total { format!("{shown} of ") } else { String::new() };
     let group =
         if lanes.group.is_empty() { String::new() } else { format!(" for group {}", lanes.group) };

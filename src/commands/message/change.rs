@@ -52,7 +52,8 @@ pub(super) struct DropArgs {
 
 pub(super) async fn retry(args: ChangeArgs) -> Result<(), Failure> {
     let (client, seq) = args.find().await?;
-    let (queue, group) = (&*args.name.target.queue, args.group());
+    let queue = &*args.name.target.queue;
+    let group = args.group();
     args.check(&client, client.retry_message(queue, group, seq).await).await?;
     // The retry is done, so a failure of this request is none of the command.
     let explain = Explain {

@@ -124,7 +124,8 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
 
 /// The messages that a group has got and not settled. An empty `state` stands for all of them.
 async fn attempted(client: &Client, args: &ListArgs, state: &str) -> Result<(), Failure> {
-    let (queue, group) = (args.target.queue.clone(), args.target.group.clone().unwrap_or_default());
+    let queue = args.target.queue.clone();
+    let group = args.target.group.clone().unwrap_or_default();
     let mut list = MessageList { queue, group, state: state.to_owned(), ..MessageList::default() };
     let mut listing = Listing::new(args);
     while listing.left > 0 {
@@ -145,7 +146,8 @@ async fn attempted(client: &Client, args: &ListArgs, state: &str) -> Result<(), 
 /// this reads the stored messages and asks for the state of each one. It ends where the queue ended
 /// at its start.
 async fn waiting(client: &Client, args: &ListArgs) -> Result<(), Failure> {
-    let (queue, group) = (&args.target.queue, args.target.group.as_deref());
+    let queue = &args.target.queue;
+    let group = args.target.group.as_deref();
     let info = explained(client.queue_info(queue).await, client, &args.target).await?;
     let floor = info
         .groups
@@ -156,7 +158,9 @@ async fn waiting(client: &Client, args: &ListArgs) -> Result<(), Failure> {
     if let (Some(group), None) = (group, floor) {
         return Err(suggestion::no_group(queue, group, &info.groups));
     }
-    let (mut listing, mut from) = (Listing::new(args), floor.unwrap_or_default());
+
+    let mut listing = Listing::new(args);
+    let mut from = floor.unwrap_or_default();
     while listing.left > 0 && from < info.next_seq {
         let page =
             explained(client.peek(queue, from, ASKED_AT_ONCE).await, client, &args.target).await?;
@@ -195,7 +199,9 @@ fn waiting_for_a_group(message: &Peeked) -> MessageState {
 }
 
 async fn delayed(client: &Client, args: &ListArgs) -> Result<(), Failure> {
-    let (queue, mut listing, mut after) = (&args.target.queue, Listing::new(args), None::<String>);
+    let queue = &args.target.queue;
+    let mut listing = Listing::new(args);
+    let mut after = None::<String>;
     while listing.left > 0 {
         let page = explained(
             client.peek_delayed(queue, after.as_deref(), listing.left.min(PAGE)).await,
@@ -210,6 +216,7 @@ async fn delayed(client: &Client, args: &ListArgs) -> Result<(), Failure> {
             };
             listing.add(row, |row| with_field(&row, "state", "delayed"))?;
         }
+
         after = page.next;
         if after.is_none() {
             break;
@@ -220,7 +227,8 @@ async fn delayed(client: &Client, args: &ListArgs) -> Result<(), Failure> {
 
 async fn dead(client: &Client, args: &ListArgs) -> Result<(), Failure> {
     let choice = ChoiceArgs::of(&args.target, None, args.count.map(u64::from));
-    let (mut dead_letters, mut listing) = (DeadLetters::new(&choice), Listing::new(args));
+    let mut dead_letters = DeadLetters::new(&choice);
+    let mut listing = Listing::new(args);
     while let Some(page) = dead_letters.next_page(client).await? {
         for found in page {
             listing.add(found.letter(), |letter| {
@@ -243,8 +251,9 @@ async fn finished(client: &Client, args: &ListArgs) -> Result<(), Failure> {
         ..wire::RecordList::default()
     };
     let mut pages = RecordPages::new(list, args.count.unwrap_or(FINISHED).into());
-    let (mut output, mut contracts, mut rows) =
-        (Output::stdout(), MessageLines::default(), Vec::new());
+    let mut output = Output::stdout();
+    let mut contracts = MessageLines::default();
+    let mut rows = Vec::new();
     while let Some(records) = pages.next_page(client).await? {
         if !args.json {
             rows.extend(records);
@@ -256,11 +265,13 @@ async fn finished(client: &Client, args: &ListArgs) -> Result<(), Failure> {
         }
         pages.report.print(&mut output, &lines)?;
     }
+
     let is_cut = pages.has_more() && args.count.is_none();
     drop(pages);
     if !args.json {
         view::finished_table(&rows).print(&mut output)?;
     }
+
     output.flush()?;
     if is_cut {
         note(format!("these are the newest {FINISHED}; --count lists more"));

@@ -104,7 +104,8 @@ struct NameArgs {
 impl NameArgs {
     /// The stored message, with its state in the group or in all groups.
     async fn get(&self, client: &Client) -> Result<MessageInfo, qwerq::Error> {
-        let (queue, group) = (&self.target.queue, self.target.group.as_deref());
+        let queue = &self.target.queue;
+        let group = self.target.group.as_deref();
         match self.id {
             Some(id) => client.message_by_id(queue, group, id).await,
             None => {
@@ -120,7 +121,8 @@ async fn explained<T>(
     client: &Client,
     target: &QueueAndGroupArgs,
 ) -> Result<T, Failure> {
-    let (queue, group) = (target.queue.as_str(), target.group.as_deref());
+    let queue = target.queue.as_str();
+    let group = target.group.as_deref();
     match outcome {
         Ok(done) => Ok(done),
         Err(error) if error.code() == Some(ErrorCode::GroupNotFound) => {

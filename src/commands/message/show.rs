@@ -54,7 +54,8 @@ struct Shown {
 }
 
 pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
-    let (client, mut output) = (args.broker.connect().await?, Output::stdout());
+    let client = args.broker.connect().await?;
+    let mut output = Output::stdout();
     let Shown { line, delay, groups, dead_letters, records } = match &args.delay_key {
         Some(key) => by_delay_key(&client, &args.name.target, key).await?,
         None => find(&client, &args.name).await?,
@@ -73,11 +74,13 @@ pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
         ))?;
         return output.flush();
     }
+
     output.line(&line)?;
     for sentence in delay.into_iter().chain(dead_letters.iter().map(view::dead_sentence)) {
         output.line("")?;
         output.line(sentence)?;
     }
+
     let is_dead_in =
         |group: &str| dead_letters.iter().any(|letter| letter.group.as_deref() == Some(group));
     for (record, object) in &records {
@@ -93,6 +96,7 @@ pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
             view::failures(&record.failures).print(&mut output)?;
         }
     }
+
     let has_ended_in =
         |group: &str| is_dead_in(group) || records.iter().any(|(record, _)| record.group == group);
     for state in
@@ -108,7 +112,8 @@ pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
 }
 
 async fn find(client: &Client, name: &NameArgs) -> Result<Shown, Failure> {
-    let (target, mut lines) = (&name.target, MessageLines::default());
+    let target = &name.target;
+    let mut lines = MessageLines::default();
     let error = match name.get(client).await {
         Ok(MessageInfo { message, states, .. }) => {
             // A group that has made a dead letter of it has settled it.
@@ -146,6 +151,7 @@ async fn find(client: &Client, name: &NameArgs) -> Result<Shown, Failure> {
     if is_old_broker && let Some(line) = peeked_line(client, name).await? {
         return Ok(Shown { line, ..Shown::default() });
     }
+
     let dead = dead_letters(client, target, name.id, name.seq).await?;
     let records =
         if is_old_broker { Vec::new() } else { records(client, target, name.id, name.seq).await? };
@@ -164,11 +170,13 @@ async fn find(client: &Client, name: &NameArgs) -> Result<Shown, Failure> {
             ..Shown::default()
         });
     }
+
     if let Some(id) = name.id.filter(|_| !is_old_broker)
         && let Some(found) = delayed_by_id(client, target, id).await?
     {
         return shown_delayed(client, &target.queue, &found).await;
     }
+
     if let Some((newest, _)) = records.last() {
         let line = lines.recorded_line(client, &target.queue, newest).await?;
         return Ok(Shown { line, records, ..Shown::default() });
@@ -245,8 +253,10 @@ async fn records(
             found.extend(page.into_iter().filter(is_meant));
         }
     }
+
     found.sort_by_key(|record| record.record);
-    let (mut lines, mut records) = (MessageLines::default(), Vec::new());
+    let mut lines = MessageLines::default();
+    let mut records = Vec::new();
     for record in found {
         let object = lines.tracked(client, queue, &record).await?;
         records.push((record, object));
@@ -262,7 +272,8 @@ fn not_found(queue: &str, what: &str, why: &str) -> Failure {
 
 /// Finds a stored message on a broker that is too old to report states.
 async fn peeked_line(client: &Client, name: &NameArgs) -> Result<Option<String>, Failure> {
-    let (queue, mut from) = (&name.target.queue, name.seq.unwrap_or_default());
+    let queue = &name.target.queue;
+    let mut from = name.seq.unwrap_or_default();
     loop {
         let page = explained(
             client.peek(queue, from, if name.seq.is_some() { 1 } else { PAGE }).await,
@@ -293,7 +304,8 @@ async fn dead_letters(
         letter.source_queue.as_ref() == Some(&target.queue)
             && (seq.is_none() || letter.source_seq == seq)
     };
-    let (mut pages, mut found) = (DeadLetters::new(&choice), Vec::new());
+    let mut pages = DeadLetters::new(&choice);
+    let mut found = Vec::new();
     while let Some(page) = pages.next_page(client).await? {
         found.extend(page.into_iter().filter(|dead_letter| is_meant(dead_letter.letter())));
     }

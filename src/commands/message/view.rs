@@ -175,8 +175,8 @@ pub(super) fn dead_sentence(letter: &Letter) -> String {
     let part = |before: &str, text: &Option<String>, after: &str| {
         text.as_ref().map(|text| format!("{before}{text}{after}")).unwrap_or_default()
     };
-    let (group, since) =
-        (part("group ", &letter.group, ": "), part(" since ", &letter.failed_at, ""));
+    let group = part("group ", &letter.group, ": ");
+    let since = part(" since ", &letter.failed_at, "");
     format!(
         "{group}dead{since}{}{}",
         part(" (", &letter.reason, ")"),

@@ -140,11 +140,13 @@ async fn publish(args: PublishArgs) -> Result<(), Failure> {
             ));
         }
     }
+
     let one = match (&args.hex, &args.raw) {
         (Some(bytes), _) => Some(bytes.0.clone()),
         (None, Some(path)) => Some(read_raw(path)?),
         (None, None) => None,
     };
+
     // A command that reads stdin may outlive a broker restart, so it reconnects. A single message
     // is tried once, unless several nodes were given: a mere leader change should not leave its
     // outcome unknown.
@@ -154,6 +156,7 @@ async fn publish(args: PublishArgs) -> Result<(), Failure> {
         return Err(Failure::usage("a single part needs its index")
             .next_step("add --part N, where the first part is 0"));
     }
+
     let reconnect = if reads_stdin || args.broker.is_a_list() {
         args.reconnect.policy()
     } else {
@@ -173,6 +176,7 @@ async fn publish(args: PublishArgs) -> Result<(), Failure> {
         (None, None) if args.atomic => publish_all_or_none(&client, &args).await,
         (None, None) => publish_lines(&client, &args).await,
     };
+
     // Any unpublished messages have already been reported.
     let _ = client.close().await;
     outcome
@@ -189,6 +193,7 @@ async fn publish_one(client: &Client, args: &PublishArgs, payload: Vec<u8>) -> R
         true => output.json(&receipt::object(&published, args.delay_key.is_some()))?,
         false => output.line(words(&published, args.known_by()))?,
     }
+
     output.flush()?;
     // A name that was mistyped makes a queue, too.
     if published.seq == Some(0)
@@ -278,8 +283,9 @@ async fn report_attempts(
         progress::counter("{spinner} {human_pos} messages, {per_sec}", !io::stdin().is_terminal());
     // For interactive input, report every failed line.
     let told_max = if io::stdin().is_terminal() { usize::MAX } else { REASON_TOLD_MAX };
-    let (mut tally, mut refusals, mut unknown) =
-        (Tally::default(), Refusals::new(told_max), Unknown::default());
+    let mut tally = Tally::default();
+    let mut refusals = Refusals::new(told_max);
+    let mut unknown = Unknown::default();
     while let Some(Attempt { line, submitted, room: _room }) = attempts.recv().await {
         let outcome = match submitted {
             Submitted::Sent(receipt) => receipt.await,
@@ -327,11 +333,13 @@ async fn report_attempts(
         }
         progress.set_position(tally.published + refusals.count);
     }
+
     progress.finish_and_clear();
     refusals.rest().into_iter().for_each(output::note_lines);
     if !args.json {
         output.line(tally.words(args.known_by()))?;
     }
+
     output.flush()?;
     match (refusals.count, unknown.count) {
         (0, 0) => Ok(()),
@@ -385,7 +393,9 @@ impl Unknown {
 async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), Failure> {
     let encoder = Encoder::fetch(client, &args.target.queue).await?;
     let mut lines = reading::texts(io::stdin(), encoder.form(), encoder.bytes_max());
-    let (mut places, mut messages, mut refusals) = (Vec::new(), Vec::new(), Refusals::new(1));
+    let mut places = Vec::new();
+    let mut messages = Vec::new();
+    let mut refusals = Refusals::new(1);
     let mut bytes = 0;
     while let Some(Line { number, text, .. }) = lines.recv().await {
         match encoder.line(text) {
@@ -400,6 +410,7 @@ async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), 
                     ))
                     .next_step("publish fewer messages at once, or leave out --atomic"));
                 }
+
                 if places.len() == PUBLISH_ITEMS_MAX {
                     refusals.rest().into_iter().for_each(output::note_lines);
                     return Err(Failure::failed(format!(
@@ -408,6 +419,7 @@ async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), 
                     ))
                     .next_step("publish fewer messages at once, or omit --atomic"));
                 }
+
                 places.push(number);
                 messages.push(message(
                     args,
@@ -418,6 +430,7 @@ async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), 
             Err(failure) => refusals.add(number, &failure).into_iter().for_each(output::note_lines),
         }
     }
+
     if refusals.count > 0 {
         return Err(none_of(&refusals, messages.len() as u64 + refusals.count));
     }
@@ -433,7 +446,8 @@ fn report_all_or_none(
     args: &PublishArgs,
 ) -> Result<(), Failure> {
     let total = results.len();
-    let (mut stored, mut refusals) = (Vec::with_capacity(total), Refusals::new(1));
+    let mut stored = Vec::with_capacity(total);
+    let mut refusals = Refusals::new(1);
     for (line, result) in places.iter().zip(results) {
         match result {
             Ok(published) => stored.push(published),
@@ -446,6 +460,7 @@ fn report_all_or_none(
             Err(error) => return Err(error.into()),
         }
     }
+
     if stored.len() < total {
         return Err(none_of(&refusals, total as u64));
     }
@@ -457,6 +472,7 @@ fn report_all_or_none(
             output.json(&receipt::object(published, args.delay_key.is_some()))?;
         }
     }
+
     if !args.json {
         output.line(tally.words(args.known_by()))?;
     }
@@ -536,6 +552,7 @@ fn message(args: &PublishArgs, payload: Vec<u8>, before: u32) -> Message {
     if let Some(lane) = &args.lane {
         options = options.lane(lane);
     }
+
     if let Some(priority) = args.priority {
         options = options.priority(priority);
     }

@@ -31,6 +31,7 @@ pub(crate) fn words(published: &Published, known_by: &str) -> String {
             published.id, violation.message
         );
     }
+
     let place = match published.seq {
         Some(seq) => format!("position {seq}"),
         None => "delayed".to_owned(),

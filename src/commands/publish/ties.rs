@@ -62,6 +62,7 @@ impl TieArgs {
         if let Some(key) = &self.unique_key {
             options = options.unique_key(key);
         }
+
         if let Some(count) = self.parts {
             let group = self.parts_group.clone().unwrap_or_default();
             options = options.raw_parts(wire::Parts {
@@ -71,6 +72,7 @@ impl TieArgs {
                 ..wire::Parts::default()
             });
         }
+
         match &self.part_of {
             Some((queue, key)) => {
                 options.part_of(queue, key, self.part.unwrap_or(0).saturating_add(before), None)

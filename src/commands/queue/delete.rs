@@ -35,7 +35,8 @@ pub(super) async fn run(args: DeleteArgs) -> Result<(), Failure> {
     } else {
         dead_letters(&client, &dlq).await?.map(|count| (dlq, count))
     };
-    let (mut deleted, mut kept) = (vec![name], Vec::new());
+    let mut deleted = vec![name];
+    let mut kept = Vec::new();
     match client.delete_queue(name).await {
         // An earlier call may have got no further than the queue itself.
         Err(error) if args.with_dead_letters && dlq.is_some() && is_missing(&error) => {
@@ -43,6 +44,7 @@ pub(super) async fn run(args: DeleteArgs) -> Result<(), Failure> {
         }
         outcome => outcome?,
     }
+
     if let Some((dlq, _)) = &dlq {
         if args.with_dead_letters {
             client.delete_queue(dlq).await?;
@@ -51,11 +53,13 @@ pub(super) async fn run(args: DeleteArgs) -> Result<(), Failure> {
             kept.push(dlq.as_str());
         }
     }
+
     let mut output = Output::stdout();
     if args.json {
         output.json(&json!({ "deleted": deleted, "kept": kept }))?;
         return output.flush();
     }
+
     for queue in deleted {
         output.line(format!("queue {queue} is deleted"))?;
     }

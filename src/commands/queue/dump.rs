@@ -40,8 +40,9 @@ pub(super) struct DumpArgs {
 }
 
 pub(super) async fn run(args: DumpArgs) -> Result<(), Failure> {
-    let (client, queue, group) =
-        (args.broker.connect().await?, &*args.target.queue, args.target.group.as_deref());
+    let client = args.broker.connect().await?;
+    let queue = &*args.target.queue;
+    let group = args.target.group.as_deref();
     let failure = |error| broker::failure(error, Some(queue));
     let info = client.queue_info(queue).await.map_err(failure)?;
     let mut file = DumpFile {
@@ -102,6 +103,7 @@ impl DumpFile {
             page =
                 client.dump(queue, group, Some(&next)).await.map_err(|error| cut(error, queue))?;
         }
+
         let later = format!(
             "the dump lacks {} that arrived in the queue while it ran",
             messages(page.later)
@@ -139,6 +141,7 @@ impl DumpFile {
                 settled; {name} may have settled later ones"
             ));
         }
+
         write_line(&Head::new(queue, missing)).await?;
         while from_seq < info.next_seq {
             let page =
@@ -199,6 +202,7 @@ impl Sets {
             self.known.extend(stored.parts.is_some().then(|| name(&stored)));
             let at = ordered.len();
             ordered.push(stored);
+
             // A waiting message may be a part too.
             while let Some(part) = ordered[at].part.as_ref().filter(|part| part.queue.is_empty()) {
                 let named = (part.id.to_vec(), part.delay_key.clone());

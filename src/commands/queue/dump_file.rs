@@ -153,6 +153,7 @@ impl Entry {
             attachment.transpose().map_err(|error| format!("{ATTACHMENT_HEADER}: {error}"))?;
         let at = |text: Option<String>| text.map(|text| time::parse(&text)).transpose();
         let ended = dump_ties::take_headers(&mut self.headers)?;
+
         // A message whose parts have ended during the dump is listed with its deadline.
         let due_at = self.due_at.filter(|_| ended.is_none());
         let mut options = PublishOptions {
@@ -165,18 +166,21 @@ impl Entry {
         if let Some(lane) = self.lane {
             options = options.lane(lane);
         }
+
         if let Some(priority) = self.priority {
             options = options.priority(priority);
         }
         if let Some(key) = self.delay_key {
             options = options.delay_key(key);
         }
+
         if let Some(parts) = self.parts.map(DumpedParts::read).transpose()?.or(ended) {
             options = options.raw_parts(parts);
         }
         if let Some(part) = self.part {
             options = options.raw_part(part.read()?);
         }
+
         let payload = BASE64
             .decode(&self.payload_base64)
             .map_err(|error| format!("payload_base64: {error}"))?;

@@ -46,6 +46,7 @@ pub(super) async fn run(args: HistoryArgs) -> Result<(), Failure> {
         output.json(&History::from(history))?;
         return output.flush();
     }
+
     if history.steps.is_empty() {
         let step = duration::format_ms(history.step_ms);
         output::note(format!(
@@ -56,6 +57,7 @@ pub(super) async fn run(args: HistoryArgs) -> Result<(), Failure> {
         table(&history).print(&mut output)?;
         output.line("")?;
     }
+
     for mark in &history.marks {
         let queue = if mark.queue.is_empty() || args.queue.0.is_some() {
             String::new()

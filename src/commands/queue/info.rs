@@ -29,6 +29,7 @@ pub(super) async fn run(args: InfoArgs) -> Result<(), Failure> {
         let jobs = router::jobs(&client, &args.queue).await?;
         return router_info::print(&client, &args.queue, &jobs, args.json).await;
     }
+
     let queue = match client.queue_info(&args.queue).await {
         Ok(queue) => queue,
         Err(error) => {

@@ -74,12 +74,14 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
                 queue to keep them",
         ));
     }
+
     if io::stdin().is_terminal() {
         return Err(Failure::usage("the dump must be provided on stdin")
             .next_step(format!("qwer-q queue load {queue} < FILE")));
     }
     check_file().map_err(|failure| failure.context("nothing was loaded"))?;
     let client = args.broker.builder().reconnect(args.reconnect.policy()).connect().await?;
+
     // The queue may be new, and the token may only be allowed to publish.
     let info = client.queue_info(queue).await;
     let may_have_delayed = info.as_ref().map_or_else(
@@ -108,6 +110,7 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
              {names}"
         ));
     }
+
     if load.counts.late > 0 {
         output::note(format!(
             "warning: no message waits for the parts among the loaded messages ({}); load the \
@@ -115,6 +118,7 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
             load.counts.late
         ));
     }
+
     outcome?;
     let mut output = Output::stdout();
     match args.json {
@@ -132,7 +136,9 @@ fn check_file() -> Result<(), Failure> {
     if !file.metadata().map_err(unreadable)?.is_file() {
         return Ok(());
     }
-    let (start, mut reader) = (file.stream_position().map_err(unreadable)?, Reader::default());
+
+    let start = file.stream_position().map_err(unreadable)?;
+    let mut reader = Reader::default();
     for (number, line) in
         (1..).zip(text::Lines::new(file.try_clone().map_err(unreadable)?, text::JSON_BYTES_MAX))
     {
@@ -211,7 +217,10 @@ impl Load {
     async fn all(&mut self, skip: u64) -> Result<(), Failure> {
         let interruption = Interruption::catch();
         let mut lines = reading::lines(io::stdin(), text::JSON_BYTES_MAX);
-        let (mut reader, mut number, mut bytes, mut knows_ttl) = (Reader::default(), 0, 0, true);
+        let mut reader = Reader::default();
+        let mut number = 0;
+        let mut bytes = 0;
+        let mut knows_ttl = true;
         loop {
             let line = tokio::select! {
                 biased;
@@ -224,6 +233,7 @@ impl Load {
                 self.send_batch().await?;
                 bytes = 0;
             }
+
             let broker_headers = &mut self.broker_headers;
             let keeps = &mut |name: &str| {
                 let is_reserved = name.starts_with("qwerq-");
@@ -253,6 +263,7 @@ impl Load {
                     {
                         *options = std::mem::take(options).delay_key("");
                     }
+
                     if let Some(attachment) = dumped.attachment.take()
                         && self
                             .takes_attachments()
@@ -261,6 +272,7 @@ impl Load {
                     {
                         *options = std::mem::take(options).attachment(attachment.into());
                     }
+
                     number += 1;
                     if number > skip {
                         bytes += length;
@@ -273,6 +285,7 @@ impl Load {
                 Read::End => self.send_batch().await?,
             }
         }
+
         reader.finish().map_err(|failure| self.unreadable(failure))?;
         match number < skip {
             true => Err(Failure::usage(format!(
@@ -309,7 +322,8 @@ impl Load {
     /// that is refused.
     async fn send_batch(&mut self) -> Result<(), Failure> {
         let batch = std::mem::take(&mut self.batch);
-        let (mut rest, mut size) = (&batch[..], BATCH_MESSAGES);
+        let mut rest = &batch[..];
+        let mut size = BATCH_MESSAGES;
         while let Some(&(first, _)) = rest.first() {
             let is_keyed = first <= self.keyed_through;
             if !is_keyed && self.counts.duplicates > 0 && self.counts.loaded == 0 {
@@ -323,12 +337,14 @@ impl Load {
                      queue",
                 ));
             }
+
             let length = rest
                 .iter()
                 .take(size)
                 .take_while(|(number, _)| !is_keyed || *number <= self.keyed_through)
                 .count();
-            let (part, last) = (&rest[..length], rest[length - 1].0);
+            let part = &rest[..length];
+            let last = rest[length - 1].0;
             match self.publish(part, is_keyed).await {
                 Ok(results) => {
                     results.iter().for_each(|published| self.counts.add(published));
@@ -387,7 +403,8 @@ impl Load {
     }
 
     fn refused(&self, error: Error, message: &Message) -> Failure {
-        let (number, is_refusal) = (self.done + 1, matches!(error, Error::Refused(_)));
+        let number = self.done + 1;
+        let is_refusal = matches!(error, Error::Refused(_));
         let failure = broker::failure(error, Some(self.publisher.queue()));
         let failure = self.stopped(failure.context(format!(
             "not loaded: message {number} of the dump, with the id {}",
@@ -402,8 +419,8 @@ impl Load {
 
     /// The broker has stored all of `part`, or none of it.
     fn unanswered(&self, error: Error, part: &[(u64, Message)], is_keyed: bool) -> Failure {
-        let ((last, message), queue) =
-            (part.last().expect("a part is not empty"), self.publisher.queue());
+        let (last, message) = part.last().expect("a part is not empty");
+        let queue = self.publisher.queue();
         let unknown = format!(
             "the broker did not confirm messages {} to {last}; it has stored all of them or none",
             part[0].0

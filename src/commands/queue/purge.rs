@@ -62,6 +62,7 @@ async fn some(
             if finished { "erase the selected records" } else { "remove the selected messages" };
         destroy.confirmation.ask(&format!("{action} of queue {name}, which --dry-run counts"))?;
     }
+
     let client = destroy.broker.connect().await?;
     let purge = wire::MessagesPurge {
         queue: name.to_owned(),
@@ -71,8 +72,8 @@ async fn some(
         cursor: None,
         finished,
     };
-    let (report, mut removed) =
-        (SearchReport::on(progress::spinner("{spinner} searching ({elapsed}){msg}")), 0);
+    let report = SearchReport::on(progress::spinner("{spinner} searching ({elapsed}){msg}"));
+    let mut removed = 0;
     let watch = |step: &wire::MessagesPurged| {
         removed += step.messages;
         step.searched.iter().for_each(|searched| report.step(searched));

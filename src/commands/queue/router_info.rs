@@ -26,6 +26,7 @@ pub(super) async fn print(
     if let Some(hidden) = jobs.keys().find(|job| infos().all(|info| info.name != **job)) {
         client.queue_info(hidden).await?;
     }
+
     let dead_letter_queues: BTreeSet<String> =
         infos().filter(|info| jobs.contains_key(&info.name)).map(dead_letter_queue).collect();
     let dead =
@@ -74,6 +75,7 @@ pub(super) async fn print(
     {
         table.row(vec![fact.to_owned(), value]);
     }
+
     table.print(&mut output)?;
     output.line("")?;
     view::table(&queues).print(&mut output)?;

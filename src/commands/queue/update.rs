@@ -31,6 +31,7 @@ pub(super) async fn run(args: UpdateArgs) -> Result<(), Failure> {
         return Err(Failure::usage("no option was specified, so nothing would change")
             .next_step("`qwer-q queue update --help` lists the options"));
     }
+
     let is_aged = changes.max_age_ms.is_some_and(|age| age > 0);
     let client = args.broker.connect().await?;
     let change = wire::ChangePreview {
@@ -41,6 +42,7 @@ pub(super) async fn run(args: UpdateArgs) -> Result<(), Failure> {
     if args.dry_run {
         return preview::dry_run(&client, &format!("queue {}", change.queue), change).await;
     }
+
     let erased = preview::erased_records(&client, &change).await;
     let counts = if change_effect::may_remove(&changes) {
         preview::counts(&client, change).await

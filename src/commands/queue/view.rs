@@ -104,6 +104,7 @@ pub(crate) fn print(
     {
         table.row(vec![name.to_owned(), value]);
     }
+
     for (name, value) in queue.options.as_ref().map(queue_option::shown).unwrap_or_default() {
         table.row(vec![name, value]);
     }

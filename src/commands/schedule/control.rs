@@ -59,7 +59,8 @@ pub(super) async fn run(args: &NameArgs) -> Result<(), Failure> {
 pub(super) async fn delete(
     DeleteArgs { confirmation, schedule: args }: DeleteArgs,
 ) -> Result<(), Failure> {
-    let (queue, name) = (&args.queue, &args.name);
+    let queue = &args.queue;
+    let name = &args.name;
     confirmation.ask_people(&format!("delete schedule {name} of {queue}"))?;
     args.broker
         .connect()

@@ -130,6 +130,7 @@ async fn begin_anew(client: &Client, queue: Option<&str>, json: bool) -> Result<
     if waiting.is_empty() {
         output::note("no schedule is stalled by a clock that was set back, so nothing is changed");
     }
+
     let mut refused = 0;
     for wire::ScheduleInfo { queue, name, .. } in &waiting {
         let set = wire::ScheduleSet {
@@ -149,6 +150,7 @@ async fn begin_anew(client: &Client, queue: Option<&str>, json: bool) -> Result<
             Err(error) => return Err(broker::failure(error, Some(queue))),
         }
     }
+
     match refused {
         0 => Ok(()),
         _ => Err(Failure::failed(format!(

@@ -34,8 +34,8 @@ pub(super) fn tokens(
     };
     let mut tokens: Vec<Declared> = Vec::new();
     for table in value.get_ref().as_array().ok_or_else(no_tables)?.iter() {
-        let (start, table) =
-            (table.span().start, table.get_ref().as_table().ok_or_else(no_tables)?);
+        let start = table.span().start;
+        let table = table.get_ref().as_table().ok_or_else(no_tables)?;
         let name = table.get("name").and_then(|name| name.get_ref().as_str());
         let wrong = |(at, why): Mistake| {
             let token =
@@ -47,6 +47,7 @@ pub(super) fn tokens(
         if tokens.iter().any(|other| other.name() == token.name()) {
             return Err(wrong((start, " is defined twice".to_owned())));
         }
+
         if let Some(other) = tokens.iter().find(|other| other.shares_secret(&token)) {
             return Err(wrong((
                 start,
@@ -66,9 +67,14 @@ type Mistake = (usize, String);
 
 /// Reads the table that begins at the byte `start`.
 fn declared(start: usize, table: &DeTable<'_>, settings: &[String]) -> Result<Declared, Mistake> {
-    let (mut name, mut hash, mut expires_at_ms, mut rights) = (None, None, None, Vec::new());
+    let mut name = None;
+    let mut hash = None;
+    let mut expires_at_ms = None;
+    let mut rights = Vec::new();
     for (key, value) in table.iter() {
-        let (at, key, value): (usize, &str, _) = (key.span().start, key.get_ref(), value.get_ref());
+        let at: usize = key.span().start;
+        let key: &str = key.get_ref();
+        let value: _ = value.get_ref();
         let wrong = |why: &str| (at, format!("`{key}` {why}"));
         match (key, Right::named(key)) {
             ("name", _) => {
@@ -114,6 +120,7 @@ fn declared(start: usize, table: &DeTable<'_>, settings: &[String]) -> Result<De
             }
         }
     }
+
     rights.sort_by_key(|(right, _)| Right::ALL.iter().position(|known| known == right));
     let rights = rights.into_iter().map(|(right, queues)| TokenRight {
         right: right.name().to_owned(),

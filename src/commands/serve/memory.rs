@@ -73,7 +73,8 @@ impl Memory {
 fn limit_of_groups(membership: &str, mounted: &Path) -> Option<u64> {
     let limits = membership.lines().filter_map(|line| {
         let mut parts = line.splitn(3, ':').skip(1);
-        let (controllers, group) = (parts.next()?, parts.next()?);
+        let controllers = parts.next()?;
+        let group = parts.next()?;
         if controllers.is_empty() {
             return lowest(mounted, group, "memory.max")
                 .or_else(|| lowest(&mounted.join("unified"), group, "memory.max"));

@@ -146,6 +146,7 @@ fn start(settings: Settings, log: &Log) -> Result<(), Failure> {
     });
     let served =
         runtime.block_on(qwerq_broker::serve_with(options, config, front_ends, announce, stop));
+
     // A connection may still wait for a slow peer; nothing of it matters once the broker is
     // drained.
     runtime.shutdown_background();
@@ -201,7 +202,8 @@ fn config_of(flags: &[(&str, &str)]) -> Result<Config, Failure> {
 }
 
 fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Config, Failure> {
-    let (tls, cluster) = (tls(&settings)?, cluster(&settings)?);
+    let tls = tls(&settings)?;
+    let cluster = cluster(&settings)?;
     let defaults = qwerq_broker::queue_options::merged(
         &QueueOptions::default(),
         &settings.queue_defaults,
@@ -219,6 +221,7 @@ fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Confi
         ))
         .next_step(format!("set it for each queue: `qwer-q queue update QUEUE {flag} FIELD`")));
     }
+
     let memory = Memory::of_process(settings.memory_limit);
     Ok(Config {
         bind: settings.bind,
@@ -330,11 +333,13 @@ fn cluster(settings: &Settings) -> Result<Option<ClusterConfig>, Failure> {
             None => Ok(None),
         };
     };
+
     if settings.durability != DurabilityMode::Fsync {
         let text = "a node of a cluster needs --durability fsync, because what it acknowledges to \
             other nodes must survive a power loss";
         return Err(Failure::usage(text));
     }
+
     if settings.cluster_advertise.is_none() && settings.cluster_bind.ip().is_unspecified() {
         let text = format!(
             "other nodes cannot connect to {}; set --cluster-advertise to an address that they \
@@ -343,6 +348,7 @@ fn cluster(settings: &Settings) -> Result<Option<ClusterConfig>, Failure> {
         );
         return Err(Failure::usage(text).next_step("on one machine: --cluster-bind 127.0.0.1:9878"));
     }
+
     Ok(Some(ClusterConfig {
         node_id: node_id.number(),
         bind: settings.cluster_bind,

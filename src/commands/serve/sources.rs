@@ -95,6 +95,7 @@ impl Sources {
             self.tokens = declared::tokens(text, tables, &known)
                 .map_err(|why| Failure::usage(format!("{name}: {why}")))?;
         }
+
         for (key, value) in table.into_iter().filter(|(key, _)| key != TOKENS) {
             if !known.contains(&key) {
                 return Err(Failure::usage(format!("{name}: no setting is named `{key}`"))
@@ -118,12 +119,14 @@ impl Sources {
         {
             settings.data_dir = default.into();
         }
+
         for setting in BROKER_SETTINGS {
             self.apply(setting, &mut settings)?;
         }
         for option in queue_default_settings() {
             self.apply(option, &mut settings.queue_defaults)?;
         }
+
         self.choose_token(&mut settings)?;
         self.warnings
             .extend(settings.auth_token.as_ref().and_then(admin_token::warning).map(str::to_owned));

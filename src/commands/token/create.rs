@@ -56,11 +56,13 @@ pub(super) async fn run(args: CreateArgs) -> Result<(), Failure> {
         return Err(Failure::usage("the token would have no permissions")
             .next_step("grant a permission, such as --consume orders, or --admin"));
     }
+
     let client = args.broker.connect().await?;
     let is_first = client.list_tokens().await?.open;
     if is_first && rights.iter().any(|right| right.right == "admin") {
         args.confirmation.ask("refuse all clients without a token, and close their connections")?;
     }
+
     let secret = token::new_secret(&args.name);
     client.create_token(&args.name, rights, token::hash_of(secret.expose()), args.expires).await?;
     if is_first && args.expires.is_some() {

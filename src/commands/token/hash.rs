@@ -37,6 +37,7 @@ pub(super) fn run(args: HashArgs) -> Result<(), Failure> {
         );
         return Err(failure.next_step("give a name, such as `qwer-q token hash billing`"));
     }
+
     let secret = token::new_secret(&args.name);
     let hash = token::hash_to_words(&token::hash_of(secret.expose()));
     let mut output = Output::stdout();

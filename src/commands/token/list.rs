@@ -26,6 +26,7 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
     } else {
         view::table(&list.tokens).print(&mut output)?;
     }
+
     output.flush()?;
     if list.open {
         output::note(

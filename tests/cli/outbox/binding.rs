@@ -9,7 +9,8 @@ use crate::support::relay::Relay;
 #[test]
 fn a_relay_for_another_broker_needs_rebind() {
     let Some(scene) = Scene::new() else { return };
-    let (url, other) = (scene.postgres.url(), Broker::start(&[]));
+    let url = scene.postgres.url();
+    let other = Broker::start(&[]);
     let stray = || fails(&url, 1, &["relay", "--broker", &other.broker()]);
     let mut first = scene.relay();
     first.until_says("this relay is active");

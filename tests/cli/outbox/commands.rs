@@ -56,6 +56,7 @@ fn status_shows_what_waits_and_retry_sends_refused_rows_again() {
         assert!(output.status.success(), "{}", stderr(&output));
         stdout(&output)
     };
+
     // The cause is still there.
     assert_eq!(retry(&["--json"]), "{\"retried\":3}\n");
     scene.until_left(&relay, 0);
@@ -66,6 +67,7 @@ fn status_shows_what_waits_and_retry_sends_refused_rows_again() {
     for other in [&["b"][..], &["--code", "invalid-name"]] {
         assert_eq!(retry(other), "moved 0 refused rows back to the outbox\n");
     }
+
     contains_all(&fails(&url, 1, &["retry", "--id", "999"]), &["no refused row"]);
     let first = scene.postgres.sql("select min(id) from qwerq_outbox_refused");
     assert_eq!(retry(&["--id", &first]), "moved 1 refused row back to the outbox\n");
@@ -73,6 +75,7 @@ fn status_shows_what_waits_and_retry_sends_refused_rows_again() {
         retry(&["a", "--code", "message-too-large"]),
         "moved 2 refused rows back to the outbox\n"
     );
+
     scene.until_left(&relay, 0);
     assert_eq!(scene.texts("a"), ["ok", "large", "larger", "largest"]);
     let arrived: Vec<String> =
@@ -95,6 +98,7 @@ fn each_thing_that_the_database_lacks_is_named_with_what_to_do() {
             &["password authentication failed", "next: "],
         );
     }
+
     contains_all(
         &fails(&format!("{url}s"), 1, &["relay"]),
         &["\"shops\" does not exist", "name of the database"],
@@ -152,6 +156,7 @@ fn a_relay_with_the_least_rights_works_in_another_schema_and_notices_row_securit
     ));
     relay.until_says("alter role clerk bypassrls");
     assert_eq!(relay.get("/readyz").0, 503);
+
     scene.postgres.sql("alter role clerk bypassrls");
     relay.until("the row has left", || scene.postgres.count(outbox) == 0);
     assert_eq!(scene.texts("a"), ["1", "2"]);

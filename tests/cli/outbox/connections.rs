@@ -16,13 +16,16 @@ use crate::support::relay::{Relay, outbox_command};
 #[test]
 fn each_sslmode_checks_what_it_promises() {
     let Some(mut scene) = Scene::new() else { return };
-    let (url, ours, other) = (scene.postgres.url(), Certificates::new(), Certificates::new());
+    let url = scene.postgres.url();
+    let ours = Certificates::new();
+    let other = Certificates::new();
     let (ca, other_ca) = (ours.text("ca.pem"), other.text("ca.pem"));
     let status =
         |url: &str, query: &str, exit: i32| fails(&format!("{url}?{query}"), exit, &["status"]);
     for mode in ["disable", "allow", "prefer"] {
         status(&url, &format!("sslmode={mode}"), 0);
     }
+
     for mode in ["require", "verify-ca", "verify-full"] {
         contains_all(
             &status(&url, &format!("sslmode={mode}&sslrootcert={ca}"), 1),
@@ -50,6 +53,7 @@ fn each_sslmode_checks_what_it_promises() {
     {
         status(&url, query, 0);
     }
+
     contains_all(&status(&url, "sslmode=disable", 1), &["no encryption", "sslmode"]);
     for mode in ["require", "verify-ca", "verify-full"] {
         status(&url, &format!("sslmode={mode}&sslrootcert={ca}"), 0);
@@ -58,6 +62,7 @@ fn each_sslmode_checks_what_it_promises() {
             &["not trusted", "sslrootcert"],
         );
     }
+
     contains_all(
         &status(&url, "sslmode=verify-full&sslrootcert=/nowhere/ca.pem", 2),
         &["/nowhere/ca.pem"],
@@ -75,7 +80,8 @@ fn each_sslmode_checks_what_it_promises() {
     }
 
     // The certificate does not name this address.
-    let (port, listen) = (scene.postgres.port(), "listen_addresses=127.0.0.1,127.0.0.2");
+    let port = scene.postgres.port();
+    let listen = "listen_addresses=127.0.0.1,127.0.0.2";
     scene.postgres.restart(&[
         listen,
         &format!(
@@ -106,6 +112,7 @@ fn each_sslmode_checks_what_it_promises() {
         format!("sslcert={}&sslkey={}", ours.text("broker.test.pem"), ours.text("broker.test.key"));
     scene.until_left(&scene.relay_at(&format!("{url}?{query}&{own}")), 0);
     assert_numbers(&scene.texts("a"), 1);
+
     // A socket has no TLS.
     status(
         "postgres:///shop",
@@ -159,7 +166,8 @@ fn a_relay_outlasts_a_database_that_is_down_silent_locked_or_read_only() {
     scene.until_left(&relay, 0);
 
     let silences = |relay: &Relay| relay.log().matches("did not respond within 3s").count();
-    let (locker, before) = (scene.session(), silences(&relay));
+    let locker = scene.session();
+    let before = silences(&relay);
     locker.run("begin; lock qwerq_outbox_lease");
     relay.until("a statement has taken too long", || silences(&relay) > before);
     relay.until("no statement is left behind", || {

@@ -47,27 +47,28 @@ impl Writers {
             "create table account (id int primary key, version int); insert into account select \
              generate_series(0, {ACCOUNTS} - 1), 0"
         ));
-        let (allowed, begun, ended) =
-            (Arc::new(Semaphore::new(0)), Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
+        let allowed = Arc::new(Semaphore::new(0));
+        let begun = Arc::new(AtomicU64::new(0));
+        let ended = Arc::new(AtomicU64::new(0));
         let writer = |_| {
-            let (url, allowed, begun, ended) = (
-                scene.postgres.url(),
-                Arc::clone(&allowed),
-                Arc::clone(&begun),
-                Arc::clone(&ended),
-            );
+            let url = scene.postgres.url();
+            let allowed = Arc::clone(&allowed);
+            let begun = Arc::clone(&begun);
+            let ended = Arc::clone(&ended);
             scene.runtime.spawn(async move {
                 let mut client = connect_again(&url).await;
                 while let Ok(permit) = allowed.acquire().await {
                     permit.forget();
                     let number = begun.fetch_add(1, SeqCst);
                     // Neighbours often meet at one account, and each account has rollbacks.
-                    let (id, end) = (number / 3 % ACCOUNTS, if number % 10 == 9 { "rollback" } else { "commit" });
+                    let id = number / 3 % ACCOUNTS;
+                    let end = if number % 10 == 9 { "rollback" } else { "commit" };
                     let transaction = format!(
                         "begin; with changed as (update account set version = version + 1 where id = {id} returning *)
                         insert into qwerq_outbox (queue, payload, options)
                         select {queue}, (version || ' {end}')::bytea, json_build_object('ordering_key', id::text) from changed; {end}"
                     );
+
                     // Whether it has committed before a crash, the account says.
                     while let Err(error) = client.batch_execute(&transaction).await {
                         assert!(error.code().is_none_or(|code| code.code().starts_with("57")), "{error:?}");
@@ -130,6 +131,7 @@ impl Scene {
                 message.seq
             );
         }
+
         let arrived: Vec<String> = versions.values().map(u64::to_string).collect();
         assert_eq!(
             arrived.join("\n"),
@@ -206,6 +208,7 @@ fn the_same_holds_with_ten_keys_a_full_queue_and_a_backlog_under_an_old_snapshot
     scene.until_drained("qwerq_outbox where queue <> 'full'");
     assert_numbers(&scene.texts("backlog"), transactions() / 2);
     assert_eq!(scene.messages("full").len(), 50);
+
     scene.tell("queue update full --max-messages 1000000");
     scene.until_drained("qwerq_outbox");
     scene.check_accounts(&["full", "healthy"]);
@@ -224,6 +227,7 @@ fn a_backlog_is_read_once_although_the_statistics_say_that_the_table_is_empty() 
         format!("{:.0}", relay.metric("sent_rows_total")).parse().expect("a number")
     });
     assert!(relay.terminate().success());
+
     let figure = |sum: &str| {
         scene
             .postgres
@@ -245,7 +249,8 @@ fn peak_bytes(relay: &Relay) -> u64 {
 #[test]
 fn large_rows_go_in_small_batches() {
     let Some(scene) = Scene::new() else { return };
-    let (relay, rows) = (scene.relay(), transactions() / 200);
+    let relay = scene.relay();
+    let rows = transactions() / 200;
     scene.insert("a", &["1"]);
     scene.until_left(&relay, 0);
     let before = peak_bytes(&relay);
@@ -266,7 +271,8 @@ fn large_rows_go_in_small_batches() {
 fn benchmark() {
     let Some(mut scene) = Scene::new() else { return };
     scene.postgres.restart(&["fsync=on"]);
-    let (writers, written) = (Writers::start(&scene, "'a'"), transactions() / 5);
+    let writers = Writers::start(&scene, "'a'");
+    let written = transactions() / 5;
     writers.allow(200);
     writers.until_ended(200);
     let began = Instant::now();
@@ -276,7 +282,8 @@ fn benchmark() {
 
     let relay = Relay::start(&scene.postgres.url(), &scene.broker.broker(), &[]);
     scene.until_drained("qwerq_outbox");
-    let (small_peak, rows) = (peak_bytes(&relay), transactions());
+    let small_peak = peak_bytes(&relay);
+    let rows = transactions();
     let sent = relay.metric("sent_rows_total");
     scene.postgres.sql(&format!(
         "insert into qwerq_outbox (queue, payload, options)
@@ -288,14 +295,15 @@ fn benchmark() {
         std::thread::sleep(Duration::from_millis(20));
         format!("{:.0}", relay.metric("sent_rows_total") - sent).parse().expect("a number")
     });
-    let (relay_rate, large_peak) =
-        (rows as f64 / began.elapsed().as_secs_f64(), peak_bytes(&relay));
+    let relay_rate = rows as f64 / began.elapsed().as_secs_f64();
+    let large_peak = peak_bytes(&relay);
 
     // Autovacuum would do this within a minute.
     scene.postgres.sql("vacuum qwerq_outbox");
     let mut latencies = scene.runtime.block_on(latencies(&scene));
     latencies.sort_unstable();
-    let (p50, p99) = (latencies[latencies.len() / 2], latencies[latencies.len() * 99 / 100]);
+    let p50 = latencies[latencies.len() / 2];
+    let p99 = latencies[latencies.len() * 99 / 100];
     say(&format!(
         "commit to delivery: p50 {p50:.1?} (target: 30 ms), p99 {p99:.1?}\n{WRITERS} writers: \
          {write_rate:.0} rows/s; the relay: {relay_rate:.0} rows/s\nmemory of the relay: {} MiB \

@@ -13,7 +13,9 @@ const KEEP_ROWS: &str = "create function keep() returns trigger language plpgsql
 #[test]
 fn a_lower_id_that_commits_late_arrives_and_an_open_transaction_delays_nothing() {
     let Some(scene) = Scene::new() else { return };
-    let (relay, late, undone) = (scene.relay(), scene.session(), scene.session());
+    let relay = scene.relay();
+    let late = scene.session();
+    let undone = scene.session();
     late.run(&format!("begin; {}", insert("a", &["late", "later"])));
     undone.run(&format!("begin; {}", insert("a", &["rolled back"])));
     scene.insert("a", &["early"]);
@@ -30,9 +32,11 @@ fn writers_that_lock_the_business_row_first_keep_their_order_whoever_began_first
     let Some(scene) = Scene::new() else { return };
     scene.tell("queue create a");
     scene.postgres.sql("create table account (version int); insert into account values (0)");
-    let (first, second) = (scene.session(), scene.session());
+    let first = scene.session();
+    let second = scene.session();
     let publish =
         "insert into qwerq_outbox (queue, body) select 'a', to_json(version) from account";
+
     // An earlier start, a lower transaction id and earlier rows of its session give the second
     // writer no earlier place.
     second.run(&format!("{publish} where false; {}", insert("other", &["x"])));
@@ -40,6 +44,7 @@ fn writers_that_lock_the_business_row_first_keep_their_order_whoever_began_first
     for writer in [&first, &second] {
         writer.run(&format!("update account set version = version + 1; {publish}"));
     }
+
     second.run("commit");
     scene.until_left(&scene.relay(), 0);
     assert_numbers(&scene.texts("a"), 2);
@@ -50,15 +55,18 @@ fn polls_make_no_serializable_writer_fail() {
     let Some(scene) = Scene::new() else { return };
     scene.postgres.sql("create table price (cents int); insert into price values (1)");
     scene.postgres.sql("alter database shop set default_transaction_isolation = serializable");
-    let (relay, writer) = (scene.relay(), scene.session());
+    let relay = scene.relay();
+    let writer = scene.session();
     writer.run("begin; select cents from price");
     scene.postgres.sql("update price set cents = 2");
     let lease = || scene.postgres.sql("select until from qwerq_outbox_lease");
+
     // The relay polls between two renewals.
     for _ in 0..2 {
         let before = lease();
         relay.until("it renews its lease", || lease() != before);
     }
+
     writer.run(&format!("{} commit", insert("a", &["1"])));
     scene.until_left(&relay, 0);
     assert_numbers(&scene.texts("a"), 1);
@@ -73,6 +81,7 @@ fn a_row_that_was_published_and_not_deleted_is_stored_once_through_crashes_of_al
     relay.until_says("rows are kept");
     drop(relay);
     assert_numbers(&scene.texts("a"), 500);
+
     scene.crash_broker();
     scene.postgres.restart(&[]);
     assert_eq!(
@@ -80,6 +89,7 @@ fn a_row_that_was_published_and_not_deleted_is_stored_once_through_crashes_of_al
         500,
         "the claim has waited for the disk"
     );
+
     scene.postgres.sql("drop trigger keep on qwerq_outbox");
     scene.until_left(&scene.relay(), 0);
     assert_numbers(&scene.texts("a"), 700);
@@ -97,6 +107,7 @@ fn nothing_depends_on_the_ids_before_a_restore() {
     let relay = scene.relay();
     scene.insert("a", &["1", "2", "3"]);
     scene.until_left(&relay, 0);
+
     // The lease in the dump of another machine may end far in the future.
     run("psql", &["-Xq", "-v", "ON_ERROR_STOP=1", "--file"]);
     scene.postgres.sql(
@@ -109,6 +120,7 @@ fn nothing_depends_on_the_ids_before_a_restore() {
             .sql("insert into qwerq_outbox (queue, payload) values ('a', '4') returning id"),
         "1"
     );
+
     scene.until_left(&relay, 0);
     relay.until("it has the lease again", || {
         scene.postgres.count("qwerq_outbox_lease where holder = 'gone'") == 0
@@ -139,6 +151,7 @@ fn one_relay_works_and_the_next_takes_over_at_once_after_a_clean_stop() {
     );
     assert!(first.terminate().success());
     assert_eq!(scene.postgres.count("qwerq_outbox_lease where until > now() + '2s'"), 0);
+
     scene.insert("a", &["2"]);
     scene.until_left(&second, 0);
     assert_numbers(&scene.texts("a"), 2);

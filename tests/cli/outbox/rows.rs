@@ -47,6 +47,7 @@ fn a_row_has_the_options_of_a_publish() {
     scene.until_left(&scene.relay(), 0);
     assert_eq!(scene.refused(), "");
     assert_eq!(scene.texts("a"), ["all", "once", "unique", ""]);
+
     let all = &scene.messages("a")[0];
     assert_eq!(
         (all.id, all.headers.get("to"), all.ordering_key.as_deref()),
@@ -61,16 +62,19 @@ fn a_row_has_the_options_of_a_publish() {
         delayed.iter().map(|stored| &stored.message.payload).collect::<Vec<_>>(),
         ["debounced", "text", "number"]
     );
+
     let seconds = |from: SystemTime, to: Option<SystemTime>| {
         to.and_then(|to| to.duration_since(from).ok()).as_ref().map(Duration::as_secs)
     };
-    let (debounced, due) = (&delayed[0], delayed[0].due_at.expect("it is delayed"));
+    let debounced = &delayed[0];
+    let due = delayed[0].due_at.expect("it is delayed");
     assert!(
         seconds(debounced.message.published_at, Some(due))
             .is_some_and(|seconds| (3_600..=7_200).contains(&seconds)),
         "{debounced:?}"
     );
     assert_eq!(seconds(due, debounced.expires_at), Some(60));
+
     let times = [&delayed[1], &delayed[2]]
         .map(|stored| seconds(SystemTime::UNIX_EPOCH, stored.due_at).map(|at| (at + 5) / 10));
     assert_eq!(times, [Some(410_244_480), Some(410_244_490)]);
@@ -146,6 +150,7 @@ fn a_row_that_is_refused_for_good_moves_aside_and_holds_up_no_other() {
     let relay = scene.relay();
     scene.until_left(&relay, 0);
     assert_eq!(scene.refused(), cases.each_ref().map(|(_, code)| *code).join(" "));
+
     let numbers: Vec<usize> =
         scene.messages("a").iter().map(|message| message.payload[1].into()).collect();
     assert_eq!(numbers, (1..=cases.len()).collect::<Vec<_>>());
@@ -202,6 +207,7 @@ fn a_queue_that_takes_no_messages_holds_up_only_its_own_rows_and_none_overtakes(
     ] {
         scene.tell(&format!("queue create {create}"));
     }
+
     // The last one would fit.
     scene.insert("bytes", &["first", "too large", "small"]);
     scene
@@ -212,6 +218,7 @@ fn a_queue_that_takes_no_messages_holds_up_only_its_own_rows_and_none_overtakes(
     scene.until_left(&relay, 2 + 1_197 + 1_199 + 1);
     assert_eq!(scene.texts("bytes"), ["first"]);
     assert_numbers(&scene.texts("other"), 1_200);
+
     relay.until("it counts the queues", || relay.metric("held_queues") == 4.0);
     relay.until("the status says why", || scene.status()["queues"][3]["held_by"].is_string());
     contains_all(&stdout(&scene.run(&["status"])), &["queue-full", "contract-required"]);
@@ -221,6 +228,7 @@ fn a_queue_that_takes_no_messages_holds_up_only_its_own_rows_and_none_overtakes(
     {
         scene.tell(&format!("queue update {update}"));
     }
+
     scene.register("strict", "string id = 1;");
     scene.until_left(&relay, 0);
     assert_eq!(scene.texts("bytes"), ["first", "too large", "small"]);
@@ -273,6 +281,7 @@ fn sql_values_in_options_are_converted() {
     );
     scene.until_left(&scene.relay(), 0);
     assert_eq!(scene.refused(), "");
+
     let first = &scene.messages("a")[0];
     assert_eq!(first.ordering_key.as_deref(), Some("123456789012345678901234567890"));
     assert_eq!(

@@ -23,6 +23,7 @@ fn old_tables_work_with_a_warning_and_migrate_under_a_running_relay() {
         "alter table qwerq_outbox replica identity full; create publication cdc for all tables",
     );
     assert_eq!(scene.postgres.count("pg_attribute where attgenerated <> ''"), 0);
+
     scene.insert_json("a", "2");
     scene.until_left(&relay, 0);
     assert_eq!(scene.texts("a"), ["1", "2"]);

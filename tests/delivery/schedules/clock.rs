@@ -25,7 +25,8 @@ impl Clock {
         let now =
             SystemTime::now().duration_since(UNIX_EPOCH).expect("a time").as_secs().cast_signed();
         let noon = (parse_ms(&format!("{day}T12:00:00Z")).expect("a day") / 1_000).cast_signed();
-        let (next, ahead) = (self.0.path().join("next"), self.0.path().join("ahead"));
+        let next = self.0.path().join("next");
+        let ahead = self.0.path().join("ahead");
         fs::write(&next, (noon - now).to_string())
             .and_then(|()| fs::rename(&next, ahead))
             .expect("writable");
@@ -41,6 +42,7 @@ fn nightly(day: &str, options: &[&str], flags: &[&str]) -> (Broker, Clock) {
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/wall_clock.c");
     let compiled = Command::new("cc").args(["-shared", "-fPIC", source, "-o", &library]).finish();
     assert!(compiled.status.success(), "{compiled:?}");
+
     clock.set(day);
     let broker = Broker::start_with(&[], &[("LD_PRELOAD", &library), ("WALL_CLOCK_AHEAD", &ahead)]);
     done(&broker, &[&["queue", "create", "jobs"], options].concat());
@@ -101,12 +103,14 @@ fn after_an_outage_the_newest_time_runs_and_counts_the_others() {
     broker.restart();
     assert_eq!(runs(&broker, 1), ["2028-01-01T01:30 364"]);
     assert_eq!(broker.metric("qwerq_schedule_missed_total{queue=\"jobs\"}").to_string(), "364");
+
     broker.kill();
     broker.restart();
     assert_eq!(
         info(&broker)["missed_times"],
         json!({"total": 364, "down": 364, "refused": 0, "unsettled": 0})
     );
+
     contains_all(
         &done(&broker, &tick("info", &[])),
         &["364 because the broker was down", "2028-01-01T02:30:00+01:00, published at"],
@@ -210,6 +214,7 @@ fn status_and_the_metrics_show_a_clock_that_was_set_back_and_one_command_mends_a
             &["schedule", "create", name, "-q", "other", "--every", "7d", "--body", "{}"],
         );
     }
+
     done(&broker, &["schedule", "pause", "paused", "-q", "other"]);
     clock.set("2027-01-01");
     until_cause(&broker, "clock-set-back");
@@ -230,6 +235,7 @@ fn status_and_the_metrics_show_a_clock_that_was_set_back_and_one_command_mends_a
         json!(mended),
         json!([["tick", false, null], ["new", false, null], ["paused", true, null]])
     );
+
     until("all is mended", || {
         [waiting("jobs"), waiting("other")] == ["0", "0"] && !status().contains("clock-set-back")
     });
@@ -250,6 +256,7 @@ fn the_verdict_of_a_filter_is_no_finished_run() {
             .status
             .success()
     );
+
     done(&broker, &tick("update", &["--body", r#"{"region": "EU"}"#]));
     for group in [
         &["asleep"][..],
@@ -258,6 +265,7 @@ fn the_verdict_of_a_filter_is_no_finished_run() {
     ] {
         assert!(broker.run(&[&["group", "create", "-q", "jobs"], group].concat()).status.success());
     }
+
     clock.set("2027-01-02");
     runs(&broker, 1);
     until("the filter has judged", || {

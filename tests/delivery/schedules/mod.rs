@@ -57,6 +57,7 @@ fn an_interval_publishes_each_of_its_times_with_the_options_of_a_publish() {
         );
         assert_eq!(options, (&b"ping"[..], Some("timer"), "tick", "acme", Some(7)));
     }
+
     assert_eq!(
         broker.metric("qwerq_schedule_runs_total{queue=\"jobs\"}").to_string(),
         messages.len().to_string()
@@ -83,6 +84,7 @@ fn creating_the_same_schedule_again_changes_nothing_and_an_update_keeps_the_rest
         ),
     );
     assert_eq!(info(&broker), first, "a deployment does not move the times");
+
     let refusal = fails(&broker, 1, &tick("create", &["--every", "7d", "--body", "hunter3"]));
     contains_all(
         &refusal,
@@ -97,6 +99,7 @@ fn creating_the_same_schedule_again_changes_nothing_and_an_update_keeps_the_rest
         json!([message["payload_text"], message["headers"], message["ordering_key"]]),
         json!(["hunter3", {"a": "1", "b": "2"}, null])
     );
+
     done(
         &broker,
         &tick("update", &["--cron", " 0  3 29 feb *", "--tz", "europe/berlin", "--no-headers"]),
@@ -116,6 +119,7 @@ fn creating_the_same_schedule_again_changes_nothing_and_an_update_keeps_the_rest
     for verb in ["pause", "run", "resume", "delete"] {
         done(&broker, &tick(verb, &[]));
     }
+
     let trail = json_lines(&broker, &["audit", "--json"]);
     let changes = trail
         .iter()
@@ -144,6 +148,7 @@ fn a_wrong_schedule_is_refused_with_the_reason_and_creates_no_queue() {
             &[says],
         );
     }
+
     contains_all(&fails(&broker, 2, &tick("create", &["--body", "{}"])), &["--cron", "--every"]);
     contains_all(&fails(&broker, 2, &tick("create", &["--every", "1h"])), &["--body"]);
     contains_all(
@@ -201,7 +206,8 @@ fn an_expression_that_other_schedulers_read_differently_gets_a_warning_with_the_
 
 #[test]
 fn the_contract_checks_the_message_and_a_new_version_must_accept_it() {
-    let (broker, folder) = (Broker::start(&[]), tempfile::tempdir().expect("a folder"));
+    let broker = Broker::start(&[]);
+    let folder = tempfile::tempdir().expect("a folder");
     let [loose, strict] = [("loose", "optional"), ("strict", "required")].map(|(name, label)| {
         let file = folder.path().join(format!("{name}.proto"));
         fs::write(
@@ -239,6 +245,7 @@ fn the_contract_checks_the_message_and_a_new_version_must_accept_it() {
     );
     done(&broker, &tick("create", &["--every", "7d", "--body", "{\"tenant\": \"acme\"}"]));
     assert_eq!(info(&broker)["message"]["body"], json!({"tenant": "acme"}));
+
     is_refused(schema("check", &strict, &[]));
     is_refused(schema("check", &strict, &["--json"]));
     is_refused(schema("register", &strict, &["--force"]));
@@ -292,6 +299,7 @@ fn a_list_has_all_pages_and_a_schedule_goes_with_its_queue() {
         let _: wire::ScheduleInfo =
             raw.ask(Opcode::ScheduleCreate, &set, Opcode::ScheduleInfoResponse);
     }
+
     let listed = |flags: &[&str]| -> Vec<_> {
         let names = |line: Value| {
             serde_json::from_value::<(String, String)>(json!([line["queue"], line["name"]]))
@@ -303,6 +311,7 @@ fn a_list_has_all_pages_and_a_schedule_goes_with_its_queue() {
             .collect()
     };
     assert_eq!((&listed(&[])[..], &listed(&["b"])[..]), (&all[..], &all[210..]));
+
     done(&broker, &["queue", "purge", "b", "--yes"]);
     done(&broker, &["queue", "delete", "a", "--yes"]);
     done(&broker, &["queue", "create", "a"]);
@@ -344,6 +353,7 @@ fn a_jitter_delays_each_time_by_what_the_name_gives_and_the_header_keeps_the_tim
         first[0].abs_diff(first[1]) > 1_000 && first[1].abs_diff(first[2]) > 1_000,
         "{first:?}"
     );
+
     broker.kill();
     broker.restart();
     assert_eq!(delays(&broker), first);

@@ -165,7 +165,8 @@ impl History {
     }
 
     fn publish(&mut self, queue: String) -> Step {
-        let (first, count) = (self.next_message, 1 + self.rng.below(MESSAGES_PER_PUBLISH) as u64);
+        let first = self.next_message;
+        let count = 1 + self.rng.below(MESSAGES_PER_PUBLISH) as u64;
         self.next_message += count;
         Step::Publish { queue, first, count }
     }
@@ -186,6 +187,7 @@ impl History {
                     break;
                 }
             }
+
             let Some(frame) = raw.next() else { return };
             if frame.opcode == Opcode::GoAway as u8 {
                 continue;
@@ -203,6 +205,7 @@ impl History {
                     wire::Error::decode(frame.payload)
                 );
             }
+
             if let Ok(ack) = wire::PublishAck::decode(frame.payload)
                 && answer == Opcode::PublishAck
             {
@@ -236,6 +239,7 @@ impl History {
             };
             step.apply(&mut expected);
         }
+
         drop(steps);
         self.known = expected.clone();
         self.latest = expected;
@@ -251,6 +255,7 @@ impl History {
             if frame.opcode == Opcode::Error as u8 {
                 continue;
             }
+
             let info = wire::QueueInfo::decode(frame.payload).expect("what a queue is");
             let messages = raw
                 .stored(name)

@@ -54,13 +54,17 @@ impl Load {
             let mut clients = Vec::new();
             // They connect while the broker certainly runs.
             for orders in &mut self.orders {
-                let (mut raw, answered) = (Raw::hello(address), &answered);
+                let mut raw = Raw::hello(address);
+                let answered = &answered;
                 clients.push(scope.spawn(move || orders.work(&mut raw, answered, backlog)));
             }
+
             for history in &mut self.histories {
-                let (mut raw, answered) = (Raw::hello(address), &answered);
+                let mut raw = Raw::hello(address);
+                let answered = &answered;
                 clients.push(scope.spawn(move || history.work(&mut raw, answered, || false)));
             }
+
             let mut wait = Wait::default();
             let mut goes_on = true;
             // One that has found a mistake has ended.

@@ -106,6 +106,7 @@ impl Orders {
             };
             let _: wire::Done = raw.ask(Opcode::GroupCreate, &request, Opcode::Done);
         }
+
         Orders {
             client,
             queue,
@@ -124,8 +125,8 @@ impl Orders {
     }
 
     fn new_batch(&mut self) -> Batch {
-        let (first, count) =
-            (self.orders.len() as u64, 1 + self.rng.below(MESSAGES_PER_PUBLISH) as u64);
+        let first = self.orders.len() as u64;
+        let count = 1 + self.rng.below(MESSAGES_PER_PUBLISH) as u64;
         let delay_ms = self.rng.percent(10).then(|| 1 + self.rng.below(DELAY_MS) as u64);
         let due = delay_ms.map(|delay| SystemTime::now() + Duration::from_millis(delay));
         for _ in 0..count {
@@ -279,7 +280,8 @@ impl Orders {
             }
             let Order { key, fates, is_acknowledged, .. } = self.order(number);
             *is_acknowledged = true;
-            let (key, fates) = (*key, *fates);
+            let key = *key;
+            let fates = *fates;
             for group in (0..GROUPS.len()).filter(|group| fates[*group] == Fate::Open) {
                 assert!(
                     key == 0 || number >= self.reached[group][key],
@@ -305,6 +307,7 @@ impl Orders {
             self.got(group, number);
             numbers.push(number);
         }
+
         let lease_ids = deliver.messages.into_iter().map(|message| message.lease_id).collect();
         let settle = wire::Settle { lease_ids, confirm: true, ..wire::Settle::default() };
         match self.rng.below(10) {
@@ -340,6 +343,7 @@ impl Orders {
                 GROUPS[group], fates[group]
             ),
         }
+
         assert!(
             due.is_none_or(|due| SystemTime::now() + CLOCKS >= due),
             "order {number} came before it was due"
@@ -374,6 +378,7 @@ impl Orders {
             );
             assert_eq!(stored.insert(number, message.seq), None, "order {number} is there twice");
         }
+
         let missing: BTreeSet<u64> = self
             .owed
             .iter()

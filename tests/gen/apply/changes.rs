@@ -25,7 +25,8 @@ body = { id = "close-the-day" }
 
 #[test]
 fn the_plan_is_a_diff_and_a_second_run_changes_nothing() {
-    let (broker, project) = (Broker::start(&[]), shop(FILE));
+    let broker = Broker::start(&[]);
+    let project = shop(FILE);
     let plan = "+ queue orders\n+   max_deliveries = 10\n+   lane_by = \"customer.id\"\n+ \
         contract of orders\n+   message = \"shop.v1.Order\"\n+ group billing of orders\n+   rate \
         = \"100/s\"\n+ schedule nightly of orders\n+   cron = \"0 3 * * *\"\n+   body = { id = \
@@ -33,6 +34,7 @@ fn the_plan_is_a_diff_and_a_second_run_changes_nothing() {
     assert!(ends(4, &broker, &project, &["apply", "--dry-run"]).starts_with(plan));
     assert_eq!(setup(&broker).len(), 0);
     assert_eq!(apply(&broker, &project, &[]), format!("{plan}made 4 changes\n"));
+
     let before = trail(&broker);
     assert_eq!(apply(&broker, &project, &[]), "the broker matches qwerq.toml; nothing to change\n");
     assert_eq!(trail(&broker), before);
@@ -68,7 +70,8 @@ fn other_spellings_of_a_value_are_no_difference() {
          priority = 4\nkey = \"s\"\nbody = '{\"tags\": {\"b\": \"2\", \"a\": \"1\"}, \
          \"totalCents\": \"5\", \"id\": \"x\"}'",
     );
-    let (broker, project) = (Broker::start(&[]), shop(&first));
+    let broker = Broker::start(&[]);
+    let project = shop(&first);
     apply(&broker, &project, &[]);
     project.write("qwerq.toml", &format!("\u{feff}{}", second.replace('\n', "\r\n")));
     ends(0, &broker, &project, &["apply", "--dry-run"]);
@@ -76,13 +79,11 @@ fn other_spellings_of_a_value_are_no_difference() {
 
 #[test]
 fn pauses_positions_times_and_what_the_file_does_not_name_stay() {
-    let (broker, project) = (
-        Broker::start(&[]),
-        shop(&format!(
-            "{FILE}\n[[queue.schedule]]\nname = \"often\"\nevery = \"1d\"\nbody = {{ id = \"a\" \
+    let broker = Broker::start(&[]);
+    let project = shop(&format!(
+        "{FILE}\n[[queue.schedule]]\nname = \"often\"\nevery = \"1d\"\nbody = {{ id = \"a\" \
              }}\n"
-        )),
-    );
+    ));
     apply(&broker, &project, &[]);
     for command in [
         "publish orders {\"id\":\"o-1\"}",
@@ -99,6 +100,7 @@ fn pauses_positions_times_and_what_the_file_does_not_name_stay() {
     ] {
         assert!(broker.run(&command.split(' ').collect::<Vec<_>>()).status.success(), "{command}");
     }
+
     let one = |command: &str| {
         json_lines(&broker, &command.split(' ').chain(["--json"]).collect::<Vec<_>>()).remove(0)
     };
@@ -111,6 +113,7 @@ fn pauses_positions_times_and_what_the_file_does_not_name_stay() {
     ] {
         project.edit("qwerq.toml", from, to);
     }
+
     let said = apply(&broker, &project, &[]);
     contains_all(
         &said,
@@ -130,6 +133,7 @@ fn pauses_positions_times_and_what_the_file_does_not_name_stay() {
         ],
     );
     assert!(!said.contains("close-the-day"), "{said}");
+
     let all = setup(&broker);
     contains_all(&all["queue orders"], &["max_messages: Some(7)", "max_deliveries: Some(11)"]);
     contains_all(&all["group billing of orders"], &["max_deliveries: Some(2)", "5/s"]);
@@ -142,6 +146,7 @@ fn pauses_positions_times_and_what_the_file_does_not_name_stay() {
     assert!(next.is_array() && one("schedule info often -q orders")["next"] == next);
     assert_eq!(one("schedule info nightly -q orders")["paused"], true);
     assert_eq!(one("group info billing -q orders")["ack_floor"], 1);
+
     let resumed = broker.run(&["queue", "resume", "orders"]);
     contains_all(
         &String::from_utf8_lossy(&[resumed.stdout, resumed.stderr].concat()),
@@ -151,7 +156,8 @@ fn pauses_positions_times_and_what_the_file_does_not_name_stay() {
 
 #[test]
 fn programs_and_pull_requests_get_changes_and_mistakes_with_their_lines() {
-    let (broker, project) = (Broker::start(&[]), shop(FILE));
+    let broker = Broker::start(&[]);
+    let project = shop(FILE);
     let objects = |exit| -> Vec<Value> {
         ends(exit, &broker, &project, &["apply", "--dry-run", "--json"])
             .lines()
@@ -163,6 +169,7 @@ fn programs_and_pull_requests_get_changes_and_mistakes_with_their_lines() {
         "values": [{"key": "rate", "before": null, "after": "100/s"}], "breaks": [], "warnings": [], "notes": [],
     });
     assert_eq!((objects(4).len(), &objects(4)[2]), (4, &group));
+
     let annotated =
         |exit| ends(exit, &broker, &project, &["apply", "--dry-run", "--annotations", "github"]);
     contains_all(
@@ -172,6 +179,7 @@ fn programs_and_pull_requests_get_changes_and_mistakes_with_their_lines() {
     );
     apply(&broker, &project, &[]);
     assert_eq!(objects(0).len(), 0);
+
     project.edit("order.proto", "int64 total_cents", "string total_cents");
     contains_all(
         &annotated(1),
@@ -192,7 +200,8 @@ fn a_break_needs_force_for_its_own_queue() {
     let file = "[[queue]]\nname = \"a\"\nmessage = \"shop.v1.Order\"\n[[queue]]\nname = \
         \"orders\"\nmessage = \"shop.v1.Order\"\n";
     for command in [&["apply"][..], &["gen", "push"]] {
-        let (broker, project) = (Broker::start(&[]), shop(file));
+        let broker = Broker::start(&[]);
+        let project = shop(file);
         let run = |exit, flags: &[&str]| ends(exit, &broker, &project, &[command, flags].concat());
         run(0, &[]);
         project.edit("order.proto", "int64 total_cents", "string total_cents");
@@ -210,7 +219,9 @@ fn a_break_needs_force_for_its_own_queue() {
 fn the_rule_of_the_file_judges_the_contract_of_the_file() {
     let file =
         "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\ncompatibility = \"none\"\n";
-    let (broker, project, earlier) = (Broker::start(&[]), shop(file), shop(file));
+    let broker = Broker::start(&[]);
+    let project = shop(file);
+    let earlier = shop(file);
     apply(&broker, &project, &[]);
     project.edit("order.proto", "int64 total_cents", "string total_cents");
     let against = earlier.folder.path().to_str().expect("a path in UTF-8");
@@ -232,7 +243,8 @@ fn the_rule_of_the_file_judges_the_contract_of_the_file() {
 
 #[test]
 fn a_repository_declares_its_group_on_the_queue_of_another_one() {
-    let (broker, theirs) = (Broker::start(&[]), shop(FILE));
+    let broker = Broker::start(&[]);
+    let theirs = shop(FILE);
     let file = "[[output]]\nlang = \"rust\"\nout = \"queues\"\n[[queue]]\nname = \"orders\"\n\
         [[queue.group]]\nname = \"large\"\nwhere = \"total_cents > 100\"\n";
     let ours = Project::new(file);
@@ -274,6 +286,7 @@ fn services_queues_without_contracts_and_an_inner_file_work_with_apply_and_gen()
             "queue orders"
         ]
     );
+
     contains_all(&all["queue desk.tell"], &["max_deliveries: Some(2)", "shop.v1.Order"]);
     contains_all(&all["queue orders"], &["shop.v1.Order"]);
     for args in [&[][..], &["--check"], &["push", "--check"]] {
@@ -283,8 +296,8 @@ fn services_queues_without_contracts_and_an_inner_file_work_with_apply_and_gen()
 
 #[test]
 fn a_missing_right_is_found_before_the_first_change_and_a_dry_run_only_looks() {
-    let (broker, project) =
-        (Broker::protected(&[]), shop(&format!("[[queue]]\nname = \"first\"\n{FILE}")));
+    let broker = Broker::protected(&[]);
+    let project = shop(&format!("[[queue]]\nname = \"first\"\n{FILE}"));
     for rights in [
         "--look * --contract *",
         "--manage first --publish * --contract *",
@@ -298,6 +311,7 @@ fn a_missing_right_is_found_before_the_first_change_and_a_dry_run_only_looks() {
         );
         assert_eq!(done(&broker, &["queue", "list", "--json"]), "", "{rights:?}");
     }
+
     broker.limit(&["--manage", "*", "--publish", "orders", "--contract", "orders"]);
     apply(&broker, &project, &[]);
     broker.limit(&["--look", "orders"]);
@@ -321,8 +335,8 @@ fn a_thousand_queues_with_three_groups_each_are_applied() {
             [[queue.group]]\nname = \"c\"\nrate = \"9/s\"\n";
         format!("[[queue]]\nname = \"q{number}\"\nmax_deliveries = 3\n{groups}")
     };
-    let (broker, project) =
-        (Broker::start(&[]), Project::new(&(0..1_000).map(queue).collect::<String>()));
+    let broker = Broker::start(&[]);
+    let project = Project::new(&(0..1_000).map(queue).collect::<String>());
     assert!(apply(&broker, &project, &[]).ends_with("made 4000 changes\n"));
     assert_eq!(setup(&broker).len(), 4_000);
 }
@@ -331,8 +345,8 @@ fn a_thousand_queues_with_three_groups_each_are_applied() {
 fn the_plan_names_an_expiry_and_a_filter_that_make_a_group_miss_messages() {
     let file = "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\ngroup_expiry = \"1h\"\n\
         [[queue.group]]\nname = \"large\"\n";
-    let (broker, project) =
-        (Broker::start(&[]), shop(&format!("{file}where = \"total_cents > 100\"\n")));
+    let broker = Broker::start(&[]);
+    let project = shop(&format!("{file}where = \"total_cents > 100\"\n"));
     contains_all(
         &apply(&broker, &project, &[]),
         &["note: group_expiry deletes the group after 1h without a consumer"],
@@ -356,7 +370,9 @@ fn prune_resets_what_was_taken_out_of_the_file_and_deletes_no_message() {
     let file = FILE
         .replace("rate =", "where = \"id != ''\"\nrate =")
         .replace("lane_by", "on_expiry = \"dlq\"\nlane_by");
-    let (broker, fresh, project) = (Broker::start(&[]), Broker::start(&[]), shop(&file));
+    let broker = Broker::start(&[]);
+    let fresh = Broker::start(&[]);
+    let project = shop(&file);
     apply(&broker, &project, &[]);
     done(&broker, &["publish", "orders", r#"{"id":"o-1"}"#]);
     project.write("qwerq.toml", bare);

@@ -13,7 +13,8 @@ fn with_field(field: &str) -> String {
 
 #[test]
 fn the_previous_file_rolls_back_and_waiting_messages_stay_readable() {
-    let (broker, project) = (Broker::start(&[]), shop(&queue("orders", "shop.v1.Order")));
+    let broker = Broker::start(&[]);
+    let project = shop(&queue("orders", "shop.v1.Order"));
     apply(&broker, &project, &[]);
     project.write("order.proto", &with_field("string note = 5"));
     apply(&broker, &project, &[]);
@@ -34,7 +35,8 @@ fn a_start_skips_only_what_has_drifted_and_status_shows_it() {
     let file = queue("orders", "shop.v1.Order")
         + "max_messages = 1\non_full = 'drop-oldest'\n\
            [[queue.group]]\nname = 'big'\nwhere = 'total_cents > 100'\n";
-    let (deployed, newer) = (shop(&file), shop(&file.replace("= 1", "= 9").replace("100", "0")));
+    let deployed = shop(&file);
+    let newer = shop(&file.replace("= 1", "= 9").replace("100", "0"));
     let path = deployed.path("qwerq.toml").display().to_string();
     let mut broker = Broker::start(&["--apply", &path]);
     newer.write("order.proto", &with_field("string note = 5"));
@@ -50,6 +52,7 @@ fn a_start_skips_only_what_has_drifted_and_status_shows_it() {
     let mut after = setup(&broker);
     assert!(after.remove("group audit of orders").is_some());
     assert_eq!(after, before);
+
     contains_all(
         &stdout(&broker.run(&["status", "--json"])),
         &["apply-skipped", "skipped the contract", "max_messages", "skipped group big"],
@@ -58,7 +61,8 @@ fn a_start_skips_only_what_has_drifted_and_status_shows_it() {
 
 #[test]
 fn schedules_from_code_are_neither_pruned_nor_exported() {
-    let (broker, project) = (Broker::start(&[]), shop("[[queue]]\nname = 'jobs'\n"));
+    let broker = Broker::start(&[]);
+    let project = shop("[[queue]]\nname = 'jobs'\n");
     apply(&broker, &project, &[]);
     tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
         let client = Client::connect(broker.broker()).await.expect("the broker is running");

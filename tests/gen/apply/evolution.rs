@@ -83,7 +83,8 @@ impl Revision {
 
 /// Compares the code from the broker with the code that the owner generates from its files.
 fn compare_types(consumer: &Project, owner: &Project, at: usize) {
-    let (team, stem) = (TEAMS[at], ["events", "events_2", "events_3"][at]);
+    let team = TEAMS[at];
+    let stem = ["events", "events_2", "events_3"][at];
     for path in [
         format!("rust/{team}/mod.rs"),
         format!("go/{team}/events.pb.go"),
@@ -100,7 +101,8 @@ fn compare_types(consumer: &Project, owner: &Project, at: usize) {
 }
 
 fn check(seed: u64) {
-    let (broker, consumer) = (Broker::start(&[]), Project::new(&all_outputs()));
+    let broker = Broker::start(&[]);
+    let consumer = Project::new(&all_outputs());
     let mut rng = Rng::new(seed);
     let members = MESSAGES.map(|_| vec![(2, "string f2 = 2;".to_owned())]);
     let mut histories =
@@ -116,14 +118,16 @@ fn check(seed: u64) {
 
     for number in 3..25 {
         let at = rng.below(TEAMS.len());
-        let (team, history) = (TEAMS[at], &mut histories[at]);
+        let team = TEAMS[at];
+        let history = &mut histories[at];
         let mut next = history[history.len() - 1].clone();
         if history.len() > 1 && rng.percent(15) {
             history.pop();
         } else {
             let base = next.check_out(team);
             next.mutate(&mut rng, number);
-            let (branch, against) = (next.check_out(team), base.path("").display().to_string());
+            let branch = next.check_out(team);
+            let against = base.path("").display().to_string();
             let offline = ["contract", "breaking", "--prune", "--against", &against];
             let verdict = command(&broker, &branch, &offline).finish();
             if !verdict.status.success() {

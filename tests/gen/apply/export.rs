@@ -30,6 +30,7 @@ fn contracts_with_the_same_names_and_other_content_stay_apart() {
         );
         apply(&broker, &project, &[]);
     }
+
     let (export, said) = export_and_compare(&broker);
     contains_all(&said, &["the contract of b has a directory of its own"]);
     contains_all(
@@ -41,7 +42,8 @@ fn contracts_with_the_same_names_and_other_content_stay_apart() {
 
 #[test]
 fn text_that_is_missing_wrong_or_outside_of_the_folder_is_written_anew() {
-    let (broker, project) = (Broker::start(&[]), Project::new(""));
+    let broker = Broker::start(&[]);
+    let project = Project::new("");
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     for (queue, path) in [
@@ -73,6 +75,7 @@ fn text_that_is_missing_wrong_or_outside_of_the_folder_is_written_anew() {
             })
             .expect("it is registered");
     }
+
     project
         .write("qwerq.toml", "[[queue]]\nname = \"empty\"\nmessage = \"google.protobuf.Empty\"\n");
     apply(&broker, &project, &[]);
@@ -87,8 +90,8 @@ fn text_that_is_missing_wrong_or_outside_of_the_folder_is_written_anew() {
 
 #[test]
 fn odd_messages_of_schedules_keep_their_bytes() {
-    let (broker, project) =
-        (Broker::start(&[]), shop("[[queue]]\nname = \"typed\"\nmessage = \"shop.v1.Order\"\n"));
+    let broker = Broker::start(&[]);
+    let project = shop("[[queue]]\nname = \"typed\"\nmessage = \"shop.v1.Order\"\n");
     apply(&broker, &project, &[]);
     let odd = "a \"b\" 'c' \\ \r\n\t\u{1b}[2J\u{202e}\u{feff}\u{7f} ü ''' \"\"\"";
     let header = format!("a.b={odd}");
@@ -106,6 +109,7 @@ fn odd_messages_of_schedules_keep_their_bytes() {
         );
         assert!(created.status.success(), "{created:?}");
     }
+
     let file = export_and_compare(&broker).0.read("qwerq.toml");
     contains_all(
         &file,
@@ -127,6 +131,7 @@ fn dead_letter_queues_and_pauses_are_left_out_with_a_note() {
         let output = broker.run(&command.split(' ').collect::<Vec<_>>());
         assert!(output.status.success(), "{command}: {output:?}");
     }
+
     let (export, said) = export_and_compare(&broker);
     contains_all(&said, &["jobs.dlq are left out", "schedule s of jobs is paused"]);
     assert_eq!(
@@ -138,10 +143,8 @@ fn dead_letter_queues_and_pauses_are_left_out_with_a_note() {
 
 #[test]
 fn the_defaults_of_both_brokers_do_not_change_the_options() {
-    let (broker, other) = (
-        Broker::start(&["--max-deliveries", "9"]),
-        Broker::start(&["--delay", "1s", "--schema-mode", "strict"]),
-    );
+    let broker = Broker::start(&["--max-deliveries", "9"]);
+    let other = Broker::start(&["--delay", "1s", "--schema-mode", "strict"]);
     done(&broker, &["queue", "create", "jobs"]);
     done(&broker, &["queue", "create", "events", "--mode", "stream", "--on-full", "reject"]);
     let (export, _) = export_and_compare(&broker);
@@ -152,7 +155,8 @@ fn the_defaults_of_both_brokers_do_not_change_the_options() {
 
 #[test]
 fn files_with_other_content_stay_unless_it_is_forced() {
-    let (broker, project) = (broker_with_examples("orders"), Project::new("# ours\n"));
+    let broker = broker_with_examples("orders");
+    let project = Project::new("# ours\n");
     let before = project.files();
     contains_all(
         &ends(1, &broker, &project, &["export"]),
@@ -163,6 +167,7 @@ fn files_with_other_content_stay_unless_it_is_forced() {
         &["there is no queue `order`"],
     );
     assert_eq!(project.files(), before);
+
     ends(0, &broker, &project, &["export", "--force", "-q", "ord*"]);
     assert_eq!(
         project.read("qwerq.toml"),
@@ -176,8 +181,8 @@ fn files_with_other_content_stay_unless_it_is_forced() {
 
 #[test]
 fn a_file_of_an_earlier_export_does_not_hide_the_active_contract() {
-    let (broker, project) =
-        (Broker::start(&[]), shop("[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n"));
+    let broker = Broker::start(&[]);
+    let project = shop("[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n");
     apply(&broker, &project, &[]);
     project.write(
         "copy/proto/old.proto",
@@ -212,6 +217,7 @@ fn export_and_apply_see_the_expression_of_a_predefined_rule() {
             &["(ours) has a different expression", "another field number"],
         );
     }
+
     let export = Project { folder: tempfile::tempdir().expect("a temporary directory") };
     ends(0, &broker, &export, &["export"]);
     contains_all(&export.read("proto/item.proto"), &["this == 'a'"]);

@@ -129,12 +129,14 @@ fn deploy(
         assert_eq!(after, before, "{context}");
         return false;
     }
+
     for (subject, was) in &before {
         let may_change = declared.contains_key(subject) || was.owner.as_deref() == Some(team);
         if other_owner(subject).is_some() || !may_change {
             assert_eq!(after.get(subject), Some(was), "{subject}: {context}");
         }
     }
+
     for subject in declared.keys().filter(|subject| other_owner(subject).is_none()) {
         assert_eq!(after[subject].owner.as_deref(), Some(team), "{subject}: {context}");
     }

@@ -71,7 +71,8 @@ const CASES: &[(&[&str], &str)] = &[
 
 #[test]
 fn each_mistake_has_its_line_and_advice_and_changes_nothing() {
-    let (broker, project) = (Broker::start(&[]), shop(""));
+    let broker = Broker::start(&[]);
+    let project = shop("");
     done(&broker, &["queue", "create", "there"]);
     done(&broker, &["publish", "there", "--body", "a"]);
     let before = trail(&broker);
@@ -84,6 +85,7 @@ fn each_mistake_has_its_line_and_advice_and_changes_nothing() {
             matches!(output.status.code(), Some(1 | 2)) && output.stdout.is_empty(),
             "{file}{output:?}"
         );
+
         contains_all(
             &said,
             &[
@@ -100,7 +102,8 @@ fn each_mistake_has_its_line_and_advice_and_changes_nothing() {
 
 #[test]
 fn what_the_file_does_not_name_can_forbid_a_contract_even_with_force() {
-    let (broker, project) = (Broker::start(&[]), shop(TYPED));
+    let broker = Broker::start(&[]);
+    let project = shop(TYPED);
     apply(&broker, &project, &[]);
     for command in [
         "queue update typed --lane-by customer.id",
@@ -109,6 +112,7 @@ fn what_the_file_does_not_name_can_forbid_a_contract_even_with_force() {
     ] {
         assert!(broker.run(&command.split(' ').collect::<Vec<_>>()).status.success(), "{command}");
     }
+
     project.write("qwerq.toml", &format!("{TYPED}{GOOD}"));
     project.edit("order.proto", "Customer customer = 2;\n  int64 total_cents", "string total");
     let before = trail(&broker);
@@ -127,8 +131,8 @@ fn what_the_file_does_not_name_can_forbid_a_contract_even_with_force() {
 
 #[test]
 fn a_filter_that_would_misread_stored_messages_waits_for_an_empty_queue() {
-    let (broker, project) =
-        (Broker::start(&[]), shop(&format!("{TYPED}{GROUP}where = \"total_cents > 1\"\n")));
+    let broker = Broker::start(&[]);
+    let project = shop(&format!("{TYPED}{GROUP}where = \"total_cents > 1\"\n"));
     apply(&broker, &project, &[]);
     done(&broker, &["publish", "typed", r#"{"id": "a", "totalCents": 5}"#]);
     project.edit("order.proto", "int64 total_cents", "sint64 total_cents");

@@ -92,10 +92,8 @@ fn apply(broker: &Broker, project: &Project, flags: &[&str]) -> String {
 /// what it has said.
 #[track_caller]
 fn export_and_compare(broker: &Broker) -> (Project, String) {
-    let (project, empty) = (
-        Project { folder: tempfile::tempdir().expect("a temporary directory") },
-        Broker::start(&[]),
-    );
+    let project = Project { folder: tempfile::tempdir().expect("a temporary directory") };
+    let empty = Broker::start(&[]);
     let said = ends(0, broker, &project, &["export"]);
     apply(&empty, &project, &[]);
     assert_eq!(setup(&empty), setup(broker), "{}", project.read("qwerq.toml"));
@@ -131,6 +129,7 @@ fn setup(broker: &Broker) -> BTreeMap<String, String> {
                 );
             }
         }
+
         for listed in client.list_schedules(None).await.expect("a list") {
             let it = client.schedule_info(&listed.queue, &listed.name).await.expect("it is there");
             let mut message = it.message.expect("it has one");

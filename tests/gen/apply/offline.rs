@@ -18,7 +18,8 @@ fn project() -> Project {
 
 #[test]
 fn the_offline_check_reports_the_same_errors_as_apply() {
-    let (broker, base) = (Broker::start(&[]), project());
+    let broker = Broker::start(&[]);
+    let base = project();
     apply(&broker, &base, &[]);
     // Without a broker, the check assumes that a queue has held messages.
     done(&broker, &["publish", "log", "--body", "a"]);
@@ -66,7 +67,9 @@ fn an_undeclared_dead_letter_queue_is_a_warning_because_another_team_may_own_it(
 
 #[test]
 fn a_setting_that_leaves_the_file_still_counts_unless_it_is_pruned() {
-    let (broker, base, branch) = (Broker::start(&[]), project(), project());
+    let broker = Broker::start(&[]);
+    let base = project();
+    let branch = project();
     apply(&broker, &base, &[]);
     branch.edit("qwerq.toml", "lane_by = 'customer.id'\n", "");
     branch.edit("order.proto", "Customer customer = 2;", WITHOUT_CUSTOMER);
@@ -83,7 +86,8 @@ fn a_filter_on_a_foreign_queue_is_checked_against_the_lock() {
     apply(&broker, &project(), &[]);
     let own = queue("customers", "shop.v1.Customer");
     let foreign = "[[queue]]\nname = 'orders'\ngroup = [{ name = 'crm', where = 'totl > 5' }]\n";
-    let (base, branch) = (shop(&own), shop(&(own + foreign)));
+    let base = shop(&own);
+    let branch = shop(&(own + foreign));
     let against = base.path("").display().to_string();
     let check = ["contract", "breaking", "--against", &against];
     contains_all(&ends(0, &broker, &branch, &check), &["the contract of `orders` is unknown"]);

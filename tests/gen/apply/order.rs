@@ -29,14 +29,17 @@ fn ending_after(changes: usize, broker: SocketAddr) -> (String, thread::JoinHand
         Opcode::SchemaGet,
     ];
     let pass = move || -> io::Result<()> {
-        let (mut client, mut broker) = (listener.accept()?.0, TcpStream::connect(broker)?);
+        let mut client = listener.accept()?.0;
+        let mut broker = TcpStream::connect(broker)?;
         drop(listener);
         client.set_nodelay(true).and(broker.set_nodelay(true))?;
-        let (mut replies, mut back) = (broker.try_clone()?, client.try_clone()?);
+        let mut replies = broker.try_clone()?;
+        let mut back = client.try_clone()?;
         let replying = thread::spawn(move || {
             (io::copy(&mut replies, &mut back), back.shutdown(Shutdown::Both))
         });
-        let (mut header, mut passed) = ([0; FRAME_HEADER_BYTES], 0);
+        let mut header = [0; FRAME_HEADER_BYTES];
+        let mut passed = 0;
         while client.read_exact(&mut header).is_ok() {
             passed += usize::from(!reading.iter().any(|opcode| *opcode as u8 == header[0]));
             if passed > changes {
@@ -48,6 +51,7 @@ fn ending_after(changes: usize, broker: SocketAddr) -> (String, thread::JoinHand
                 .read_to_end(&mut frame)?;
             broker.write_all(&frame)?;
         }
+
         broker.shutdown(Shutdown::Write)?;
         drop(replying.join());
         Ok(())
@@ -195,11 +199,9 @@ fn runs_at_the_same_time_all_succeed() {
     let queue = |number| {
         using(&format!("q{number}"), "tenant", "cents", "1") + "[[queue.group]]\nname = \"all\"\n"
     };
-    let (broker, alone, project) = (
-        Broker::start(&[]),
-        Broker::start(&[]),
-        project(OLD, &(0..20).map(queue).collect::<String>()),
-    );
+    let broker = Broker::start(&[]);
+    let alone = Broker::start(&[]);
+    let project = project(OLD, &(0..20).map(queue).collect::<String>());
     let start = |_| {
         command(&broker, &project, &["apply"])
             .stdout(Stdio::null())
@@ -217,10 +219,9 @@ fn runs_at_the_same_time_all_succeed() {
 
 #[test]
 fn gen_push_creates_a_declared_stream_as_a_stream_or_not_at_all() {
-    let (broker, project) = (
-        Broker::protected(&[]),
-        project(OLD, "[[queue]]\nname = \"events\"\nmessage = \"M\"\nmode = \"stream\"\n"),
-    );
+    let broker = Broker::protected(&[]);
+    let project =
+        project(OLD, "[[queue]]\nname = \"events\"\nmessage = \"M\"\nmode = \"stream\"\n");
     broker.limit(&["--contract", "*", "--look", "*"]);
     ends(0, &broker, &project, &["gen", "push", "--check"]);
     contains_all(
@@ -235,11 +236,9 @@ fn gen_push_creates_a_declared_stream_as_a_stream_or_not_at_all() {
 
 #[test]
 fn a_queue_refuses_new_groups_only_after_the_declared_ones_exist() {
-    let (broker, project) = (
-        Broker::start(&[]),
-        Project::new(
-            "[[queue]]\nname = \"q\"\ngroups = \"declared\"\n[[queue.group]]\nname = \"g\"\n",
-        ),
+    let broker = Broker::start(&[]);
+    let project = Project::new(
+        "[[queue]]\nname = \"q\"\ngroups = \"declared\"\n[[queue.group]]\nname = \"g\"\n",
     );
     done(&broker, &["queue", "create", "q"]);
     apply(&broker, &project, &[]);
@@ -254,8 +253,8 @@ fn a_queue_refuses_new_groups_only_after_the_declared_ones_exist() {
 fn groups_that_all_begin_later_leave_the_older_messages_in_the_queue() {
     let groups = "[[queue.group]]\nname = \"a\"\nfrom = \"end\"\n[[queue.group]]\nname = \"b\"\n\
         from = \"offset=1\"\n";
-    let (broker, project) =
-        (Broker::start(&[]), Project::new(&format!("[[queue]]\nname = \"q\"\n{groups}")));
+    let broker = Broker::start(&[]);
+    let project = Project::new(&format!("[[queue]]\nname = \"q\"\n{groups}"));
     for payload in ["first", "second"] {
         done(&broker, &["publish", "q", payload]);
     }

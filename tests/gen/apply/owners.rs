@@ -208,6 +208,7 @@ fn a_token_for_one_group_applies_that_group_and_nothing_else() {
     ] {
         contains_all(&fails(&broker, 1, &words(&with_token(command))), &["the token `ci`"]);
     }
+
     consumer.edit("qwerq.toml", "3 }", "4 }, { name = 'other' }");
     let said = ends(1, &broker, &consumer, &words(&with_token("apply")));
     contains_all(&said, &["may manage only the group `billing`", "nothing is changed"]);

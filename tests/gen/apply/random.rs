@@ -73,8 +73,9 @@ impl Writer {
     /// The number decides the mode and whether it has a contract. Its lanes, filters and messages
     /// use a field of this version only.
     fn queue(&mut self, number: u32, version: usize) {
-        let (is_stream, is_typed, field) =
-            (number.is_multiple_of(3), number % 4 != 1, format!("f{version}"));
+        let is_stream = number.is_multiple_of(3);
+        let is_typed = number % 4 != 1;
+        let field = format!("f{version}");
         self.table("queue", &format!("q.{number}"));
         self.key("mode", &[if is_stream { "'stream'" } else { "'queue'" }]);
         if is_typed {
@@ -82,6 +83,7 @@ impl Writer {
             self.sometimes("reply", &[&format!("'v{version}.M'")]);
             self.sometimes("schema_mode", &["'strict'", "'permissive'"]);
         }
+
         if is_typed && !is_stream {
             self.key("lane_by", &["'none'", "'id'", &format!("'{field}'")]);
         }
@@ -101,6 +103,7 @@ impl Writer {
             }
             self.options(Scope::Group, is_stream);
         }
+
         for name in ["s", "t"].into_iter().take(number as usize % 5) {
             self.schedule(name, is_stream, is_typed.then_some(&field));
         }
@@ -112,6 +115,7 @@ impl Writer {
             true => self.key("cron", &["'0 3 29 2 *'", "' 30  2 29 feb * '", "'@yearly'"]),
             false => self.key("every", &["'24h'", "'90m'"]),
         }
+
         match (field, self.one_in(3)) {
             (Some(field), false) => self.key(
                 "body",
@@ -126,6 +130,7 @@ impl Writer {
             (None, false) => self.key("body", &["'text'", "{ a = [1, 2.5] }", "\"two\\nlines\""]),
             (None, true) => self.key("hex", &["'ff 00'"]),
         }
+
         self.sometimes("tz", &["'utc'", "'Europe/Berlin'", "'asia/tokyo'"]);
         self.sometimes("missed", &["'last'", "'all'"]);
         self.sometimes("jitter", &["0", "'10m'"]);
@@ -140,8 +145,9 @@ impl Writer {
 }
 
 fn check(seed: u64) {
-    let (broker, project, mut writer) =
-        (Broker::start(&[]), Project::new(""), Writer { rng: Rng::new(seed), lines: Vec::new() });
+    let broker = Broker::start(&[]);
+    let project = Project::new("");
+    let mut writer = Writer { rng: Rng::new(seed), lines: Vec::new() };
     for (version, kind) in
         ["string f0 = 2", "string f1 = 3", "string f2 = 4; int64 n = 2"].into_iter().enumerate()
     {
@@ -152,6 +158,7 @@ fn check(seed: u64) {
             ),
         );
     }
+
     // Each file meets what the one before has left.
     for _ in 0..3 {
         writer.lines.clear();
@@ -163,7 +170,8 @@ fn check(seed: u64) {
         }
         let force: Vec<&str> = force.iter().map(String::as_str).collect();
 
-        let (mut wrong, before) = (writer.lines.clone(), trail(&broker));
+        let mut wrong = writer.lines.clone();
+        let before = trail(&broker);
         let keys: Vec<usize> = (0..wrong.len()).filter(|at| wrong[*at].contains(" = ")).collect();
         let at = writer.rng.pick(&keys);
         let (key, value) = writer.lines[at]

@@ -17,7 +17,8 @@ find_by = "customer.id"
 
 #[test]
 fn records_and_results_are_applied_and_exported() {
-    let (broker, project) = (Broker::start(&[]), shop(FILE));
+    let broker = Broker::start(&[]);
+    let project = shop(FILE);
     // The field can only be named after the contract.
     done(&broker, &["queue", "create", "orders"]);
     contains_all(
@@ -32,7 +33,8 @@ fn records_and_results_are_applied_and_exported() {
 
 #[test]
 fn a_plan_says_that_it_erases_records_and_prune_erases_none() {
-    let (broker, project) = (Broker::start(&[]), shop(FILE));
+    let broker = Broker::start(&[]);
+    let project = shop(FILE);
     apply(&broker, &project, &[]);
     done(&broker, &["publish", "orders", r#"{"id":"a"}"#]);
     done(&broker, &["consume", "orders", "-n", "1"]);

@@ -17,7 +17,8 @@ fn team(name: &str) -> Project {
 
 #[test]
 fn a_new_file_of_the_same_name_takes_no_existing_path() {
-    let (broker, consumer) = (Broker::start(&[]), Project::new(&all_outputs()));
+    let broker = Broker::start(&[]);
+    let consumer = Project::new(&all_outputs());
     let check = || {
         for path in [
             "typescript/events_pb.ts",
@@ -45,7 +46,9 @@ fn a_new_file_of_the_same_name_takes_no_existing_path() {
 
 #[test]
 fn one_lock_holds_own_and_foreign_contracts() {
-    let (broker, owner, service) = (Broker::start(&[]), team("audit"), team("billing"));
+    let broker = Broker::start(&[]);
+    let owner = team("audit");
+    let service = team("billing");
     apply(&broker, &owner, &[]);
     let output = "[[output]]\nlang = 'python'\nout = 'out'\nqueues = ['billing', 'aud*']\n";
     service.write("qwerq.toml", &(queue("billing", "billing.Event") + output));
@@ -69,7 +72,8 @@ fn one_lock_holds_own_and_foreign_contracts() {
 
 #[test]
 fn verify_follows_subsets_and_retirement_with_a_consumers_token() {
-    let (broker, owner) = (Broker::protected(&[]), shop(&queue("orders", "shop.v1.Order")));
+    let broker = Broker::protected(&[]);
+    let owner = shop(&queue("orders", "shop.v1.Order"));
     apply(&broker, &owner, &[]);
     let token = done(&broker, &["token", "create", "billing", "--consume", "orders"]);
     let run = |exit, project: &Project, args: &[&str]| {
@@ -94,7 +98,8 @@ fn verify_follows_subsets_and_retirement_with_a_consumers_token() {
 
 #[test]
 fn versions_of_a_shared_file_may_have_different_paths() {
-    let (broker, consumer) = (Broker::start(&[]), Project::new(&all_outputs()));
+    let broker = Broker::start(&[]);
+    let consumer = Project::new(&all_outputs());
     for (name, path, added) in
         [("a", "money.proto", ""), ("b", "lib/money.proto", "int32 nanos = 2;")]
     {

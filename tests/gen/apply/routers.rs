@@ -46,7 +46,8 @@ fn photos(config: &str) -> Project {
 }
 
 fn applied(config: &str) -> (Broker, Project) {
-    let (broker, project) = (Broker::start(&[]), photos(config));
+    let broker = Broker::start(&[]);
+    let project = photos(config);
     apply(&broker, &project, &[]);
     (broker, project)
 }
@@ -154,6 +155,7 @@ fn other_repositories_and_outdated_start_files_remove_no_job_type() {
     let file = outdated.path("qwerq.toml");
     let mut broker = Broker::start(&["--apply", file.to_str().expect("UTF-8")]);
     assert_eq!(jobs(&broker), "erase resize");
+
     apply(&broker, &photos(ROUTER), &[]);
     broker.kill();
     broker.restart();
@@ -189,7 +191,8 @@ fn switching_between_jobs_and_calls_must_be_forced() {
 
 #[test]
 fn another_repository_generates_the_same_router_with_a_publishers_token() {
-    let (broker, owner) = (Broker::protected(&[]), photos(&(all_outputs() + ROUTER)));
+    let broker = Broker::protected(&[]);
+    let owner = photos(&(all_outputs() + ROUTER));
     ends(0, &broker, &owner, &words("gen push --record"));
     let token = done(&broker, &words("token create web --publish photos.*"));
     let user = Project::new(&all_outputs());
@@ -221,6 +224,7 @@ fn commands_pause_resume_and_count_a_whole_router() {
     for queue in ["photos.resize", "photos.erase", "photos.failed"] {
         done(&broker, &["publish", queue, "{}"]);
     }
+
     contains_all(&done(&broker, &words("queue pause photos")), &["router photos", "3 job types"]);
     let router = info(&broker, "photos");
     assert_eq!(json!([router["paused"], router["depth"], router["dead"]]), json!([true, 2, 1]));
@@ -233,6 +237,7 @@ fn commands_pause_resume_and_count_a_whole_router() {
         assert!(output.status.success(), "{output:?}");
         contains_all(&stderr(&output), &["both a queue and a job router", "--router"]);
     }
+
     contains_all(&done(&broker, &words("queue info photos --router")), &["3 of 3 job types"]);
     done(&broker, &words("queue resume photos --router"));
     assert!(!done(&broker, &words("queue info photos --router")).contains("PAUSED"));
@@ -276,7 +281,8 @@ fn mistakes_are_reported_before_a_broker_is_needed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn apply_names_the_consumers_that_cannot_read_a_new_oneof_member() {
-    let (broker, project) = (Broker::start(&[]), Project::new(&queue("events", "Event")));
+    let broker = Broker::start(&[]);
+    let project = Project::new(&queue("events", "Event"));
     project.write(
         "event.proto",
         "syntax = 'proto3';

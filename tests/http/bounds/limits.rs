@@ -36,6 +36,7 @@ fn a_list_above_its_limit_is_refused_with_the_limit_and_a_payload_may_have_longe
             limit
         );
     }
+
     let mostly_wrong = list("{}", 10_001).replacen('[', "[{\"payload_text\": \"right\"},", 1);
     assert_eq!(
         post(&broker, "messages", &mostly_wrong).problem(400, "invalid-argument")["details"]["index"],
@@ -60,13 +61,15 @@ fn a_list_above_its_limit_is_refused_with_the_limit_and_a_payload_may_have_longe
 #[test]
 fn the_definitions_of_a_contract_are_counted_before_they_are_decoded() {
     let broker = Broker::start(&[]);
-    let (mut raw, before) = (Raw::hello(broker.address), peak_bytes(&broker));
+    let mut raw = Raw::hello(broker.address);
+    let before = peak_bytes(&broker);
     let field = |number, bytes: Vec<u8>| {
         let mut encoded = Vec::new();
         prost::encoding::bytes::encode(number, &bytes, &mut encoded);
         encoded
     };
     let many = |number| field(number, Vec::new()).repeat(1_000_001);
+
     // Empty messages, reserved names of a message, and options of a field.
     for file in [many(4), field(4, many(10)), field(4, field(2, field(8, many(999))))] {
         raw.send(
@@ -76,6 +79,7 @@ fn the_definitions_of_a_contract_are_counted_before_they_are_decoded() {
         );
         assert!(raw.expect_error("schema-invalid").message.contains("the limit is 1000000"));
     }
+
     let check = |text: String| {
         let body =
             json!({"files": {"order.proto": format!("syntax = 'proto3'; {text}")}}).to_string();
@@ -102,8 +106,9 @@ fn the_definitions_of_a_contract_are_counted_before_they_are_decoded() {
 #[test]
 fn a_long_text_is_not_copied_for_each_entry_of_a_list() {
     let broker = Broker::start(&[]);
-    let (mut raw, before, long) =
-        (Raw::hello(broker.address), peak_bytes(&broker), "x".repeat(1 << 20));
+    let mut raw = Raw::hello(broker.address);
+    let before = peak_bytes(&broker);
+    let long = "x".repeat(1 << 20);
     let refused =
         raw.publish(&publish(&format!("{long}.dlq"), wire::PublishItem::default(), 20_000));
     assert!(

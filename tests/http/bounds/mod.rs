@@ -78,14 +78,16 @@ fn peak_bytes(broker: &Broker) -> u64 {
 /// reason of a dead letter. Returns the client, which holds a lease.
 fn leave_marks(broker: &Broker, text: &str) -> Raw {
     let mut raw = Raw::connect(broker.address);
-    let (client_name, client_version) = (text.to_owned(), text.to_owned());
+    let client_name = text.to_owned();
+    let client_version = text.to_owned();
     let hello = wire::Hello { client_name, client_version, ..protocol::hello(ADMIN) };
     let _: wire::HelloAck = raw.ask(Opcode::Hello, &hello, Opcode::HelloAck);
     let _: wire::SchemaResponse =
         raw.ask(Opcode::SchemaRegister, &protocol::contract("marked"), Opcode::SchemaResponse);
     let headers = vec![wire::Header { name: text.to_owned(), value: text.to_owned() }];
-    let (queue, name, ordering_key) =
-        ("marked".to_owned(), "marked".to_owned(), Some(text.to_owned()));
+    let queue = "marked".to_owned();
+    let name = "marked".to_owned();
+    let ordering_key = Some(text.to_owned());
     let schedule = wire::ScheduleSet {
         queue,
         name,
@@ -211,6 +213,7 @@ fn every_field_is_bounded(huge_bytes: usize, step: usize) {
         };
         assert_eq!(said.split('\n').find(is_wrong), None, "seed {seed}: `{command}`");
     }
+
     drop(client);
     assert!(broker.terminate().success(), "seed {seed}: the broker stops in order");
     broker.restart();

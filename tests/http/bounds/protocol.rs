@@ -34,7 +34,8 @@ pub(super) fn contract(queue: &str) -> wire::SchemaRegister {
         std::fs::write(&file, crate::rights::CONTRACT).expect("it is writable");
         descriptor_set(&file)
     });
-    let (queue, message_type) = (queue.to_owned(), "Order".to_owned());
+    let queue = queue.to_owned();
+    let message_type = "Order".to_owned();
     wire::SchemaRegister {
         queue,
         descriptor_set: SET.clone().into(),
@@ -56,7 +57,8 @@ pub(super) fn hello(secret: &str) -> wire::Hello {
 /// contract, a group and a message.
 pub(super) fn set_scene(broker: &Broker) {
     let mut raw = connected(broker, ADMIN);
-    let (queue, group) = ("orders".to_owned(), "billing".to_owned());
+    let queue = "orders".to_owned();
+    let group = "billing".to_owned();
     raw.send(Opcode::SchemaRegister, Some(1), &contract(&queue));
     raw.send(
         Opcode::GroupCreate,
@@ -156,6 +158,7 @@ fn send(broker: &Broker, secret: &str, opcode: Opcode, payload: &[u8]) -> usize 
     };
     let mut frame = Vec::new();
     encode_payload_frame(&mut frame, opcode, Some(1), payload);
+
     // The broker may close the connection at any time.
     raw.write(&frame);
     raw.offer(Opcode::ClusterStatus, Some(2), &wire::ClusterStatus::default());
@@ -196,7 +199,8 @@ pub(super) fn cases(texts: &Texts) -> Vec<Case<'_>> {
                     opcode.name(),
                     path.iter().map(FieldDescriptor::name).collect::<Vec<_>>().join(".")
                 );
-                let (message, path) = (message.clone(), path.clone());
+                let message = message.clone();
+                let path = path.clone();
                 let send = move |broker: &Broker, secret: &str| {
                     send(broker, secret, opcode, &encode(&message, &path, odd, secret))
                 };

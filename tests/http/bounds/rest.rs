@@ -120,7 +120,9 @@ fn head(
     parameters: &[Value],
     odd: Option<(&Value, &str)>,
 ) -> (String, Vec<(String, String)>) {
-    let (mut target, mut query, mut headers) = (path.to_owned(), Vec::new(), Vec::new());
+    let mut target = path.to_owned();
+    let mut query = Vec::new();
+    let mut headers = Vec::new();
     for parameter in parameters {
         let name = parameter["name"].as_str().expect("a name");
         let value = match odd.filter(|(odd, _)| *odd == parameter) {
@@ -194,11 +196,9 @@ pub(super) fn cases<'a>(broker: &Broker, texts: &'a Texts) -> Vec<Case<'a>> {
                     parameters,
                     Some((parameter, &text[..text.len().min(HEAD_TEXT_BYTES_MAX)])),
                 );
-                let (name, method, body) = (
-                    format!("{method} {path} {}: {what}", parameter["name"]),
-                    Rc::clone(&method),
-                    body.clone(),
-                );
+                let name = format!("{method} {path} {}: {what}", parameter["name"]);
+                let method = Rc::clone(&method);
+                let body = body.clone();
                 cases.push(Case {
                     name,
                     send: Box::new(move |broker, secret| {
@@ -206,6 +206,7 @@ pub(super) fn cases<'a>(broker: &Broker, texts: &'a Texts) -> Vec<Case<'a>> {
                     }),
                 });
             }
+
             for template in schema.map(|schema| templates(&document, schema)).unwrap_or_default() {
                 for (placeholder, what, filling) in &fillings {
                     let template = template.to_string();
@@ -213,10 +214,11 @@ pub(super) fn cases<'a>(broker: &Broker, texts: &'a Texts) -> Vec<Case<'a>> {
                     else {
                         continue;
                     };
-                    let (before, after, filling) =
-                        (before.to_owned(), after.to_owned(), Rc::clone(filling));
-                    let (name, method) =
-                        (format!("{method} {path} {template}: {what}"), Rc::clone(&method));
+                    let before = before.to_owned();
+                    let after = after.to_owned();
+                    let filling = Rc::clone(filling);
+                    let name = format!("{method} {path} {template}: {what}");
+                    let method = Rc::clone(&method);
                     let head = head(&document, path, parameters, None);
                     let send = move |broker: &Broker, secret: &str| {
                         send(broker, secret, &method, &head, &[&before, &*filling, &after].concat())

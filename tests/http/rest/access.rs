@@ -60,6 +60,7 @@ fn every_route_wants_the_token_before_it_looks_at_anything_else() {
             }
         }
     }
+
     for (method, path) in [
         ("GET", "/api/v1/nothing"),
         ("TRACE", "/api/v1/queues"),
@@ -95,6 +96,7 @@ fn no_changing_route_takes_a_foreign_origin() {
             let answer = ask(broker.http, &method, &path, &[BEARER, JSON, ("origin", &own)], b"{}");
             assert_ne!(answer.status, 403, "{method} {path}: {}", answer.text());
         }
+
         // Looking is no change; that a foreign page cannot read the answer is the browser's part.
         let looked = ask(
             broker.http,
@@ -104,6 +106,7 @@ fn no_changing_route_takes_a_foreign_origin() {
             b"",
         );
         assert_eq!((looked.status, looked.header("access-control-allow-origin")), (200, None));
+
         let preflight =
             [("origin", "https://evil.example"), ("access-control-request-method", "POST")];
         let answer = ask(broker.http, "OPTIONS", "/api/v1/queues", &preflight, b"");
@@ -133,11 +136,13 @@ fn pages_of_allowed_origins_may_ask() {
             .is_some_and(|headers| headers.contains("authorization"))
     );
     assert_eq!(answer.header("access-control-allow-credentials"), None);
+
     let made = ask(broker.http, "PUT", "/api/v1/queues/q", &[BEARER, JSON, origin], b"{}");
     assert_eq!(
         (made.status, made.header("access-control-allow-origin")),
         (200, Some("https://app.example"))
     );
+
     // A page must be able to read why it was refused.
     let refused = ask(broker.http, "PUT", "/api/v1/queues/q", &[JSON, origin], b"{}");
     assert_eq!(
@@ -164,7 +169,8 @@ fn pages_of_allowed_origins_may_use_every_header_of_the_api() {
             .flat_map(|object| object.values().cloned())
             .collect::<Vec<_>>()
     };
-    let (mut sent, mut read) = (Vec::new(), Vec::new());
+    let mut sent = Vec::new();
+    let mut read = Vec::new();
     for operation in values(&document["paths"]).iter().flat_map(values) {
         let headers = operation["parameters"]
             .as_array()
@@ -181,6 +187,7 @@ fn pages_of_allowed_origins_may_use_every_header_of_the_api() {
             );
         }
     }
+
     // Browsers show this one to no page.
     read.retain(|name| name != "set-cookie");
     for (names, list) in
@@ -234,6 +241,7 @@ fn a_login_sets_a_cookie_that_does_what_the_token_does_until_the_logout() {
     };
     login("wrong").problem(401, "unauthorized");
     assert_eq!(login("wrong").header("set-cookie"), None);
+
     let answer = login(TOKEN);
     assert_eq!((answer.status, answer.body.len()), (204, 0));
     let cookie = cookie(&answer);
@@ -271,6 +279,7 @@ fn without_a_token_there_is_nothing_to_log_in_to_and_names_must_be_ours() {
             "{host}"
         );
     }
+
     let foreign = [JSON, ("host", "evil.example")];
     ask(broker.http, "POST", "/api/v1/login", &foreign, br#"{"token": "any"}"#)
         .problem(403, "origin-refused");
@@ -312,6 +321,7 @@ fn the_document_lists_every_route_with_what_it_answers() {
     ] {
         assert!(paths.contains_key(path), "{path} is documented");
     }
+
     assert!(
         paths.keys().all(|path| path.starts_with('/') && path != "/ws" && path != "/api/v1/ws"),
         "{:?}",
@@ -326,6 +336,7 @@ fn the_document_lists_every_route_with_what_it_answers() {
                 statuses.iter().any(|status| status.starts_with('2')),
                 "{method} {path}: {statuses:?}"
             );
+
             let open = is_open(path);
             assert_eq!(
                 operation["security"] == json!([{}]),

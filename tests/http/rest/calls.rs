@@ -60,6 +60,7 @@ fn a_call_has_request_and_reply_in_json() {
         answer.ok(),
         json!({"body": {"orderId": "o-1"}, "headers": {"took": "1 ms"}, "schema_version": 1})
     );
+
     let raw = |asked: &wire::Call| wire::CallResponse {
         payload: asked.payload.clone(),
         ..wire::CallResponse::default()
@@ -70,6 +71,7 @@ fn a_call_has_request_and_reply_in_json() {
         ask(http, "POST", "/api/v1/queues/raw/call", &headers, b"\x0a\x03o-2")
     });
     assert_eq!((answer.status, &*answer.body), (200, &b"\x0a\x03o-2"[..]));
+
     let about: Value =
         serde_json::from_str(answer.header("qwerq-message").expect("the rest")).expect("JSON");
     assert_eq!(about["schema_version"], 1);
@@ -95,6 +97,7 @@ fn a_call_that_gets_no_reply_says_why() {
         ask(http, "POST", "/api/v1/queues/orders/call", &[super::JSON], b"{}")
     });
     assert_eq!(answer.status, 424, "{}", answer.text());
+
     let problem = answer.json();
     assert_eq!(
         (&problem["detail"], &problem["details"]["side"]),

@@ -28,6 +28,7 @@ fn consumers_and_connections_are_listed_with_what_they_hold() {
     ] {
         assert_eq!(found[key], value, "{consumers}");
     }
+
     assert_eq!((&found["prefetch"], &found["in_flight"]), (&json!(10), &json!(2)));
     assert_eq!(get(&broker, "/api/v1/consumers?queue=other").ok(), json!({"consumers": []}));
     let connections = get(&broker, "/api/v1/connections").ok();
@@ -37,6 +38,7 @@ fn consumers_and_connections_are_listed_with_what_they_hold() {
         (&list[0]["session"], &list[0]["consumers"], &list[0]["in_flight"]),
         (&found["session"], &json!(1), &json!(2))
     );
+
     let stats = get(&broker, "/api/v1/stats").ok();
     assert_eq!(
         (&stats["queues"], &stats["depth"], &stats["in_flight"]),

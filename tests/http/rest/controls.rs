@@ -24,6 +24,7 @@ fn a_group_is_created_with_options_changed_and_paused() {
     ] {
         send(&broker, "PATCH", &crm, &wrong).problem(400, "invalid-argument");
     }
+
     assert_eq!(get(&broker, &crm).ok(), created);
     let changed =
         send(&broker, "PATCH", &crm, &json!({"max_in_flight": "inherit", "rate": null})).ok();
@@ -38,6 +39,7 @@ fn a_group_is_created_with_options_changed_and_paused() {
     let pause =
         post(&broker, &format!("{crm}/pause"), &json!({"for_ms": 3_600_000})).ok()["pause"].clone();
     assert!(pause["group"] == "crm" && pause["until"].is_string(), "{pause}");
+
     post(&broker, &format!("{QUEUE}/pause"), &json!({})).ok();
     let resumed = post(&broker, &format!("{crm}/resume"), &json!({})).ok();
     assert!(
@@ -45,11 +47,13 @@ fn a_group_is_created_with_options_changed_and_paused() {
             && resumed["notes"][0].to_string().contains("queue q is still paused"),
         "{resumed}"
     );
+
     let queue = get(&broker, QUEUE).ok();
     assert_eq!(
         (&queue["paused"], &queue["groups"][0]["pauses"]),
         (&json!(true), &json!([{"group": null, "until": null}]))
     );
+
     send(&broker, "PUT", "/api/v1/queues/a", &json!({})).ok();
     let listed = get(&broker, "/api/v1/queues").ok();
     assert_eq!((&listed["queues"][0]["paused"], &listed["queues"][1]), (&json!(false), &queue));
@@ -106,6 +110,7 @@ fn a_pause_and_a_limit_show_in_the_metrics_and_blame_no_consumer() {
     send(&broker, "PUT", &format!("{QUEUE}/groups/crm"), &json!({"options": {"max_in_flight": 1}}))
         .ok();
     assert_eq!([of("paused"), of("at_limit"), of("max_in_flight")], [0.0, 0.0, 1.0]);
+
     post(&broker, &format!("{QUEUE}/fetch"), &json!({"group": "crm", "max": 1})).ok();
     assert_eq!([of("at_limit"), of("in_flight")], [1.0, 1.0]);
     send(
@@ -116,11 +121,13 @@ fn a_pause_and_a_limit_show_in_the_metrics_and_blame_no_consumer() {
     )
     .ok();
     assert_eq!(of("max_rate"), 0.5);
+
     send(&broker, "PATCH", &format!("{QUEUE}/groups/crm"), &json!({"rate": "none"})).ok();
     for (lane, at_limit) in [("other", 0.0), ("", 1.0)] {
         post(&broker, &format!("{QUEUE}/lanes/pause"), &json!({"lane": lane})).ok();
         assert_eq!(of("at_limit"), at_limit, "with the lane {lane:?} paused");
     }
+
     // The lease shows that crm has a consumer. A new group has none.
     assert!(!get(&broker, "/").text().contains("no consumer"));
     send(&broker, "PUT", &format!("{QUEUE}/groups/idle"), &json!({})).ok();
@@ -132,6 +139,7 @@ fn a_pause_and_a_limit_show_in_the_metrics_and_blame_no_consumer() {
         "{}",
         page.text()
     );
+
     post(&broker, &format!("{QUEUE}/groups/crm/pause"), &json!({})).ok();
     assert_eq!(
         [of("paused"), of("at_limit"), broker.metric("qwerq_queue_paused{queue=\"q\"}")],

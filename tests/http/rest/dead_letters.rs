@@ -26,6 +26,7 @@ fn rejected(broker: &Broker, queue: &str, count: usize) -> Vec<Value> {
         post(broker, &format!("/api/v1/queues/{queue}/reject"), &reject).ok()["settled"],
         count
     );
+
     get(broker, &format!("/api/v1/queues/{queue}/dlq")).ok()["letters"]
         .as_array()
         .expect("a list")
@@ -48,6 +49,7 @@ fn letters_are_listed_with_reason_and_payload() {
     ] {
         assert_eq!(letter[key], value, "{key}");
     }
+
     assert_eq!((&letter["source_seq"], &letter["attempts"]), (&json!(0), &json!(1)));
     let page = get(&broker, "/api/v1/queues/q/dlq?limit=2").ok();
     let next = page["next"].as_u64().expect("there are more");
@@ -69,6 +71,7 @@ fn one_some_or_all_letters_go_back() {
         post(&broker, "/api/v1/queues/q/dlq/redrive", &json!({"max": 2})).ok()["redriven"],
         2
     );
+
     send(&broker, "PUT", "/api/v1/queues/other", &json!({})).ok();
     assert_eq!(
         post(
@@ -81,6 +84,7 @@ fn one_some_or_all_letters_go_back() {
     );
     assert_eq!(get(&broker, "/api/v1/queues/other").ok()["depth"], 2);
     assert_eq!(get(&broker, "/api/v1/queues/q.dlq").ok()["depth"], 0);
+
     let again =
         post(&broker, "/api/v1/queues/q/fetch", &json!({"max": 10, "group": "billing"})).ok();
     assert_eq!(again["messages"].as_array().map(Vec::len), Some(3));
@@ -102,11 +106,13 @@ fn a_letter_goes_back_with_another_payload_that_keeps_the_contract() {
     let redrive = |request| post(&broker, "/api/v1/queues/orders/dlq/redrive", &request);
     let refused = redrive(json!({"ids": [id], "body": {"id": 5}})).problem(422, "schema-violation");
     assert_eq!(refused["details"]["path"], "id");
+
     let broken = redrive(json!({"ids": [id], "payload_base64": "CgU="})).ok();
     assert_eq!(
         (&broken["refused"], &broken["refusal"]["details"]["path"]),
         (&json!(1), &json!("id"))
     );
+
     redrive(json!({"body": {"id": "o-2"}})).problem(400, "invalid-argument");
     assert_eq!(redrive(json!({"ids": [id], "body": {"id": "o-2"}})).ok()["redriven"], 1);
     let again = post(&broker, "/api/v1/queues/orders/fetch", &json!({"group": "billing"})).ok();
@@ -141,8 +147,9 @@ fn one_some_or_all_letters_are_removed() {
 fn letters_are_counted_and_selected_by_error() {
     let broker = Broker::start(&[]);
     let letters = rejected(&broker, "q", 3);
-    let (error, first_at, last_at) =
-        ("no such customer", &letters[0]["failed_at"], &letters[2]["failed_at"]);
+    let error = "no such customer";
+    let first_at = &letters[0]["failed_at"];
+    let last_at = &letters[2]["failed_at"];
     let kind = json!({"reason": "rejected", "error": error, "example": error, "count": 3, "first_at": first_at, "last_at": last_at});
     assert_eq!(
         get(&broker, "/api/v1/queues/q/dlq/by-error").ok(),
@@ -173,6 +180,7 @@ fn a_slow_redrive_says_where_and_when_to_go_on() {
         first["redriven"] == 1 && first["wait_ms"].as_u64().is_some_and(|ms| ms <= 60_000),
         "{first}"
     );
+
     // The redriven message fails again, and is none of this redrive's.
     let fetched = post(&broker, "/api/v1/queues/q/fetch", &json!({"group": "billing"})).ok();
     post(

@@ -18,12 +18,14 @@ fn delayed_messages_are_listed_by_due_time_and_cancelled_by_key_or_id() {
         )
         .ok();
     }
+
     let list = |query: &str| get(&broker, &format!("/api/v1/queues/orders/delayed?{query}"));
     let first = list("limit=2").ok();
     let second =
         list(&format!("after={}", first["next"].as_str().expect("there is a next page"))).ok();
-    let (early, middle, late) =
-        (&first["messages"][0], &first["messages"][1], &second["messages"][0]);
+    let early = &first["messages"][0];
+    let middle = &first["messages"][1];
+    let late = &second["messages"][0];
     assert_eq!(
         [&early["body"]["id"], &middle["delay_key"], &late["delay_key"]],
         ["early", "middle", "<b>late"]

@@ -45,6 +45,7 @@ fn furnished(environment: &[(&str, &str)]) -> Broker {
         .ok();
         send(&broker, "PUT", &format!("/api/v1/queues/{queue}/groups/billing"), &json!({})).ok();
     }
+
     post(
         &broker,
         "/api/v1/queues/orders/messages",
@@ -73,6 +74,7 @@ fn asyncapi_has_a_channel_for_every_queue_and_a_schema_for_every_contract() {
         ["log", "orders", "plain"],
         "a dead letter queue is no channel of its own"
     );
+
     let schema = &document["components"]["schemas"]["orders--shop.v1.Order"];
     assert_eq!(schema["properties"]["placedAt"], json!({"type": "string", "format": "date-time"}));
     assert_eq!(
@@ -111,6 +113,7 @@ fn asyncapis_own_parser_has_nothing_against_the_document() {
     else {
         return;
     };
+
     let broker = furnished(&[]);
     // A type that holds itself, and one name for two types.
     let tree = json!({"files": {"t.proto": "syntax = \"proto3\"; package shop.v1; message Order { \
@@ -133,6 +136,7 @@ fn asyncapis_own_parser_has_nothing_against_the_document() {
     let output = child.wait_with_output().expect("the parser ends");
     let said: Value = serde_json::from_slice(&output.stdout).expect("the parser's findings");
     assert_eq!(said["channels"], json!(["log", "orders", "plain", "trees"]));
+
     // That there is a later minor version of AsyncAPI is no fault of a document.
     let faults: Vec<_> = said["found"]
         .as_array()

@@ -35,6 +35,7 @@ fn messages_and_streams_are_searched() {
             (&page["searched"]["read"], &page["searched"]["unevaluated"]),
             (&json!(8), &json!(1))
         );
+
         let details = search(route, "number > 1u && totl_cents > 1")
             .problem(400, "invalid-expression")["details"]
             .clone();
@@ -47,12 +48,14 @@ fn messages_and_streams_are_searched() {
         );
         search(route, "").problem(400, "invalid-expression");
     }
+
     let page = get(
         &broker,
         &format!("/api/v1/queues/events/messages?limit=2&from_seq=1&where={}", encoded(EU)),
     )
     .ok();
     assert_eq!((seqs(&page["messages"]), &page["next"]), (vec![2, 4], &json!(5)));
+
     let path = format!("/api/v1/queues/events/messages?where={}", encoded("number == 7u"));
     assert_eq!(
         ask(broker.http, "GET", &path, &[("accept", "application/x-protobuf")], b"").body[..2],
@@ -77,6 +80,7 @@ fn dead_letters_are_searched_counted_redriven_and_purged() {
             [0]["count"],
         600
     );
+
     let redriven =
         post(&broker, "/api/v1/queues/orders/dlq/redrive", &json!({"where": DIVIDING})).ok();
     assert_eq!(
@@ -84,6 +88,7 @@ fn dead_letters_are_searched_counted_redriven_and_purged() {
         (&json!(2), &json!(1))
     );
     assert_eq!(drain(&mut raw, "orders", "billing"), [4, 5]);
+
     post(&broker, "/api/v1/queues/orders/dlq/purge", &json!({"where": ""}))
         .problem(400, "invalid-expression");
     assert_eq!(
@@ -103,11 +108,13 @@ fn a_group_is_created_with_a_filter_and_loses_it() {
         change("PUT", json!({"where": EU, "options": {"max_in_flight": 5}})).ok()["where"],
         EU
     );
+
     publish(&mut raw, "orders", 0..4);
     assert_eq!(drain(&mut raw, "orders", "eu"), [0, 2]);
     let group = change("PATCH", json!({"max_in_flight": 6})).ok();
     assert_eq!((&group["where"], &group["filtered"]), (&json!(EU), &json!(2)));
     assert_eq!(change("PATCH", json!({"where": null})).ok()["where"], Value::Null);
+
     let of_lane = json!({"lane": "a", "options": {"where": EU}});
     send(&broker, "PATCH", "/api/v1/queues/orders/lanes", &of_lane)
         .problem(400, "invalid-argument");

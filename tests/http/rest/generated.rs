@@ -65,6 +65,7 @@ fn openapi_typescript_makes_a_client_that_compiles_and_publishes() {
     else {
         return;
     };
+
     let broker = Broker::start(&[]);
     register_order(&broker, "orders");
     let project = project(&broker, &["publish.ts"]);
@@ -94,6 +95,7 @@ fn openapi_python_client_makes_a_client_that_type_checks_and_publishes() {
     else {
         return;
     };
+
     let broker = Broker::start(&[]);
     register_order(&broker, "orders");
     let project = project(&broker, &["publish.py", "mypy.ini"]);

@@ -31,16 +31,19 @@ fn a_message_is_listed_shown_and_changed_as_on_the_command_line() {
         listed,
         json!({"messages": json_lines(&broker, &["message", "list", "q", "--json"]), "next": null})
     );
+
     let page = get(&broker, &format!("{MESSAGES}?state=in-flight&limit=1")).ok();
     assert_eq!(
         (&page["messages"][0]["seq"], &page["messages"][0]["consumer"]),
         (&json!(1), &json!("http"))
     );
+
     let after = page["next"].as_str().expect("there are more");
     assert_eq!(
         get(&broker, &format!("{MESSAGES}?after={after}")).ok()["messages"],
         json!([listed["messages"][2]])
     );
+
     let shown = get(&broker, &format!("{MESSAGES}/0")).ok();
     assert_eq!(
         [&shown["state"], &shown["failures"][0]["error"], &shown["message"]["payload_text"]],
@@ -59,6 +62,7 @@ fn a_message_is_listed_shown_and_changed_as_on_the_command_line() {
             204
         );
     }
+
     let letters = get(&broker, "/api/v1/queues/q/dlq").ok()["letters"].clone();
     assert_eq!(
         [&letters[0]["error"], &letters[1]["error"]],
@@ -69,6 +73,7 @@ fn a_message_is_listed_shown_and_changed_as_on_the_command_line() {
             .problem(409, "wrong-message-state")["details"]["state"],
         "settled"
     );
+
     get(&broker, &format!("{MESSAGES}/2")).problem(404, "message-not-found");
     for query in ["state=stuck", "after=x"] {
         get(&broker, &format!("{MESSAGES}?{query}")).problem(400, "invalid-argument");

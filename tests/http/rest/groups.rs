@@ -16,11 +16,13 @@ fn a_group_is_made_moved_committed_and_deleted() {
         send(&broker, "PUT", "/api/v1/queues/log/groups/billing", &json!({"from": "offset=1"}))
             .ok();
     assert_eq!((&group["ack_floor"], &group["lag"]), (&json!(1), &json!(4)));
+
     send(&broker, "PUT", "/api/v1/queues/log/groups/billing", &json!({}))
         .problem(409, "group-exists");
     let moved =
         post(&broker, "/api/v1/queues/log/groups/billing/seek", &json!({"from": "beginning"})).ok();
     assert_eq!(moved["ack_floor"], 0);
+
     let committed =
         post(&broker, "/api/v1/queues/log/groups/billing/commit", &json!({"offset": 2})).ok();
     assert_eq!(committed["ack_floor"], 3);
@@ -29,6 +31,7 @@ fn a_group_is_made_moved_committed_and_deleted() {
         ask(broker.http, "DELETE", "/api/v1/queues/log/groups/billing", &[], b"").status,
         204
     );
+
     get(&broker, "/api/v1/queues/log/groups/billing").problem(404, "group-not-found");
     post(&broker, "/api/v1/queues/log/groups/billing/seek", &json!({"from": "end"}))
         .problem(404, "group-not-found");
@@ -53,6 +56,7 @@ fn a_seek_a_deletion_and_an_update_say_what_they_do_to_messages() {
         get(&broker, &format!("{billing}/preview")).ok(),
         json!({"dropped": 5, "removed": 3, "repeated": 0})
     );
+
     let foretold = get(&broker, &format!("{billing}/preview?from=offset=1")).ok();
     assert_eq!(foretold, json!({"dropped": 1, "removed": 1, "repeated": 0}));
     ask(broker.http, "DELETE", &format!("{billing}?dry_run=true"), &[], b"")
@@ -63,6 +67,7 @@ fn a_seek_a_deletion_and_an_update_say_what_they_do_to_messages() {
         post(&broker, &format!("{billing}/seek"), &json!({"from": "offset=1"})).ok()["effect"],
         foretold
     );
+
     let deleted = ask(broker.http, "DELETE", billing, &[], b"");
     assert_eq!(
         (deleted.status, deleted.header("qwerq-dropped"), deleted.header("qwerq-removed")),

@@ -66,6 +66,7 @@ fn figures_and_marks_outlive_a_restart_and_end_with_their_queue() {
             ["start", null]
         ])
     );
+
     let last = list(&of_queue, "steps").last().expect("a step");
     assert!(last["backlog"] == 4 && last["oldest_wait_ms"].as_u64() > Some(0), "{last}");
     let printed = json_lines(&broker, &["queue", "history", "orders", "--json"]).remove(0);
@@ -74,6 +75,7 @@ fn figures_and_marks_outlive_a_restart_and_end_with_their_queue() {
             && printed["marks"] == of_queue["marks"],
         "{printed}"
     );
+
     let table = done(&broker, &["queue", "history", "--last", "5m"]);
     contains_all(
         &table,
@@ -124,10 +126,9 @@ fn a_token_gets_the_sums_and_marks_of_its_own_queues() {
         )
         .ok();
     }
-    let (own, blind) = (
-        token(&broker, "own", &[("look", "orders*")]),
-        token(&broker, "blind", &[("publish", "*")]),
-    );
+
+    let own = token(&broker, "own", &[("look", "orders*")]);
+    let blind = token(&broker, "blind", &[("publish", "*")]);
     let ask = |secret: &str, path: &str| request(&broker, secret, "GET", path, &Value::Null);
     until("the step has ended", || counts(&ask(ADMIN, "/api/v1/history").ok())[0] == 7);
     let seen = ask(&own, "/api/v1/history").ok();

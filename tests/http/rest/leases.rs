@@ -42,6 +42,7 @@ fn a_lease_is_acknowledged_once_by_whoever_has_its_id() {
         post(&broker, "/api/v1/queues/q/ack", &lease(&messages[0])).ok(),
         json!({"settled": 1, "refused": []})
     );
+
     let stale =
         post(&broker, "/api/v1/queues/q/ack", &lease(&messages[0])).problem(409, "stale-lease");
     assert_eq!(stale["details"]["lease_id"], messages[0]["lease_id"]);
@@ -78,6 +79,7 @@ fn nack_release_extend_and_reject_do_what_their_names_say() {
     let mut nack = lease(&first);
     nack["delay_ms"] = json!(0);
     assert_eq!(post(&broker, "/api/v1/queues/q/nack", &nack).ok()["settled"], 1);
+
     let second = fetch(&broker, &json!({"wait_ms": 10_000})).remove(0);
     assert_eq!(second["attempt"], 2);
     let mut with_result = lease(&second);
@@ -89,11 +91,13 @@ fn nack_release_extend_and_reject_do_what_their_names_say() {
         refused.text()
     );
     assert_eq!(post(&broker, "/api/v1/queues/q/release", &lease(&second)).ok()["settled"], 1);
+
     let third = fetch(&broker, &json!({"wait_ms": 10_000})).remove(0);
     assert_eq!(third["attempt"], 2, "a release counts no attempt");
     let mut extend = lease(&third);
     extend["visibility_timeout_ms"] = json!(600_000);
     assert_eq!(post(&broker, "/api/v1/queues/q/extend", &extend).ok()["settled"], 1);
+
     let mut reject = lease(&third);
     reject["reason"] = json!("no such customer");
     assert_eq!(post(&broker, "/api/v1/queues/q/reject", &reject).ok()["settled"], 1);
@@ -159,6 +163,7 @@ fn a_client_that_has_closed_its_sending_side_gets_what_its_fetch_waits_for() {
             Box::new(patient)
         };
         socket.shutdown(Shutdown::Write).expect("it is open");
+
         // The broker has seen the end of the stream when it sends the first byte.
         let mut first = [0];
         client.read_exact(&mut first).expect("the broker probes");

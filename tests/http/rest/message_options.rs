@@ -36,6 +36,7 @@ fn every_way_to_publish_takes_lane_and_priority_and_every_view_shows_them() {
         .map(marks)
         .collect();
     assert_eq!(stored, [json!(["<a>", 9]), json!([null, 0]), json!([null, null]), json!(["ü", 1])]);
+
     let raw = ask(broker.http, "GET", MESSAGES, &[("accept", "application/octet-stream")], b"");
     assert_eq!(
         marks(
@@ -43,6 +44,7 @@ fn every_way_to_publish_takes_lane_and_priority_and_every_view_shows_them() {
         ),
         stored[0]
     );
+
     let page = get(&broker, "/queues/q/messages");
     contains_all(
         page.text(),
@@ -59,6 +61,7 @@ fn every_way_to_publish_takes_lane_and_priority_and_every_view_shows_them() {
     )
     .ok();
     assert_eq!(marks(&get(&broker, "/api/v1/queues/q/dlq").ok()["letters"][0]), stored[0]);
+
     contains_all(
         get(&broker, "/queues/q/dead-letters").text(),
         &["<dt>Lane</dt>", "<dt>Priority</dt><dd>9</dd>"],
@@ -93,6 +96,7 @@ fn a_replaced_message_is_told_and_frees_its_place_in_the_lane() {
         1
     );
     assert_eq!(post(&broker, MESSAGES, &message("b", "k", 1)).ok()["replaced"], true);
+
     let fetched =
         &post(&broker, "/api/v1/queues/q/fetch", &json!({"wait_ms": 50_000})).ok()["messages"][0];
     assert_eq!((&fetched["lane"], &fetched["delay_key"]), (&json!("b"), &json!("k")));
@@ -109,12 +113,14 @@ fn the_lane_options_are_set_shown_and_removed() {
         json!([options["lane_by"], options["rate"], options["lane_rate"]]),
         json!(["state", "100/s", "3/10s"])
     );
+
     post(&broker, MESSAGES, &json!({"body": {"state": "STATE_PAID"}, "lane": "ignored"})).ok();
     assert_eq!(get(&broker, MESSAGES).ok()["messages"][0]["lane"], "1");
     assert_eq!(
         get(&broker, "/api/v1/asyncapi.json").json()["channels"]["q"]["x-qwerq-lane-by"],
         "state"
     );
+
     contains_all(
         get(&broker, "/queues/q/publish").text(),
         &["placeholder=\"from state\" disabled", "name=\"priority\"", "name=\"delay_key\""],
@@ -131,11 +137,13 @@ fn the_lane_options_are_set_shown_and_removed() {
     ] {
         patch(wrong).problem(400, "invalid-argument");
     }
+
     let removed = patch(json!({"lane_by": "none", "rate": "none"})).ok();
     assert_eq!(
         json!([removed["options"]["lane_by"], removed["options"]["rate"]]),
         json!(["none", "none"])
     );
+
     contains_all(&removed["notes"].to_string(), &["keep their lanes"]);
     assert!(
         !get(&broker, "/new?mode=stream").text().contains("name=\"lane_"),

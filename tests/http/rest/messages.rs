@@ -20,6 +20,7 @@ fn json_becomes_the_contracts_payload_and_comes_back_as_json() {
         (&published["seq"], &published["version"], &published["durability"]),
         (&json!(0), &json!(1), &json!("fsync"))
     );
+
     let page = get(&broker, "/api/v1/queues/orders/messages").ok();
     let stored = &page["messages"][0];
     let mut expected = body.clone();
@@ -30,6 +31,7 @@ fn json_becomes_the_contracts_payload_and_comes_back_as_json() {
         (&json!({"source": "web"}), &json!("c-7"), &json!(1))
     );
     assert_eq!(stored["id"], published["id"]);
+
     // The command line says the same, and the broker validated the same bytes.
     let consumed = json_lines(&broker, &["peek", "-q", "orders", "--json"]).remove(0);
     for key in ["id", "seq", "queue", "headers", "published_at", "ordering_key", "body"] {
@@ -49,6 +51,7 @@ fn json_that_breaks_the_contract_is_refused_with_its_field() {
         (&json!("quantity"), &json!("shop.v1.Order")),
         "{refused}"
     );
+
     let unknown =
         post(&broker, "/api/v1/queues/orders/messages", &json!({"body": {"colour": "red"}}))
             .problem(422, "schema-violation");
@@ -56,6 +59,7 @@ fn json_that_breaks_the_contract_is_refused_with_its_field() {
         unknown["detail"].as_str().is_some_and(|detail| detail.contains("colour")),
         "{unknown}"
     );
+
     let raw = ask(broker.http, "POST", "/api/v1/queues/orders/messages", &[RAW], b"\x08\x01")
         .problem(422, "schema-violation");
     assert_eq!((&raw["details"]["path"], &raw["details"]["version"]), (&json!("id"), &json!("1")));
@@ -69,12 +73,14 @@ fn one_bad_message_of_an_array_does_not_hold_up_the_others_unless_it_is_atomic()
     let batch = json!([{"body": {"id": "a"}}, {"body": {"quantity": "many"}}, {"payload_base64": "CAE="}, {"body": {"id": "d"}}]);
     let answer = post(&broker, "/api/v1/queues/orders/messages", &batch).ok();
     assert_eq!((&answer["published"], &answer["refused"]), (&json!(2), &json!(2)));
+
     let results = answer["results"].as_array().expect("a list");
     let words: Vec<_> = results
         .iter()
         .map(|result| result["seq"].as_u64().map_or(result["error"]["code"].clone(), Value::from))
         .collect();
     assert_eq!(words, [json!(0), json!("schema-violation"), json!("schema-violation"), json!(1)]);
+
     let refused = post(&broker, "/api/v1/queues/orders/messages?atomic=true", &batch)
         .problem(422, "schema-violation");
     assert_eq!(refused["details"]["index"], "1");
@@ -127,6 +133,7 @@ fn a_forgotten_body_is_refused_and_an_empty_payload_that_is_meant_is_taken() {
                 "{message}: {refused}"
             );
         }
+
         let meant = json!([{"payload_text": ""}, {"payload_base64": ""}, {"body": {}}, {"body": null, "payload_text": ""}, {}]);
         let answer = post(&broker, &path, &meant).ok();
         assert_eq!((&answer["published"], &answer["refused"]), (&json!(4), &json!(1)), "{answer}");
@@ -179,6 +186,7 @@ fn json_is_taken_as_editors_and_shells_save_it_or_its_encoding_is_named() {
     publish(format!("\u{feff}{message}\r\n").as_bytes()).ok();
     publish(format!("\u{feff}\r\n[{message},\r\n{message}]").as_bytes()).ok();
     assert_eq!(get(&broker, "/api/v1/queues/orders").ok()["depth"], 3);
+
     let utf16 =
         format!("\u{feff}{message}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
     let latin1 = message
@@ -225,6 +233,7 @@ fn raw_payloads_go_in_and_out_byte_for_byte() {
             (&json!("Jürgen"), &json!("k"), &json!(0))
         );
     }
+
     let none = ask(
         broker.http,
         "GET",
@@ -233,6 +242,7 @@ fn raw_payloads_go_in_and_out_byte_for_byte() {
         b"",
     );
     assert_eq!((none.status, none.body.len()), (204, 0));
+
     let twice = ("qwerq-message", r#"{"payload_text": "x"}"#);
     ask(broker.http, "POST", "/api/v1/queues/orders/messages", &[RAW, twice], b"")
         .problem(400, "invalid-argument");
@@ -267,12 +277,14 @@ fn messages_are_looked_through_in_pages_and_by_filter() {
     );
     assert_eq!(texts("header=parity&from_seq=48").0, ["48", "49"]);
     assert_eq!(texts("header=nothing"), (vec![], json!(null)));
+
     let id = published["results"][30]["id"].as_str().expect("an id");
     assert_eq!(texts(&format!("id={id}")).0, ["30"]);
     assert_eq!(
         texts("since=2000-01-01T00:00:00Z&until=2001-01-01T00:00:00Z").0,
         Vec::<String>::new()
     );
+
     get(&broker, "/api/v1/queues/q/messages?id=7").problem(400, "invalid-argument");
     get(&broker, "/api/v1/queues/q/messages?since=yesterday").problem(400, "invalid-argument");
     get(&broker, "/api/v1/queues/nothing/messages").problem(404, "queue-not-found");
@@ -288,6 +300,7 @@ fn a_known_idempotency_key_stores_nothing_and_delays_have_no_position() {
         (&first["duplicate"], &second["duplicate"], &second["id"]),
         (&json!(false), &json!(true), &first["id"])
     );
+
     let delayed = post(
         &broker,
         "/api/v1/queues/q/messages",
@@ -295,6 +308,7 @@ fn a_known_idempotency_key_stores_nothing_and_delays_have_no_position() {
     )
     .ok();
     assert_eq!(delayed["seq"], json!(null));
+
     let later = json!({"payload_text": "c", "deliver_at": "2999-01-01T00:00:00Z", "id": "01KBCS6XTW0000000000000001"});
     assert_eq!(
         post(&broker, "/api/v1/queues/q/messages", &later).ok()["id"],
@@ -337,6 +351,7 @@ fn a_stream_is_read_from_a_place() {
     assert_eq!(read("from=end"), (json!([]), json!(5)));
     assert_eq!(read("from=time=2000-01-01T00:00:00Z&limit=2"), (json!(["0", "1"]), json!(2)));
     assert_eq!(read("from=time=2999-01-01T00:00:00Z"), (json!([]), json!(5)));
+
     get(&broker, "/api/v1/streams/log/messages?from=here").problem(400, "invalid-argument");
     send(&broker, "PUT", "/api/v1/queues/q", &json!({})).ok();
     get(&broker, "/api/v1/streams/q/messages").problem(409, "wrong-mode");

@@ -24,6 +24,7 @@ fn a_set_is_published_and_says_how_many_parts_have_ended() {
         3
     );
     assert_eq!(publish("pages", part("june", 0)).ok()["late"], true);
+
     publish("pages", part("may", 3)).problem(400, "invalid-argument");
     done(&broker, &["consume", "pages", "-n", "2"]);
     let waiting = get(&broker, "/api/v1/queues/reports/delayed").ok();
@@ -40,6 +41,7 @@ fn a_set_is_published_and_says_how_many_parts_have_ended() {
         [&twice["results"][0]["duplicate"], &twice["results"][1]["duplicate"]],
         [false, true]
     );
+
     publish(
         "edits",
         json!({"body": 1, "delay_key": "doc", "delay_ms": 86_400_000, "max_delay_ms": 3_600_000}),

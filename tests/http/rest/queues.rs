@@ -17,6 +17,7 @@ fn a_queue_is_made_looked_at_changed_emptied_and_deleted() {
         (&made["name"], &made["options"]["max_deliveries"], &made["depth"]),
         (&json!("jobs"), &json!(10), &json!(0))
     );
+
     send(&broker, "PUT", "/api/v1/queues/jobs", &json!({"max_deliveries": 10})).ok();
     send(&broker, "PUT", "/api/v1/queues/jobs", &json!({"max_deliveries": 11}))
         .problem(409, "queue-exists");
@@ -27,6 +28,7 @@ fn a_queue_is_made_looked_at_changed_emptied_and_deleted() {
         (&changed["options"]["visibility_timeout_ms"], &changed["options"]["max_deliveries"]),
         (&json!(60_000), &json!(10))
     );
+
     post(
         &broker,
         "/api/v1/queues/jobs/messages",
@@ -42,7 +44,8 @@ fn a_queue_is_made_looked_at_changed_emptied_and_deleted() {
 #[test]
 fn a_purge_of_some_messages_never_removes_all_by_mistake() {
     let broker = Broker::start(&[]);
-    let (all, path) = ("/api/v1/queues/jobs/purge", "/api/v1/queues/jobs/messages/purge");
+    let all = "/api/v1/queues/jobs/purge";
+    let path = "/api/v1/queues/jobs/messages/purge";
     post(
         &broker,
         "/api/v1/queues/jobs/messages",
@@ -53,6 +56,7 @@ fn a_purge_of_some_messages_never_removes_all_by_mistake() {
     post(&broker, all, &json!({"lane": "acme"})).problem(400, "invalid-argument");
     post(&broker, &format!("{path}?dry_run=true"), &json!({"lane": "acme"}))
         .problem(400, "invalid-argument");
+
     // A program whose variable for the lane is not set sends one of these.
     for body in [json!({}), json!({"lane": null}), json!({"dry_run": true})] {
         post(&broker, path, &body).problem(400, "invalid-argument");
@@ -147,6 +151,7 @@ fn what_is_wrong_with_a_request_is_said_by_name() {
         typo["detail"].as_str().is_some_and(|detail| detail.contains("max_delivery")),
         "{typo}"
     );
+
     let headers = [super::JSON];
     ask(broker.http, "PUT", "/api/v1/queues/a", &headers, b"{").problem(400, "invalid-argument");
     ask(broker.http, "PUT", "/api/v1/queues/a", &[("content-type", "text/plain")], b"{}")
@@ -183,6 +188,7 @@ fn however_many_wait_behind_a_failed_message_of_their_key_none_of_them_is_ready(
         .map(|message| &message["lease_id"])
         .collect();
     assert_eq!(leases.len(), 1);
+
     post(
         &broker,
         "/api/v1/queues/keyed/nack",
@@ -201,10 +207,8 @@ fn a_queue_shows_its_consumers_and_its_oldest_wait() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let shown = || {
-        let (rest, listed) = (
-            get(&broker, "/api/v1/queues/mails").ok(),
-            json_lines(&broker, &["queue", "list", "--json"]).remove(0),
-        );
+        let rest = get(&broker, "/api/v1/queues/mails").ok();
+        let listed = json_lines(&broker, &["queue", "list", "--json"]).remove(0);
         assert_eq!(
             (&rest["consumers"], rest["oldest_wait_ms"].is_null()),
             (&listed["consumers"], listed["oldest_wait_ms"].is_null())
@@ -218,11 +222,13 @@ fn a_queue_shows_its_consumers_and_its_oldest_wait() {
     )
     .ok();
     assert_eq!(shown(), (0, None), "a delayed message does not wait");
+
     raw.publish_payloads("mails", &[b"first"]);
     until("the wait grows without a group", || shown().1 > Some(20));
     raw.consume("mails", "mailer", 1);
     raw.take_one();
     assert_eq!(shown(), (1, None), "a message in flight does not wait");
+
     raw.publish_payloads("mails", &[b"second"]);
     assert!(shown().1.is_some());
     let table = done(&broker, &["queue", "list"]);

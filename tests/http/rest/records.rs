@@ -56,6 +56,7 @@ fn the_status_follows_a_message_from_its_progress_to_its_result() {
         json!([done["state"], done["outcome"], done["result"], done["progress"]]),
         json!(["finished", "acknowledged", result, null])
     );
+
     let unknown = get(&broker, &format!("{QUEUE}/messages/01KBCS6XTW0000000000000001/status")).ok();
     assert!(unknown["state"] == "unknown" && unknown["note"].is_string(), "{unknown}");
     get(&broker, &format!("{QUEUE}/messages/4711/status")).problem(400, "invalid-argument");
@@ -103,6 +104,7 @@ fn finished_messages_are_listed_in_pages_searched_found_and_purged() {
         )
         .ok();
     }
+
     let list = |query: &str| get(&broker, &format!("{QUEUE}/finished?{query}")).ok();
     let ids = |page: &Value| {
         page["messages"]
@@ -137,6 +139,7 @@ fn finished_messages_are_listed_in_pages_searched_found_and_purged() {
         );
         assert!(!page.contains("for-a"), "{page}");
     }
+
     contains_all(
         &broker.get("/queues/q").1,
         &["Finished</span> <b>3</b>", "for-a", "Records since"],
@@ -148,6 +151,7 @@ fn finished_messages_are_listed_in_pages_searched_found_and_purged() {
     );
     let nothing = get(&broker, "/api/v1/find?value=b").ok();
     assert!(nothing["messages"] == json!([]) && nothing["notes"][0].is_string(), "{nothing}");
+
     post(&broker, &format!("{QUEUE}/ack"), &json!({"lease_ids": [held(&broker, "d").1]})).ok();
     contains_all(
         &send(&broker, "PATCH", QUEUE, &json!({"keep_finished_ms": 0})).ok()["notes"].to_string(),
@@ -183,10 +187,9 @@ fn find_keeps_to_the_queues_of_a_token_and_a_publisher_sees_no_result() {
             published["id"].as_str().expect("an id")
         );
     }
-    let (reader, publisher) = (
-        token(&broker, "reader", &[("look", "orders")]),
-        token(&broker, "shop", &[("publish", "orders")]),
-    );
+
+    let reader = token(&broker, "reader", &[("look", "orders")]);
+    let publisher = token(&broker, "shop", &[("publish", "orders")]);
     let seen = |secret: &str, path: &str| request(&broker, secret, "GET", path, &Value::Null);
     for path in
         ["/api/v1/find?value=4711", "/api/v1/find?value=none", "/search?q=4711", "/search?q=none"]
@@ -200,6 +203,7 @@ fn find_keeps_to_the_queues_of_a_token_and_a_publisher_sees_no_result() {
             "{path}: {by_reader}"
         );
     }
+
     assert_eq!(seen(&publisher, "/api/v1/find?value=4711").ok()["messages"], json!([]));
     assert_eq!(seen(&reader, &status).ok()["result"]["payload_text"], r#"{"total":7}"#);
     let withheld = seen(&publisher, &status).ok();

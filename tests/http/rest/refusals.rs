@@ -46,7 +46,8 @@ fn refusals_are_folded_by_client_code_and_field() {
     let broker = Broker::start(&[]);
     register_order(&broker, "orders");
     contains_all(&done(&broker, &["queue", "refusals", "orders"]), &["orders has no refusals"]);
-    let (mut shop, mut till) = (named(&broker, "shop"), named(&broker, "till\x1b[2J\n"));
+    let mut shop = named(&broker, "shop");
+    let mut till = named(&broker, "till\x1b[2J\n");
     shop.publish_payloads("orders", &[WRONG_ID, b"", WRONG_ID, b"\x12\x00"]);
     till.publish_payloads("orders", &[WRONG_ID]);
     shop.publish_payloads("orders", &[WRONG_ID]);
@@ -56,6 +57,7 @@ fn refusals_are_folded_by_client_code_and_field() {
         ["shop", "refused", "schema-violation", "quantity", 1],
     ]);
     assert_eq!(rows(&broker, "orders"), expected);
+
     let listed = refusals(&broker, "orders");
     assert_eq!(json_lines(&broker, &["queue", "refusals", "orders", "--json"]), listed);
     assert_eq!(
@@ -63,6 +65,7 @@ fn refusals_are_folded_by_client_code_and_field() {
         (&json!("CAE="), &Value::Null)
     );
     assert!(listed[0]["first_at"].as_str() <= listed[1]["last_at"].as_str(), "{listed:?}");
+
     let shown = done(&broker, &["queue", "refusals", "-q", "orders"]);
     contains_all(
         &shown,
@@ -138,6 +141,7 @@ fn full_queues_large_messages_and_missing_queues_are_listed() {
             ["shop", "refused", "queue-full", null, 2]
         ])
     );
+
     let too_large = &refusals(&broker, "jobs")[0];
     assert_eq!(
         (&too_large["payload_text"], &too_large["payload_bytes"]),
@@ -187,6 +191,7 @@ fn dead_letters_unknown_contracts_and_calls_are_listed() {
         );
         shop.expect::<wire::Error>(Opcode::Error);
     }
+
     post(&broker, "/api/v1/queues/orders/call", &json!({"body": {"state": "LOST"}}))
         .problem(422, "schema-violation");
     let expected = json!([
@@ -222,6 +227,7 @@ fn a_client_without_the_right_leaves_no_refusal_and_sees_none() {
         rights::answer(&mut raw, 1).map_err(|error| error.name),
         Err("forbidden".to_owned())
     );
+
     let list = |secret: &str| {
         request(&broker, secret, "GET", "/api/v1/queues/orders/refusals", &Value::Null)
     };

@@ -20,6 +20,7 @@ fn a_schedule_is_created_changed_paused_run_and_deleted() {
             ["details"]["field"],
         "tz"
     );
+
     put(json!({"cron": "@daily", "every_ms": 1_000, "body": {}})).problem(400, "invalid-argument");
     put(json!({"cron": "@daily", "body": {"idd": "1"}})).problem(422, "schema-violation");
     let leap = json!({"cron": "0 3 29 2 *", "tz": "Asia/Tokyo", "body": {"id": "A-1"}, "headers": {"a": "1"}, "priority": 0, "ttl_ms": 0});

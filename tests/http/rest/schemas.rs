@@ -17,11 +17,13 @@ fn text_becomes_a_contract_and_comes_back_in_three_forms() {
         (&json!(1), &json!(false), &json!(true))
     );
     assert_eq!(post(&broker, "/api/v1/schemas/orders", &body).ok()["existed"], true);
+
     let text = get(&broker, "/api/v1/schemas/orders/versions/1?format=proto");
     assert_eq!(
         (text.text(), text.header("content-type")),
         (ORDER, Some("text/plain; charset=utf-8"))
     );
+
     let set = get(&broker, "/api/v1/schemas/orders/versions/active?format=descriptor");
     assert_eq!(set.header("content-type"), Some("application/x-protobuf"));
     let whole = get(&broker, "/api/v1/schemas/orders/versions/active").ok();
@@ -29,6 +31,7 @@ fn text_becomes_a_contract_and_comes_back_in_three_forms() {
         (&whole["message_type"], &whole["sources"][0]["path"]),
         (&json!("shop.v1.Order"), &json!("order.proto"))
     );
+
     // The descriptors register as what they are, under any name.
     let headers = [("content-type", "application/x-protobuf")];
     let copy = ask(
@@ -40,6 +43,7 @@ fn text_becomes_a_contract_and_comes_back_in_three_forms() {
     )
     .ok();
     assert_eq!(copy["fingerprint"], whole["fingerprint"]);
+
     let printed = get(&broker, "/api/v1/schemas/copy/versions/1?format=proto");
     assert!(printed.text().contains("message Order"), "{}", printed.text());
     let base64 = json!({"descriptor_set_base64": whole["descriptor_set_base64"], "message_type": "shop.v1.Receipt"});
@@ -47,6 +51,7 @@ fn text_becomes_a_contract_and_comes_back_in_three_forms() {
         post(&broker, "/api/v1/schemas/receipts", &base64).ok()["message_type"],
         "shop.v1.Receipt"
     );
+
     let listed = get(&broker, "/api/v1/schemas").ok();
     let queues: Vec<_> = listed["versions"]
         .as_array()
@@ -71,6 +76,7 @@ fn a_new_version_is_checked_compared_activated_and_retired() {
         (&json!(false), &json!("shop.v1.Order.quantity")),
         "{verdict}"
     );
+
     post(&broker, "/api/v1/schemas/orders", &broken).problem(409, "schema-incompatible");
     let wider =
         with(ORDER.replace("uint64 quantity = 2;", "uint64 quantity = 2; string note = 9;"));
@@ -83,6 +89,7 @@ fn a_new_version_is_checked_compared_activated_and_retired() {
         .map(|version| version["active"].clone())
         .collect();
     assert_eq!(active, [false, true]);
+
     let diff = get(&broker, "/api/v1/schemas/orders/diff?from=1").ok();
     assert_eq!((&diff["from"], &diff["to"]), (&json!(1), &json!(2)));
     assert!(
@@ -91,6 +98,7 @@ fn a_new_version_is_checked_compared_activated_and_retired() {
             .is_some_and(|text| text.contains("+  uint64 quantity = 2; string note = 9;")),
         "{diff}"
     );
+
     post(&broker, "/api/v1/schemas/orders/versions/1/activate", &json!({}))
         .problem(409, "schema-incompatible");
     post(
@@ -106,6 +114,7 @@ fn a_new_version_is_checked_compared_activated_and_retired() {
         post(&broker, "/api/v1/schemas/orders/versions/2/retire", &json!({})).ok()["retired"],
         true
     );
+
     post(&broker, "/api/v1/schemas/orders/versions/7/activate", &json!({}))
         .problem(404, "schema-not-found");
     get(&broker, "/api/v1/schemas/orders/versions/latest").problem(400, "invalid-argument");
@@ -133,18 +142,21 @@ fn text_that_does_not_compile_says_where_and_what_to_do() {
         "schema-invalid",
     );
     assert!(detail.contains("a.proto:2:"), "{detail}");
+
     let detail = refused(
         json!({"files": {"a.proto": "edition = \"2024\"; message a {}"}}),
         422,
         "schema-invalid",
     );
     assert!(detail.contains("a.proto:1:27") && detail.contains("TitleCase"), "{detail}");
+
     let detail = refused(
         json!({"files": {"a.proto": "syntax = \"proto3\"; message A {} message B {}"}}),
         400,
         "invalid-argument",
     );
     assert!(detail.contains("A, B"), "{detail}");
+
     refused(
         json!({"files": {"a.proto": "syntax = \"proto3\"; message A {}"}, "message_type": "B"}),
         422,
@@ -210,6 +222,7 @@ fn a_service_becomes_the_contracts_that_the_command_line_makes_of_it() {
     ) {
         assert_eq!((&known["existed"], &known["version"]), (&json!(true), &json!(1)), "{known}");
     }
+
     let answer =
         post(&broker, "/api/v1/queues/pricing.get_quote/call", &json!({"body": {"sku": "a"}}));
     answer.problem(424, "no-responders");
@@ -249,6 +262,7 @@ fn a_service_is_registered_as_a_whole_or_not_at_all() {
             "{queue}"
         );
     }
+
     // Force does not remove the field that gives the lanes.
     let lane_by =
         |path| done(&broker, &["queue", "update", "pricing.get_quote", "--lane-by", path]);
@@ -259,6 +273,7 @@ fn a_service_is_registered_as_a_whole_or_not_at_all() {
         get(&broker, "/api/v1/schemas/pricing.explain").ok()["versions"].as_array().map(Vec::len),
         Some(1)
     );
+
     lane_by("none");
     let forced = post(&broker, "/api/v1/schemas", &service(&broken, true)).ok();
     assert_eq!(forced["contracts"][1]["version"], 2);
@@ -293,6 +308,7 @@ fn a_service_is_registered_as_a_whole_or_not_at_all() {
             "{says}: {problem}"
         );
     }
+
     post(&broker, "/api/v1/schemas", &json!({"service": "shop.v1.Pricing"}))
         .problem(400, "invalid-argument");
     post(&broker, "/api/v1/schemas", &json!({"files": {"pricing.proto": PRICING}}))

@@ -33,6 +33,7 @@ pub(super) fn stand_in(buildah: &Buildah, folder: &Path) -> Result<()> {
         }
         fs::remove_dir_all(&files)?;
     }
+
     succeed(
         Command::new("debootstrap")
             .args(["--variant=minbase", &format!("--include={PACKAGES}"), release])
@@ -51,6 +52,7 @@ pub(super) fn stand_in(buildah: &Buildah, folder: &Path) -> Result<()> {
             Command::new("cp").arg("-a").arg(Path::new(toolchain.trim()).join(part)).arg(&home),
         )?;
     }
+
     let environment = [
         format!("CARGO_HOME={CARGO_HOME}"),
         format!(

@@ -144,6 +144,7 @@ impl Image {
                 fs::read_to_string(log)?.trim()
             );
         }
+
         let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", unshare.id()))?;
         let pid = children.trim().to_owned();
         ensure!(!pid.is_empty() && !pid.contains(' '), "unshare has one child, not {children:?}");

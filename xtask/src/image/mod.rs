@@ -73,6 +73,7 @@ pub(crate) fn run(args: &Args, tally: &mut Tally) -> Result<Outcome> {
         tally.skip(missing);
         return Ok(Outcome::Skipped);
     }
+
     println!("==> image");
     let began = Instant::now();
     let driver = match &args.storage_driver {

@@ -167,6 +167,7 @@ fn check(config: &Config) -> Result<()> {
     for port in ["9876/tcp", "9877/tcp", "9878/tcp", "9324/tcp"] {
         ensure!(config.exposed_ports.contains_key(port), "{port} is not exposed");
     }
+
     for label in ["title", "description", "version", "source", "licenses"] {
         ensure!(
             config.labels.contains_key(&format!("org.opencontainers.image.{label}")),

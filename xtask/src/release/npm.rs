@@ -91,6 +91,7 @@ fn pack(name: &str, about: &str, more: Value, staged: PathBuf, folder: &Path) ->
     if let (Some(manifest), Value::Object(more)) = (manifest.as_object_mut(), more) {
         manifest.extend(more);
     }
+
     fs::write(staged.join("package.json"), serde_json::to_string_pretty(&manifest)?)?;
     copy_from_root(&["LICENSE", "README.md"], &staged)?;
     let arguments = ["pack", "--silent", "--pack-destination", &folder.to_string_lossy()];

@@ -47,6 +47,7 @@ pub(super) fn run(binary: &Path, tally: &mut Tally) -> Result<()> {
         tally.skip(format!("`{tool}` is not installed"));
         return Ok(());
     }
+
     let packed = pack(binary, &folder())?;
     let [archive, npm_binary, wheel] = packed.as_slice() else {
         unreachable!("pack makes three packages")
@@ -55,7 +56,9 @@ pub(super) fn run(binary: &Path, tally: &mut Tally) -> Result<()> {
     let outside = tempfile::tempdir()?;
     let [unpacked, node, python] =
         ["archive", "npm", "wheel"].map(|name| project(outside.path().join(name)));
-    let (unpacked, node, python) = (unpacked?, node?, python?);
+    let unpacked = unpacked?;
+    let node = node?;
+    let python = python?;
     for (name, trial) in [
         ("the archive runs where it is unpacked", from_archive(&unpacked, archive)),
         ("npx runs the command", from_npm(&node, npm_binary, npm_command)),
@@ -67,6 +70,7 @@ pub(super) fn run(binary: &Path, tally: &mut Tally) -> Result<()> {
         println!("ok: {name}");
         tally.passed += 1;
     }
+
     if cfg!(target_os = "linux") {
         without_name_modules(binary, tally)?;
     }

@@ -64,6 +64,7 @@ impl Uploader {
             println!("would run: {line}");
             return Ok(());
         }
+
         println!("==> {line}");
         let (mut reader, writer) = io::pipe()?;
         // twine reports a 429 on stdout. npm reports it on stderr, and asks for a second factor
@@ -71,19 +72,24 @@ impl Uploader {
         if command.get_program() != "npm" {
             command.stdout(writer.try_clone()?);
         }
+
         let mut child = command
             .envs(self.environment.clone())
             .stderr(writer)
             .spawn()
             .with_context(|| format!("starting `{line}`"))?;
+
         // The pipe ends only when the command has let go of it too.
         command.stdout(io::stdout()).stderr(io::stderr());
-        let (mut output, mut chunk) = (Vec::new(), [0; 4096]);
+        let mut output = Vec::new();
+        let mut chunk = [0; 4096];
         while let length @ 1.. = reader.read(&mut chunk)? {
             io::stderr().write_all(&chunk[..length])?;
             output.extend_from_slice(&chunk[..length]);
         }
-        let (status, output) = (child.wait()?, String::from_utf8_lossy(&output));
+
+        let status = child.wait()?;
+        let output = String::from_utf8_lossy(&output);
         if !status.success() && LIMITED.iter().any(|words| output.contains(words)) {
             bail!(Limited);
         }

@@ -97,7 +97,8 @@ pub(super) fn pack(platform: &Platform, binary: &Path, folder: &Path) -> Result<
 }
 
 fn metadata() -> Result<String> {
-    let (license, repository) = (env!("CARGO_PKG_LICENSE"), env!("CARGO_PKG_REPOSITORY"));
+    let license = env!("CARGO_PKG_LICENSE");
+    let repository = env!("CARGO_PKG_REPOSITORY");
     let readme = fs::read_to_string(root().join("README.md"))?;
     Ok(format!(
         "Metadata-Version: 2.4\nName: {COMMAND}\nVersion: {VERSION}\nSummary: {ABOUT}\n\

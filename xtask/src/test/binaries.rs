@@ -100,6 +100,7 @@ pub(super) fn build(selections: &[&[&str]]) -> Result<Vec<Test>> {
                 .concat();
         messages += &Step::cargo("build", &arguments).stdout()?;
     }
+
     let artifacts = messages.lines().filter_map(|line| serde_json::from_str::<Artifact>(line).ok());
     let mut artifacts: Vec<Artifact> = artifacts.filter(|artifact| artifact.profile.test).collect();
     artifacts.sort_by_key(|artifact| artifact.target.src_path.clone());
@@ -107,7 +108,8 @@ pub(super) fn build(selections: &[&[&str]]) -> Result<Vec<Test>> {
 
     let libraries = libraries()?;
     let default_members = default_members()?;
-    let (mut tests, mut roots) = (Vec::new(), Vec::new());
+    let mut tests = Vec::new();
+    let mut roots = Vec::new();
     for Artifact { package_id, manifest_path, target, executable, .. } in artifacts {
         let folder = manifest_path.parent().context("a manifest is in a folder")?.to_owned();
         let package = package_name(&package_id).to_owned();
@@ -139,6 +141,7 @@ pub(super) fn build(selections: &[&[&str]]) -> Result<Vec<Test>> {
         );
         roots.push((target.src_path, paths));
     }
+
     sources::check(&roots)?;
     tests.sort_by_key(|(place, _)| *place);
     Ok(tests.into_iter().map(|(_, test)| test).collect())

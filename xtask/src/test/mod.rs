@@ -94,18 +94,21 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     if args.has(Suite::Compat) {
         steps.extend(upgrade_steps(&tests, &mut report));
     }
+
     if args.has(Suite::Standard) {
         let cluster = tests.iter().filter(|test| test.name() == simulate::CLUSTER_TEST);
         steps.extend(cluster.map(|test| {
             simulate::with_seeds(test.step(" (more seeds)"), simulate::STANDARD_CLUSTER_SEEDS)
         }));
     }
+
     for suite in [Suite::Database, Suite::Standard, Suite::Quick]
         .into_iter()
         .filter(|suite| args.has(*suite))
     {
         steps.extend(in_suite(&tests, suite).iter().flat_map(|test| steps_of(test, None)));
     }
+
     if args.has(Suite::Quick) && args.has_all_of("docs") {
         // `--doc` overrides `doctest = false`, but the macros' examples need the client crate.
         steps.push(cargo_test("examples in doc comments", &["--doc", "--exclude", "qwerq-macros"]));
@@ -126,6 +129,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
             report.add(trial("conformance", conformance::suite));
         }
     }
+
     if args.has(Suite::Release) {
         let steps = load_steps(&tests, &mut report)?;
         pool::run(steps, &mut report);
@@ -246,6 +250,7 @@ fn slow_steps(args: &Args, tests: &[&Test], report: &mut Report) -> Result<Vec<S
             simulations.map(|test| simulate::with_new_seeds(test.step(" (new seeds)"), seeds)),
         );
     }
+
     if args.has_all_of("durability") {
         // The same journal and store, with the substitutes for the system calls that macOS lacks.
         let portable =
@@ -280,7 +285,8 @@ fn with_built_programs(step: Step) -> Step {
 /// Runs something that is no test runner. It counts its own tests, and an error counts as one that
 /// failed.
 fn trial(name: &str, run: impl FnOnce(&mut Tally) -> Result<()>) -> Ran {
-    let (began, mut tally) = (Instant::now(), Tally::default());
+    let began = Instant::now();
+    let mut tally = Tally::default();
     let (outcome, output) = match run(&mut tally) {
         Ok(()) => (Outcome::Passed, String::new()),
         Err(error) => (Outcome::Failed, format!("{error:#}")),

@@ -92,6 +92,7 @@ impl Report {
                     .expect("a string takes text");
             }
         }
+
         format!(
             "{text}\n{} passed, {} failed, {} skipped\n",
             self.tally.passed, self.tally.failed, self.tally.skipped
@@ -111,7 +112,8 @@ mod tests {
             ("quick", 1, passed.to_owned()),
             ("browser", 2, format!("Skipped: no Chromium\n{passed}")),
         ] {
-            let (tally, took) = (Tally::of(&output), Duration::from_secs(seconds));
+            let tally = Tally::of(&output);
+            let took = Duration::from_secs(seconds);
             report.add(Ran {
                 name: name.to_owned(),
                 outcome: Outcome::Passed,
@@ -120,6 +122,7 @@ mod tests {
                 took,
             });
         }
+
         let end = "2.0 s  browser\n     1.0 s  quick\n\nSkipped:\n  browser: no Chromium\n\n1 \
             passed, 0 failed, 1 skipped\n";
         let summary = report.summary();

@@ -29,6 +29,7 @@ pub(super) fn check(roots: &[(PathBuf, Vec<String>)]) -> Result<()> {
             }
         }
     }
+
     ensure!(
         unseen.is_empty(),
         "the tests of these files do not run; look for a missing `mod` line or a `cfg`: {}",
@@ -101,7 +102,8 @@ mod tests {
     #[test]
     fn the_files_of_a_crate_inside_of_another_count_for_the_inner_one() {
         let folder = tempfile::tempdir().unwrap();
-        let (outer, inner) = (folder.path().join("main.rs"), folder.path().join("inner/lib.rs"));
+        let outer = folder.path().join("main.rs");
+        let inner = folder.path().join("inner/lib.rs");
         fs::create_dir(folder.path().join("inner")).unwrap();
         fs::write(folder.path().join("inner/a.rs"), "#[test]\nfn runs() {}\n").unwrap();
 

@@ -76,7 +76,8 @@ impl Estimate<'_> {
             }
             Node::Conditional(parts) => parts.iter().map(|part| self.steps(part)).sum(),
             Node::Loop(each) => {
-                let (before, range) = (self.steps(&each.range), self.range(&each.range));
+                let before = self.steps(&each.range);
+                let range = self.range(&each.range);
                 self.lengths
                     .push(range.as_ref().map(|range| range.collection.max.unwrap_or(u64::MAX)));
                 let round = self.steps(&each.condition)

@@ -188,8 +188,8 @@ impl<'w, 't> EquivalenceWalk<'w, 't> {
         ) = (old, new)
         {
             self.versions.charge(old.len() + new.len())?;
-            let (before, after) =
-                (self.versions.old.field(fields[0]), self.versions.new.field(fields[1]));
+            let before = self.versions.old.field(fields[0]);
+            let after = self.versions.new.field(fields[1]);
             self.has_other_constant |= before.kind != after.kind
                 || !occurrences(old, before.number).eq(occurrences(new, after.number));
             return Ok(());

@@ -192,6 +192,7 @@ impl<'a> Evaluator<'_, 'a> {
         if entries.iter().any(|(key, _)| key.key().is_none()) {
             return Err(WRONG_TYPE);
         }
+
         self.reader.steps.sort(
             entries.len(),
             entries.iter().filter_map(|(key, _)| key.bytes()).map(<[u8]>::len).sum(),
@@ -209,7 +210,8 @@ impl<'a> Evaluator<'_, 'a> {
         left: &'a Node,
         right: &'a Node,
     ) -> Evaluated<bool> {
-        let (left, right) = (self.value(left)?, self.value(right)?);
+        let left = self.value(left)?;
+        let right = self.value(right)?;
         let holds = match comparison {
             Comparison::Equal => return self.reader.equal(&left, &right),
             Comparison::NotEqual => return Ok(!self.reader.equal(&left, &right)?),
@@ -237,6 +239,7 @@ impl<'a> Evaluator<'_, 'a> {
             }
             return Ok(false);
         }
+
         self.reader.steps.charge(if let Node::List(nodes) = collection {
             nodes.len()
         } else {

@@ -22,7 +22,9 @@ const SCALAR_STEPS: usize = 30;
 
 pub(super) fn format(template: &str, values: &[Value<'_>], steps: &mut Steps) -> Evaluated<String> {
     steps.allocate(template.len())?;
-    let (mut out, mut rest, mut values) = (String::new(), template, values.iter());
+    let mut out = String::new();
+    let mut rest = template;
+    let mut values = values.iter();
     while let Some((text, clause)) = rest.split_once('%') {
         steps.charge(2)?;
         out.push_str(text);

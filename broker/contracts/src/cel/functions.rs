@@ -87,6 +87,7 @@ pub(crate) fn is_unique(elements: &[Value<'_>], steps: &mut Steps) -> Evaluated<
     if elements.iter().any(|element| rank(element).is_none()) {
         return Err(WRONG_TYPE);
     }
+
     let order = |a: &&Value<'_>, b: &&Value<'_>| {
         rank(a).cmp(&rank(b)).then_with(|| a.order(b).flatten().unwrap_or(Ordering::Equal))
     };

@@ -50,7 +50,9 @@ enum Outcome<'s> {
 
 /// One warning for each lookup that no guard protects.
 pub(super) fn unguarded(root: &Syntax<'_>, lookups: &[Lookup]) -> Vec<String> {
-    let (mut pending, mut seen, mut warnings) = (vec![root], Vec::<&Syntax<'_>>::new(), Vec::new());
+    let mut pending = vec![root];
+    let mut seen = Vec::<&Syntax<'_>>::new();
+    let mut warnings = Vec::new();
     while let Some(part) = pending.pop().filter(|_| warnings.len() < WARNINGS_MAX) {
         pending.extend(part.parts.iter().rev());
         let (Some(lookup), Some((target, key))) =
@@ -118,10 +120,9 @@ impl<'s> Missing<'s> {
                 outcome => outcome,
             },
             (Form::Operator(symbol @ ("&&" | "||")), operands) => {
-                let (decides, outcomes) = (
-                    *symbol == "||",
-                    operands.iter().map(|operand| self.condition(operand)).collect::<Vec<_>>(),
-                );
+                let decides = *symbol == "||";
+                let outcomes =
+                    operands.iter().map(|operand| self.condition(operand)).collect::<Vec<_>>();
                 let count = |wanted: bool| {
                     outcomes
                         .iter()

@@ -38,7 +38,8 @@ const FOREIGN: [(&str, &str); 9] = [
 
 /// The tokens with their offsets. The last one is `End`.
 pub(super) fn tokens(text: &str) -> Compiled<Vec<(usize, Token<'_>)>> {
-    let (mut tokens, mut at) = (Vec::new(), 0);
+    let mut tokens = Vec::new();
+    let mut at = 0;
     while let Some(c) = text[at..].chars().next() {
         let rest = &text[at..];
         if c.is_ascii_whitespace() {
@@ -67,6 +68,7 @@ fn token(rest: &str, first: char, at: usize) -> Compiled<(Token<'_>, usize)> {
     {
         return string(rest, word, at);
     }
+
     if !word.is_empty() {
         let token = match word {
             "true" | "false" => Token::Literal(Constant::Bool(word == "true")),
@@ -76,12 +78,14 @@ fn token(rest: &str, first: char, at: usize) -> Compiled<(Token<'_>, usize)> {
         };
         return Ok((token, word.len()));
     }
+
     if first == '`' {
         let (name, _) = rest[1..]
             .split_once('`')
             .ok_or_else(|| diagnostic(at, "the name has no closing backtick"))?;
         return Ok((Token::Quoted(name), name.len() + 2));
     }
+
     // `a ?.5 : 1.0` is a conditional, not the operator `?.`.
     if let Some((foreign, advice)) = FOREIGN
         .iter()
@@ -89,6 +93,7 @@ fn token(rest: &str, first: char, at: usize) -> Compiled<(Token<'_>, usize)> {
     {
         return Err(diagnostic(at, format!("there is no operator `{foreign}`")).suggest(*advice));
     }
+
     if let Some(symbol) = SYMBOLS.iter().find(|symbol| rest.starts_with(**symbol)) {
         return Ok((Token::Symbol(symbol), symbol.len()));
     }
@@ -117,6 +122,7 @@ fn number(rest: &str, at: usize) -> Compiled<(Token<'_>, usize)> {
     if !is_hex && continues(end, &['.']) {
         end += 1 + word_bytes(&rest[end + 1..]);
     }
+
     if !is_hex && rest[..end].ends_with(['e', 'E']) && continues(end, &['+', '-']) {
         end += 1 + word_bytes(&rest[end + 1..]);
     }
@@ -145,11 +151,13 @@ fn number(rest: &str, at: usize) -> Compiled<(Token<'_>, usize)> {
 }
 
 fn string<'t>(rest: &str, prefix: &str, at: usize) -> Compiled<(Token<'t>, usize)> {
-    let (is_raw, is_bytes) = (prefix.contains(['r', 'R']), prefix.contains(['b', 'B']));
+    let is_raw = prefix.contains(['r', 'R']);
+    let is_bytes = prefix.contains(['b', 'B']);
     let opened = &rest[prefix.len()..];
     let quote =
         &opened[..if opened.starts_with("\"\"\"") || opened.starts_with("'''") { 3 } else { 1 }];
-    let (mut content, mut end) = (Vec::new(), prefix.len() + quote.len());
+    let mut content = Vec::new();
+    let mut end = prefix.len() + quote.len();
     while !rest.as_bytes()[end..].starts_with(quote.as_bytes()) {
         match rest.as_bytes().get(end) {
             Some(b'\\') if !is_raw => {
@@ -169,6 +177,7 @@ fn string<'t>(rest: &str, prefix: &str, at: usize) -> Compiled<(Token<'t>, usize
             }
         }
     }
+
     let constant = if is_bytes {
         Constant::Bytes(content.into())
     } else {

@@ -151,6 +151,7 @@ impl<'t> Parser<'t> {
         {
             self.next += 1;
         }
+
         let is_negative = self.take("-");
         let token = self.peek().clone();
         if !matches!(
@@ -163,6 +164,7 @@ impl<'t> Parser<'t> {
         ) {
             return Err(self.unexpected("a value"));
         }
+
         self.next += 1;
         let (form, parts) = match token {
             Token::Name(name) if self.take("(") => {

@@ -63,6 +63,7 @@ pub(super) fn parse_duration(text: &str) -> Option<i128> {
     if rest == "0" {
         return Some(0);
     }
+
     let mut nanos = 0i128;
     loop {
         let (number, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '.')?);
@@ -147,8 +148,8 @@ pub(super) fn part<'a>(
 
 fn of_timestamp(part: TimePart, nanos: i128, offset: i64) -> Evaluated<i128> {
     let seconds = seconds_of(nanos)? + offset;
-    let (day_number, second) =
-        (seconds.div_euclid(SECONDS_PER_DAY), seconds.rem_euclid(SECONDS_PER_DAY));
+    let day_number = seconds.div_euclid(SECONDS_PER_DAY);
+    let second = seconds.rem_euclid(SECONDS_PER_DAY);
     let (year, month, day) = date(day_number);
     Ok(i128::from(match part {
         TimePart::FullYear => year,

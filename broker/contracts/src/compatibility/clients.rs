@@ -26,6 +26,7 @@ pub(super) fn describe(finding: &wire::SchemaFinding) -> Option<String> {
             false => format!("breaks {}{further}", hit.join(", ")),
         });
     }
+
     if !others.is_empty() {
         let mut names: Vec<String> =
             others.iter().map(|client| format!("`{}`", client.client)).collect();
@@ -104,6 +105,7 @@ mod tests {
                  `mailer` do not read it"
             )
         );
+
         let old = wire::FindingClient { unseen_ms: 26 * 60 * 60 * 1_000, ..client("audit", true) };
         let here = wire::FindingClient { connected: true, ..client("desk", true) };
         let expected = "breaks `audit` (reads everything, last seen 1 day ago), `desk` (reads \

@@ -22,6 +22,7 @@ pub(super) fn field(schema: &LinkedFiles, message: &Message, field: &Field) -> S
             _ => format!("default = {default}"),
         });
     }
+
     let own_json_name = |json: &&String| **json != crate::canonical::default_json_name(name);
     if let Some(json_name) = field.json_name.as_ref().filter(own_json_name) {
         options.push(format!("json_name = {json_name:?}"));
@@ -29,6 +30,7 @@ pub(super) fn field(schema: &LinkedFiles, message: &Message, field: &Field) -> S
     if !options.is_empty() {
         text.push_str(&format!(" [{}]", options.join(", ")));
     }
+
     if let Some(oneof) = oneof::of(message, field) {
         text.push_str(&format!(" in oneof {oneof}"));
     }

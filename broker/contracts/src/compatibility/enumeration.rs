@@ -45,14 +45,18 @@ impl<'a> NewEnum<'a> {
 }
 
 pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: u32, new: u32) {
-    let (old, new) = (walk.old_enum(old), walk.new_enum(new));
-    let (before, after, newer) = (by_number(old), by_number(new), NewEnum::new(new));
+    let old = walk.old_enum(old);
+    let new = walk.new_enum(new);
+    let before = by_number(old);
+    let after = by_number(new);
+    let newer = NewEnum::new(new);
     for (&number, names) in &before {
         match after.get(&number) {
             Some(now) => same_number(walk, old, &newer, number, names, now),
             None => names.iter().for_each(|name| removed(walk, old, &newer, number, name)),
         }
     }
+
     let symbols = Symbols { old: old.full_name.as_str(), new: new.full_name.as_str() };
     if old.closed != new.closed {
         let word =
@@ -66,6 +70,7 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: u32, new: u32) {
             symbols,
         );
     }
+
     if old.closed {
         for (&number, names) in after.iter().filter(|(number, _)| !before.contains_key(number)) {
             let path = format!("{}.{}", new.full_name, names[0]);
@@ -79,6 +84,7 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: u32, new: u32) {
             );
         }
     }
+
     let released = Numbers::of_enum(&old.reserved_ranges).minus(&newer.reserved_numbers);
     if !released.is_empty() {
         let declarations =
@@ -91,6 +97,7 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: u32, new: u32) {
             symbols,
         );
     }
+
     for name in
         old.reserved_names.iter().filter(|name| !newer.reserved_names.contains(name.as_str()))
     {
@@ -140,6 +147,7 @@ fn same_number(
             Symbols { old: &path, new: &new_symbol },
         );
     }
+
     if !gone && !before.contains(&after[0]) {
         // New writers emit a JSON name that old readers do not know. New readers still accept the
         // old name.

@@ -123,7 +123,9 @@ pub(super) fn compare(
         // The name moved to another number. That finding supersedes other changes of this number.
         return;
     }
-    let (was, is) = (cardinality(walk.old, before), cardinality(walk.new, after));
+
+    let was = cardinality(walk.old, before);
+    let is = cardinality(walk.new, after);
     if was == is {
         requirement(walk, &pair);
     } else {
@@ -134,6 +136,7 @@ pub(super) fn compare(
         let layer = if repeated_messages { Layer::Json } else { Layer::Wire };
         pair.add(walk, Rule::FieldCardinalityChanged, Breaks::both(layer));
     }
+
     types(walk, &pair, before.kind, after.kind);
     default(walk, &pair);
     let jstype = |field: &Field| varint(&field.options, JSTYPE_OPTION).unwrap_or(0);
@@ -144,7 +147,8 @@ pub(super) fn compare(
 
 /// Compares the field's name and JSON name. Returns whether the name moved to another number.
 fn names(walk: &mut SchemaWalk<'_>, pair: &FieldPair<'_>) -> bool {
-    let (before, after) = (pair.before, pair.after);
+    let before = pair.before;
+    let after = pair.after;
     if before.name != after.name {
         let moved = pair.new.named(&before.name);
         if let Some(moved) = moved {
@@ -205,7 +209,8 @@ fn types(walk: &mut SchemaWalk<'_>, pair: &FieldPair<'_>, before: FieldType, aft
         {
             // Changes of key and value are reported on the map field.
             let kind = |entry: &Message, number| entry.field(number).map(|field| field.kind);
-            let (old, new) = (walk.old_message(old), walk.new_message(new));
+            let old = walk.old_message(old);
+            let new = walk.new_message(new);
             for (before, after) in
                 [1, 2].into_iter().filter_map(|number| kind(old, number).zip(kind(new, number)))
             {
@@ -241,7 +246,8 @@ fn types(walk: &mut SchemaWalk<'_>, pair: &FieldPair<'_>, before: FieldType, aft
 fn default(walk: &mut SchemaWalk<'_>, pair: &FieldPair<'_>) {
     let value =
         |field: &Field| field.default.as_deref().map(|text| canonical_default(field.kind, text));
-    let (before, after) = (value(pair.before), value(pair.after));
+    let before = value(pair.before);
+    let after = value(pair.after);
     let same_type =
         std::mem::discriminant(&pair.before.kind) == std::mem::discriminant(&pair.after.kind);
     if same_type

@@ -41,15 +41,19 @@ impl<'a> NewMessage<'a> {
 }
 
 pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: u32, new: u32) {
-    let (old, new) = (walk.old_message(old), walk.new_message(new));
+    let old = walk.old_message(old);
+    let new = walk.new_message(new);
     json_form(walk, old, new);
-    let (before, after, newer) = (by_number(old), by_number(new), NewMessage::new(new));
+    let before = by_number(old);
+    let after = by_number(new);
+    let newer = NewMessage::new(new);
     for (number, field) in &before {
         match after.get(number) {
             Some(now) => field::compare(walk, old, &newer, field, now),
             None => removed(walk, old, &newer, field),
         }
     }
+
     for (number, after) in after.iter().filter(|(_, field)| field.label == Label::Required) {
         if !before.contains_key(number) {
             let path = field::path(walk.new, new, after);
@@ -61,6 +65,7 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: u32, new: u32) {
             walk.add(Rule::RequiredAdded, &path, declarations, field::REQUIRED_ADDED, symbols);
         }
     }
+
     oneof::compare(walk, old, new);
     stricter::compare(walk, old, new);
     reservations(walk, old, &newer);
@@ -112,6 +117,7 @@ fn removed(walk: &mut SchemaWalk<'_>, old: &Message, newer: &NewMessage<'_>, fie
             Symbols { old: &path, new: &new_symbol },
         );
     }
+
     walk.add(
         rule,
         &path,
@@ -136,6 +142,7 @@ fn reservations(walk: &mut SchemaWalk<'_>, old: &Message, newer: &NewMessage<'_>
             symbols,
         );
     }
+
     for name in
         old.reserved_names.iter().filter(|name| !newer.reserved_names.contains(name.as_str()))
     {
@@ -149,6 +156,7 @@ fn reservations(walk: &mut SchemaWalk<'_>, old: &Message, newer: &NewMessage<'_>
             symbols,
         );
     }
+
     let gone = Numbers::of_message(&old.extension_ranges)
         .minus(&Numbers::of_message(&new.extension_ranges));
     if !gone.is_empty() {

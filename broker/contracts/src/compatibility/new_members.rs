@@ -22,7 +22,8 @@ pub(super) struct NewMembers {
 }
 
 pub(super) fn find(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {
-    let (before, after) = (by_number(old), by_number(new));
+    let before = by_number(old);
+    let after = by_number(new);
     let mut oneofs: BTreeMap<&str, NewMembers> = BTreeMap::new();
     for member in new.all_fields().filter(|field| !before.contains_key(&field.number)) {
         if let Some(name) = oneof::of(new, member) {
@@ -31,6 +32,7 @@ pub(super) fn find(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {
             oneofs.entry(name).or_default().added.push(added);
         }
     }
+
     for member in old.all_fields() {
         // The oneof may have been renamed, or have taken in a plain field.
         let current = after.get(&member.number).and_then(|field| oneof::of(new, field));

@@ -42,6 +42,7 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {
     shared.sort_by_key(|shared| shared.before.number);
     let oneof_before = |shared: &Shared<'_>| of(old, shared.before);
     let oneof_after = |shared: &Shared<'_>| of(new, shared.after);
+
     // Old messages may hold several fields of which a new reader keeps one.
     let joined = strays(&shared, oneof_after, oneof_before);
     // New messages may hold several fields of which an old reader keeps one.
@@ -84,6 +85,7 @@ fn strays<'a>(
             groups.entry(oneof).or_default().push(at);
         }
     }
+
     let mut strays = BTreeSet::new();
     for (name, members) in groups {
         let mut origins: BTreeMap<&str, usize> = BTreeMap::new();

@@ -55,7 +55,9 @@ impl Part {
 
 /// The names in a path. The dots of an extension's name are in its brackets.
 fn steps(path: &str) -> Vec<&str> {
-    let (mut steps, mut start, mut inside) = (Vec::new(), 0, false);
+    let mut steps = Vec::new();
+    let mut start = 0;
+    let mut inside = false;
     for (at, c) in path.char_indices() {
         match c {
             '[' => inside = true,

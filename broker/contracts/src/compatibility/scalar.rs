@@ -132,7 +132,9 @@ mod tests {
 
     #[test]
     fn types_of_one_wire_group_read_each_other_and_others_do_not() {
-        let (wire, json, source) = (Some(Layer::Wire), Some(Layer::Json), Some(Layer::Source));
+        let wire = Some(Layer::Wire);
+        let json = Some(Layer::Json);
+        let source = Some(Layer::Source);
         for (old, new, expected) in [
             (FieldType::Int32, FieldType::Int32, (None, None)),
             (FieldType::Int32, FieldType::Uint32, (source, source)),

@@ -46,12 +46,14 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {
     let (Some(compiled), names) = (&mut walk.rules, [&*old.full_name, &*new.full_name]) else {
         return;
     };
-    let (own, groups, mut fields) =
-        (compiled.own(names), compiled.groups(names), compiled.fields(names));
+    let own = compiled.own(names);
+    let groups = compiled.groups(names);
+    let mut fields = compiled.fields(names);
     let skips = [compiled.old.skips_unset(names[0]), compiled.new.skips_unset(names[1])];
     let of_message =
         |schema, message: &Message| in_force(stated(schema, "MessageRules", &message.options));
-    let (before, after) = (of_message(walk.old, old), of_message(walk.new, new));
+    let before = of_message(walk.old, old);
+    let after = of_message(walk.new, new);
     let of_group = |StricterGroup { oneof, why }| match oneof {
         Some(name) => (
             format!("{}.{name}", new.full_name),
@@ -71,21 +73,21 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {
             Symbols { old: &old.full_name, new: &new.full_name },
         );
     }
+
     let by_number: BTreeMap<u32, &Field> =
         old.all_fields().map(|field| (field.number, field)).collect();
     for after in new.all_fields() {
-        let (rules, compiled) = (
-            in_force(stated(walk.new, "FieldRules", &after.options)),
-            fields.remove(&after.number),
-        );
+        let rules = in_force(stated(walk.new, "FieldRules", &after.options));
+        let compiled = fields.remove(&after.number);
         if rules.is_empty() && compiled.is_none() {
             continue;
         }
+
         let skips = |side: usize, field: &Field| {
             skips[side].get(&field.number).copied().unwrap_or_else(|| field::has_presence(field))
         };
-        let (before, new_symbol) =
-            (by_number.get(&after.number), field::path(walk.new, new, after));
+        let before = by_number.get(&after.number);
+        let new_symbol = field::path(walk.new, new, after);
         let found = match before {
             Some(before) => {
                 let old_rules = in_force(stated(walk.old, "FieldRules", &before.options));
@@ -232,6 +234,7 @@ fn stricter(old: &[Stated], new: &[Stated]) -> Vec<(String, String)> {
             .filter(|rule| !is_expression(rule))
             .for_each(|rule| subjects.entry(subject(rule)).or_default()[side].push(rule));
     }
+
     let has = |rules: &[Stated], scope: &str, name: &str| {
         rules.iter().any(|rule| rule.scope == scope && rule.name == name)
     };
@@ -287,7 +290,8 @@ fn narrows(old: &[&Stated], new: &[&Stated]) -> bool {
 
 /// Whether a value passes the rules of one measure.
 fn accepts(rules: &[&Stated], value: &Value) -> bool {
-    let (mut lower, mut upper) = (None, None);
+    let mut lower = None;
+    let mut upper = None;
     for rule in rules {
         let Some(bound) = rule.values.keys().next() else { continue };
         match &*rule.name {
@@ -303,6 +307,7 @@ fn accepts(rules: &[&Stated], value: &Value) -> bool {
             _ => {}
         }
     }
+
     match (lower, upper) {
         // An upper bound below the lower one asks for a value outside of the range.
         (Some((low, is_above)), Some((high, is_below)))

@@ -85,7 +85,8 @@ impl Verdict {
     ) -> Result<Verdict, SchemaError> {
         let new = candidate.link()?;
         let mut new_places = None;
-        let (mut compared, mut noticed) = (Vec::with_capacity(bases.len()), BTreeMap::new());
+        let mut compared = Vec::with_capacity(bases.len());
+        let mut noticed = BTreeMap::new();
         let mut added_fields = HashSet::new();
         let mut new_members = BTreeMap::new();
         for base in bases {
@@ -110,6 +111,7 @@ impl Verdict {
                     change,
                 }));
             }
+
             for reader in readers.iter().filter(|reader| reader.version == base.version) {
                 let read = Read::new(&old, reader);
                 let places = (0..findings.len()).filter(|at| read.notices(&findings[*at].change));
@@ -144,6 +146,7 @@ impl Verdict {
         let (Some(found), Some(places)) = (found, self.noticed.get(reader)) else {
             return Vec::new();
         };
+
         let breaks = places.iter().map(|at| &found[*at]).filter(|finding| {
             let change = &finding.change;
             change.breaks.refused(rule.level, rule.direction)
@@ -291,6 +294,7 @@ pub fn describe(finding: &wire::SchemaFinding) -> String {
         }
         (false, false) => "nobody for sure",
     };
+
     // A version that no broker has numbered is 0.
     let version = if finding.version == 0 {
         "before".to_owned()

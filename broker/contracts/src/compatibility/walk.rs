@@ -104,8 +104,10 @@ pub(super) fn walk(
         }
         (None, _) => {}
     }
+
     // Node 0 holds the findings for the roots; pair n has node n + 1.
-    let (mut next, mut compared) = (0, 0);
+    let mut next = 0;
+    let mut compared = 0;
     while let Some(&pair) = walk.pairs.get(next) {
         next += 1;
         walk.current = next;
@@ -121,6 +123,7 @@ pub(super) fn walk(
                 max: format!("{COMPARED_MAX} fields and values"),
             });
         }
+
         match pair {
             Pair::Messages(old, new) => message::compare(&mut walk, old, new),
             Pair::Enums(old, new) => enumeration::compare(&mut walk, old, new),
@@ -189,6 +192,7 @@ impl<'a> SchemaWalk<'a> {
         if before == after {
             return;
         }
+
         let change = Change {
             rule: Rule::TypeRenamed,
             path: path.to_owned(),
@@ -211,7 +215,8 @@ impl<'a> SchemaWalk<'a> {
         symbols: Symbols<'_>,
     ) {
         let ChangeText { before, after } = declarations;
-        let (old_symbol, new_symbol) = (symbols.old.to_owned(), symbols.new.to_owned());
+        let old_symbol = symbols.old.to_owned();
+        let new_symbol = symbols.new.to_owned();
         let change =
             Change { rule, path: path.to_owned(), before, after, breaks, old_symbol, new_symbol };
         self.nodes[self.current].findings.push(Finding::Change(change));
@@ -268,6 +273,7 @@ impl<'a> SchemaWalk<'a> {
             })
         });
         let mut below: Vec<Breaks> = own.collect();
+
         // A fixed-point iteration. Breaks only grow and there are three layers, so each node is
         // visited a few times at most.
         let mut grown: Vec<usize> =

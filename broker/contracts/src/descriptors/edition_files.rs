@@ -118,8 +118,10 @@ impl EditionFiles {
             Some(at) => raw_files[at] = newer_descriptor(),
             None => raw_files.push(newer_descriptor()),
         }
+
         let schema = link(&raw_files)?;
-        let (mut declared, mut values) = (HashMap::new(), HashMap::new());
+        let mut declared = HashMap::new();
+        let mut values = HashMap::new();
         for (at, message) in (0..).zip(&schema.messages) {
             declared.extend(
                 message
@@ -127,6 +129,7 @@ impl EditionFiles {
                     .map(|field| ((at, field.number), Declared::new(&schema, message, field))),
             );
         }
+
         for (at, enumeration) in (0..).zip(&schema.enums) {
             let with_options = enumeration.values.iter().filter(|value| !value.options.is_empty());
             values.extend(

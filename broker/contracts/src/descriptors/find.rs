@@ -59,6 +59,7 @@ fn suggestions(schema: &LinkedFiles, name: &str) -> Vec<String> {
     if !close.is_empty() {
         return close;
     }
+
     schema
         .messages
         .iter()

@@ -253,6 +253,7 @@ impl<F: FnMut(&str, &str)> References<'_, F> {
             self.options(&file.package, &enumeration.options);
             enumeration.value.iter().for_each(|value| self.options(&file.package, &value.options));
         }
+
         for service in service {
             self.options(&file.package, &service.options);
             for method in &service.method {

@@ -62,6 +62,7 @@ pub fn check_size(raw_files: &[Bytes]) -> Result<(), SchemaError> {
         let what = format!("the contract has {} files", raw_files.len());
         return Err(SchemaError::TooMuch { file, what, max: format!("{FILES_MAX} files") });
     }
+
     // An empty definition has two bytes, and takes some hundred when it is decoded.
     let mut counted = Size::default();
     for raw in raw_files {
@@ -72,6 +73,7 @@ pub fn check_size(raw_files: &[Bytes]) -> Result<(), SchemaError> {
             max,
         })?;
     }
+
     let files = raw_files
         .iter()
         .map(|raw| FileDescriptor::decode(raw.clone()).map_err(not_a_set))
@@ -80,6 +82,7 @@ pub fn check_size(raw_files: &[Bytes]) -> Result<(), SchemaError> {
     for file in &files {
         size.note_types(file);
     }
+
     for (file, raw) in files.iter().zip(raw_files) {
         size.file(file, raw).map_err(|(what, max)| SchemaError::TooMuch {
             file: shortened(&file.name),
@@ -181,6 +184,7 @@ impl<'a> Size<'a> {
             enums.extend(&message.enum_type);
             extensions.extend(&message.extension);
         }
+
         for extension in extensions {
             *self.extensions.entry(short(&extension.extendee)).or_default() += 1;
         }
@@ -197,6 +201,7 @@ impl<'a> Size<'a> {
         for import in &file.dependency {
             self.name(0, import)?;
         }
+
         self.options("FileOptions", &file.options)?;
         for message in &file.message_type {
             self.message(file.package.len(), message)?;
@@ -204,6 +209,7 @@ impl<'a> Size<'a> {
         for enumeration in &file.enum_type {
             self.enumeration(file.package.len(), enumeration)?;
         }
+
         for extension in &file.extension {
             self.field(file.package.len(), extension)?;
         }
@@ -224,6 +230,7 @@ impl<'a> Size<'a> {
         for field in message.field.iter().chain(&message.extension) {
             self.field(name, field)?;
         }
+
         for oneof in &message.oneof_decl {
             self.name(name, &oneof.name)?;
             self.options("OneofOptions", &oneof.options)?;
@@ -231,6 +238,7 @@ impl<'a> Size<'a> {
         for range in &message.extension_range {
             self.options("ExtensionRangeOptions", &range.options)?;
         }
+
         for enumeration in &message.enum_type {
             self.enumeration(name, enumeration)?;
         }
@@ -346,7 +354,9 @@ const AGGREGATE_VALUE: u32 = 8;
 
 /// How deep the messages in the text of an option nest.
 pub(super) fn check_depth(text: &[u8]) -> Result<(), (String, String)> {
-    let (mut depth, mut quote, mut bytes) = (0usize, None, text.iter());
+    let mut depth = 0usize;
+    let mut quote = None;
+    let mut bytes = text.iter();
     while let Some(&byte) = bytes.next() {
         match (quote, byte) {
             (Some(_), b'\\') => drop(bytes.next()),

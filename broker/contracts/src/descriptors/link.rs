@@ -45,6 +45,7 @@ fn check_imports(files: &[FileDescriptor]) -> Result<(), SchemaError> {
             return Err(SchemaError::DuplicateFile { file: file.name.clone() });
         }
     }
+
     for file in files {
         if let Some(import) = file.dependency.iter().find(|import| !names.contains(import.as_str()))
         {
@@ -95,12 +96,14 @@ impl<'a> Linker<'a> {
                 scope = self.define(index, &scope, part, SymbolKind::Package)?;
             }
         }
+
         for message in &file.message_type {
             self.collect_message(index, &file.package, features, message)?;
         }
         for enumeration in &file.enum_type {
             self.collect_enum(index, &file.package, features, enumeration)?;
         }
+
         for extension in &file.extension {
             self.collect_extension(index, &file.package, features, extension)?;
         }
@@ -128,6 +131,7 @@ impl<'a> Linker<'a> {
         if flag(&options, 7) {
             self.map_entries.insert(to_u32(self.messages.len()));
         }
+
         self.messages.push(Collected {
             descriptor: message,
             full_name: full_name.clone(),
@@ -138,6 +142,7 @@ impl<'a> Linker<'a> {
         for nested in &message.nested_type {
             self.collect_message(file, &full_name, features, nested)?;
         }
+
         for enumeration in &message.enum_type {
             self.collect_enum(file, &full_name, features, enumeration)?;
         }
@@ -226,6 +231,7 @@ impl<'a> Linker<'a> {
         for collected in &self.extensions {
             self.extend(&mut messages, &mut extended, collected)?;
         }
+
         let schema = LinkedFiles { files: self.files, messages, enums, symbols: self.symbols };
         check_maps(&schema)?;
         Ok(schema)
@@ -240,6 +246,7 @@ impl<'a> Linker<'a> {
                 "an enum must have at least one value",
             ));
         }
+
         let values = descriptor
             .value
             .iter()
@@ -289,6 +296,7 @@ impl<'a> Linker<'a> {
                 options: joined(&oneof.options),
             });
         }
+
         let mut names = HashSet::new();
         let mut numbers = HashSet::new();
         for field in &descriptor.field {
@@ -310,11 +318,13 @@ impl<'a> Linker<'a> {
                     "the message has two fields with this name",
                 ));
             }
+
             if !numbers.insert(linked.number) {
                 let reason =
                     format!("the message has two fields with the number {}", linked.number);
                 return Err(self.invalid(site.file, &site.symbol, &reason));
             }
+
             if let Some(oneof) = linked.oneof {
                 match message.oneofs.get_mut(oneof as usize) {
                     None => {
@@ -377,6 +387,7 @@ impl<'a> Linker<'a> {
             );
             return Err(self.invalid(site.file, &site.symbol, &reason));
         }
+
         if !extended.numbers.insert(linked.number) {
             let reason = format!(
                 "`{}` already has a field with the number {}",
@@ -384,6 +395,7 @@ impl<'a> Linker<'a> {
             );
             return Err(self.invalid(site.file, &site.symbol, &reason));
         }
+
         if linked.label == Label::Required || linked.oneof.is_some() {
             return Err(self.invalid(
                 site.file,
@@ -407,6 +419,7 @@ impl<'a> Linker<'a> {
                 format!("the number {} must be between 1 and {}", field.number, site.number_max);
             return Err(self.invalid(site.file, &site.symbol, &reason));
         }
+
         let options = joined(&field.options);
         let features = site.features.overridden(&options, Options::Field);
         let label = match field.label {
@@ -439,6 +452,7 @@ impl<'a> Linker<'a> {
         {
             kind = FieldType::Group(target);
         }
+
         let oneof =
             match field.oneof_index {
                 None => None,
@@ -585,6 +599,7 @@ impl Extended {
                 _ => open.push((start, end)),
             }
         }
+
         Extended {
             message_set: flag(&message.options, 1),
             numbers: message.fields.iter().map(|field| field.number).collect(),

@@ -144,6 +144,7 @@ impl<'a> Lower<'a> {
                 (number, value) => put(&mut lowered, number, value),
             }
         }
+
         for name in oneofs {
             let mut oneof = Vec::new();
             put(&mut oneof, 1, RawValue::Bytes(name.as_bytes()));
@@ -191,6 +192,7 @@ fn field_lowered(
             (number, value) => put(&mut out, number, value),
         }
     }
+
     let label = match linked.label {
         Label::Optional => 1,
         Label::Required => 2,
@@ -203,6 +205,7 @@ fn field_lowered(
     if linked.label == Label::Repeated && linked.kind.packable() {
         put(&mut options, 2, RawValue::Varint(u64::from(linked.features.packed)));
     }
+
     if !options.is_empty() {
         put(&mut out, 8, RawValue::Bytes(&options));
     }

@@ -26,7 +26,8 @@ const JSON_NAME: u32 = 10;
 pub(crate) fn has_name_conflict(file: &FileDescriptor) -> bool {
     let mut stack: Vec<&MessageDescriptor> = file.message_type.iter().collect();
     while let Some(message) = stack.pop() {
-        let (mut names, mut json_names) = (HashSet::new(), HashSet::new());
+        let mut names = HashSet::new();
+        let mut json_names = HashSet::new();
         let letters = |field: &FieldDescriptor| field.name.replace('_', "").to_ascii_lowercase();
         if message
             .field
@@ -118,8 +119,8 @@ fn renamed(
     names: &dyn Fn(&MessageDescriptor) -> Vec<String>,
 ) -> Vec<u8> {
     let mut out = Vec::with_capacity(raw.len());
-    let (mut names_of_fields, mut nested) =
-        (names(message).into_iter(), message.nested_type.iter());
+    let mut names_of_fields = names(message).into_iter();
+    let mut nested = message.nested_type.iter();
     for field in RawFields::new(raw) {
         match (field.number, field.value) {
             (FIELD, RawValue::Bytes(raw)) if let Some(name) = names_of_fields.next() => {

@@ -174,6 +174,7 @@ impl LinkedFiles {
         for &root in roots {
             reach(root, &mut message_seen, &mut closure.messages);
         }
+
         let mut next = 0;
         while let Some(&index) = closure.messages.get(next) {
             next += 1;

@@ -95,6 +95,7 @@ fn regular<'a>(
         let Some(encoded) = encoded(&field, json, depth).map_err(|error| error.under(key))? else {
             continue;
         };
+
         if let Some(oneof) = &field.oneof
             && let Some(other) = oneofs.insert(oneof.clone(), key)
         {
@@ -181,6 +182,7 @@ fn list(field: &Field, packed: bool, json: &Json, depth: usize) -> Result<Vec<u8
         };
         done.map_err(|error| error.at(index))?;
     }
+
     if packed && !out.is_empty() {
         let mut run = Vec::with_capacity(out.len() + 8);
         put_bytes(field.number, &out, &mut run);
@@ -193,8 +195,8 @@ fn map(field: &Field, json: &Json, depth: usize) -> Result<Vec<u8>, JsonError> {
     let Kind::Message(entry) = &field.kind else {
         return Err(JsonError::new("the map has no entries"));
     };
-    let (key_kind, value_kind) =
-        (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
+    let key_kind = entry.map_entry_key_field().kind();
+    let value_kind = entry.map_entry_value_field().kind();
     let mut entries: BTreeMap<MapKey, Vec<u8>> = BTreeMap::new();
     for (key, json) in object(json, || "an object, a map".to_owned())? {
         let (key, encoded) =
@@ -204,6 +206,7 @@ fn map(field: &Field, json: &Json, depth: usize) -> Result<Vec<u8>, JsonError> {
             return Err(JsonError::new("the key is given twice").at(shown));
         }
     }
+
     let mut out = Vec::new();
     entries.values().for_each(|entry| put_bytes(field.number, entry, &mut out));
     Ok(out)
@@ -258,6 +261,7 @@ fn any(descriptor: &MessageDescriptor, json: &Json, depth: usize) -> Result<Vec<
             "expected {TYPE:?} once, with a URL that ends in the type's full name"
         )));
     };
+
     let type_url = text(type_url).map_err(|error| error.under(TYPE))?;
     let inner = any_type(descriptor, type_url).map_err(|error| error.under(TYPE))?;
     let rest = || entries.iter().filter(|(key, _)| key != TYPE);

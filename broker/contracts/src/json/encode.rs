@@ -64,6 +64,7 @@ fn entries(message: &DynamicMessage, depth: usize) -> Result<Vec<(String, Json)>
             numbered.push((field.number, (field.json_name, json)));
         }
     }
+
     // `prost-reflect` treats -0.0 as zero, and therefore as unset.
     for field in descriptor.fields().filter(|field| {
         matches!(field.kind(), Kind::Double | Kind::Float) && !field.supports_presence()

@@ -39,10 +39,12 @@ impl Time {
                 "it is outside of the years 1 to 9999, or its nanos are not from 0 to 999999999",
             ));
         }
-        let (days, second) =
-            (self.seconds.div_euclid(SECONDS_PER_DAY), self.seconds.rem_euclid(SECONDS_PER_DAY));
+        let days = self.seconds.div_euclid(SECONDS_PER_DAY);
+        let second = self.seconds.rem_euclid(SECONDS_PER_DAY);
         let (year, month, day) = date(days);
-        let (hour, minute, second) = (second / 3_600, second / 60 % 60, second % 60);
+        let hour = second / 3_600;
+        let minute = second / 60 % 60;
+        let second = second % 60;
         let fraction = fraction(self.nanos.unsigned_abs());
         Ok(format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z"))
     }
@@ -81,14 +83,18 @@ impl Time {
         if separators.iter().any(|(at, separator)| parts[*at] != *separator) {
             return None;
         }
-        let (year, month, day) =
-            (digits(&local[0..4])?, digits(&local[5..7])?, digits(&local[8..10])?);
-        let (hour, minute, second) =
-            (digits(&local[11..13])?, digits(&local[14..16])?, digits(&local[17..19])?);
+
+        let year = digits(&local[0..4])?;
+        let month = digits(&local[5..7])?;
+        let day = digits(&local[8..10])?;
+        let hour = digits(&local[11..13])?;
+        let minute = digits(&local[14..16])?;
+        let second = digits(&local[17..19])?;
         let days = days(year, month, day)?;
         if hour > 23 || minute > 59 || second > 59 {
             return None;
         }
+
         let (nanos, zone) = match rest.strip_prefix('.') {
             Some(rest) => {
                 let end = rest.find(|letter: char| !letter.is_ascii_digit())?;
@@ -146,7 +152,8 @@ pub(crate) fn zone_seconds(zone: &str) -> Option<i64> {
     };
     let (hours, minutes) =
         offset.split_once(':').filter(|(hours, minutes)| hours.len() == 2 && minutes.len() == 2)?;
-    let (hours, minutes) = (digits(hours)?, digits(minutes)?);
+    let hours = digits(hours)?;
+    let minutes = digits(minutes)?;
     (hours <= 23 && minutes <= 59).then_some(sign * (hours * 3_600 + minutes * 60))
 }
 
@@ -258,6 +265,7 @@ mod tests {
             assert_eq!(Time::duration(text), Some(Time { seconds, nanos }));
             assert_eq!(Time { seconds, nanos }.duration_text().as_deref(), Ok(text));
         }
+
         for text in [
             "",
             "s",

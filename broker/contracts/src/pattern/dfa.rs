@@ -39,7 +39,9 @@ impl Dfa {
 
     fn build(nfa: &Nfa, steps: &mut Steps) -> Option<Dfa> {
         steps.charge(128 * (8 + nfa.classes.len())).ok()?;
-        let (mut columns, mut examples, mut known) = ([0; 128], Vec::new(), HashMap::new());
+        let mut columns = [0; 128];
+        let mut examples = Vec::new();
+        let mut known = HashMap::new();
         for byte in 0..128u8 {
             let classes: Vec<bool> =
                 nfa.classes.iter().map(|ranges| contains(ranges, byte.into())).collect();
@@ -52,7 +54,8 @@ impl Dfa {
         examples.push(None);
 
         let width = examples.len();
-        let (mut cells, mut search) = (vec![MATCHED; width], nfa.search());
+        let mut cells = vec![MATCHED; width];
+        let mut search = nfa.search();
         // Row 1 is the start of the text. No other row is the same, because only there `^` holds.
         let mut rows: Vec<Vec<usize>> = vec![Vec::new(), Vec::new()];
         let mut offsets: HashMap<Vec<usize>, u16> = HashMap::new();

@@ -67,7 +67,9 @@ impl Nfa {
 
     pub(super) fn is_match(&self, text: &str, steps: &mut Steps) -> Evaluated<bool> {
         steps.allocate(self.states.len() / 4)?;
-        let (mut search, mut chars, mut before) = (self.search(), text.chars(), None);
+        let mut search = self.search();
+        let mut chars = text.chars();
+        let mut before = None;
         loop {
             let after = chars.next();
             if self.advance(&mut search, Position { before, after }, steps)? {
@@ -106,6 +108,7 @@ impl Nfa {
                 State::Either(first, second) => search.pending.extend([first, second]),
             }
         }
+
         if let Some(c) = position.after {
             search.pending.extend(
                 search

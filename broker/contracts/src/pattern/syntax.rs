@@ -106,7 +106,8 @@ impl Rewriter<'_> {
     }
 
     fn class(&mut self) {
-        let (begin, wide_before) = (self.out.len(), self.wide_classes);
+        let begin = self.out.len();
+        let wide_before = self.wide_classes;
         self.out.push('[');
         self.copy(usize::from(self.rest.starts_with('^')));
         let mut is_first = true;
@@ -129,6 +130,7 @@ impl Rewriter<'_> {
                 self.take().map(|end| self.class_member(end));
             }
         }
+
         let class = &self.out[begin + 1..];
         let reaches_far =
             class.split('-').skip(1).any(|end| end.starts_with(|c: char| c > NEAR_MAX));

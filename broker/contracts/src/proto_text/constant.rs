@@ -64,6 +64,7 @@ impl Constants<'_> {
                 })),
             }
         }
+
         for (extension, value) in message.extensions() {
             let name = extension.full_name();
             parts.extend(
@@ -90,8 +91,8 @@ impl Constants<'_> {
 
     fn map_entries(self, field: &FieldDescriptor, entries: &HashMap<MapKey, Value>) -> Vec<String> {
         let Kind::Message(entry) = field.kind() else { return Vec::new() };
-        let (key_kind, value_kind) =
-            (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
+        let key_kind = entry.map_entry_key_field().kind();
+        let value_kind = entry.map_entry_value_field().kind();
         let mut said: Vec<String> = entries
             .iter()
             .map(|(key, value)| {

@@ -46,6 +46,7 @@ impl SourceFeatures {
         if !options.has_field_by_name("features") {
             return Ok(options);
         }
+
         if let Some(Value::Message(features)) = options.get_field_by_name_mut("features") {
             if let Some(unknown) = features.unknown_fields().next() {
                 return Err(format!(
@@ -53,6 +54,7 @@ impl SourceFeatures {
                     unknown.number()
                 ));
             }
+
             let mut set = |name: &str, value: i32| {
                 features
                     .try_set_field_by_name(name, Value::EnumNumber(value))
@@ -63,6 +65,7 @@ impl SourceFeatures {
                 // Everything in the file inherits a file-level feature.
                 self.needs_legacy_style = !is_of_file;
             }
+
             if self.needs_export && is_of_file {
                 set("default_symbol_visibility", EXPORT_ALL)?;
             }

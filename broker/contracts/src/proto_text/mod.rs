@@ -182,8 +182,10 @@ impl Writer<'_> {
         if !file.package().is_empty() {
             self.line(&format!("package {};", file.package()));
         }
+
         let numbers = |numbers: &[i32]| numbers.iter().copied().collect::<BTreeSet<i32>>();
-        let (public, weak) = (numbers(&file.public_dependency), numbers(&file.weak_dependency));
+        let public = numbers(&file.public_dependency);
+        let weak = numbers(&file.weak_dependency);
         for (number, import) in (0..).zip(&file.dependency) {
             let kind = match (public.contains(&number), weak.contains(&number)) {
                 (true, _) => "public ",
@@ -192,6 +194,7 @@ impl Writer<'_> {
             };
             self.line(&format!("import {kind}{};", quoted(import.as_bytes())));
         }
+
         for import in std::mem::take(&mut self.additions.option_imports) {
             self.line(&format!("import option {};", quoted(import.as_bytes())));
         }
@@ -219,6 +222,7 @@ impl Writer<'_> {
                             method.name()
                         ));
                     }
+
                     let stream = |streams| if streams { "stream " } else { "" };
                     let head = format!(
                         "rpc {}({}.{}) returns ({}.{})",
@@ -288,6 +292,7 @@ impl Writer<'_> {
         for field in &message.field {
             members.entry(field.oneof_index.unwrap_or(-1)).or_default().push(field);
         }
+
         let oneofs: Vec<_> = descriptor.oneofs().collect();
         for field in &message.field {
             match field.oneof_index.filter(|_| !field.proto3_optional()) {
@@ -310,6 +315,7 @@ impl Writer<'_> {
                 }
             }
         }
+
         let groups = groups(&message.extension);
         self.extensions(name, &message.extension, &mut nested, &groups);
         nested.rest().for_each(|nested| self.message(name, nested));
@@ -384,7 +390,8 @@ impl Writer<'_> {
         let brackets = brackets(field, options);
         match (map, own) {
             (Some(entry), _) => {
-                let (key, value) = (type_name(&entry.field[0]), type_name(&entry.field[1]));
+                let key = type_name(&entry.field[0]);
+                let value = type_name(&entry.field[1]);
                 self.line(&format!(
                     "map<{key}, {value}> {} = {}{brackets};",
                     field.name(),
@@ -445,6 +452,7 @@ impl Writer<'_> {
                         in_brackets(&options)
                     ));
                 }
+
                 let ranges: Vec<_> = enumeration
                     .reserved_range
                     .iter()
@@ -524,6 +532,7 @@ fn brackets(field: &FieldDescriptorProto, options: Vec<(String, String)>) -> Str
             },
         ));
     }
+
     if let Some(json_name) = field
         .json_name
         .as_deref()

@@ -72,6 +72,7 @@ impl QueueContract {
         if !is_active {
             check_form()?;
         }
+
         let unknown = if is_active { unknown } else { Unknown::Accept };
         let checked = match side {
             Side::Message => active.contract.validate_with_rules(payload, unknown, now_ms),
@@ -79,6 +80,7 @@ impl QueueContract {
         };
         let Err(violation) = checked else { return Ok(None) };
         let error = violation.to_error(active.version);
+
         // If the active version cannot parse another version's payload, the rules cannot be
         // checked. That counts as a rule violation.
         let is_about_rules = !is_active || violation.kind == ViolationKind::Rule;

@@ -133,16 +133,19 @@ impl ExactWalk<'_> {
                 end_group(tag, tag_at, group)?;
                 return Ok(at);
             }
+
             let Some(index) = self.tables.find_field(message, tag.number) else {
                 self.path.push(PathSegment::Unknown(tag.number));
                 at = self.unknown(tag, tag_at, Span { at, end: span.end }, levels)?;
                 self.path.pop();
                 continue;
             };
+
             self.path.push(self.step(node, index));
             at = self.known(node, index, tag, tag_at, Span { at, end: span.end }, levels)?;
             self.path.pop();
         }
+
         node.end = at;
         match group {
             None => Ok(at),
@@ -184,12 +187,14 @@ impl ExactWalk<'_> {
         if field.label == Label::Required && !node.present.contains(&index) {
             node.present.push(index);
         }
+
         if let Some(oneof) = field.oneof {
             let held = node.oneofs.insert(oneof, index);
             if let Some(held) = held.filter(|held| *held != index) {
                 node.children.remove(&held);
             }
         }
+
         let packed = tag.wire == 2 && field.label == Label::Repeated && field.kind.packable();
         if tag.wire != field.kind.wire() && !packed {
             return Err(WireError {
@@ -204,12 +209,14 @@ impl ExactWalk<'_> {
                 ),
             });
         }
+
         let mut at = span.at;
         if packed {
             let run = self.delimited(&mut at, span.end, tag_at)?;
             self.packed(field, run, tag_at)?;
             return Ok(at);
         }
+
         match field.kind {
             FieldKind::String => {
                 let value = self.delimited(&mut at, span.end, tag_at)?;
@@ -298,6 +305,7 @@ impl ExactWalk<'_> {
             if tag.wire == 4 {
                 end_group(tag, tag_at, None)?;
             }
+
             match tables.find_field(message, tag.number) {
                 None => {
                     self.path.push(PathSegment::Unknown(tag.number));
@@ -316,11 +324,13 @@ impl ExactWalk<'_> {
                 }
             }
         }
+
         let value = tables.find_field(message, 2).expect("linked map entries have a value");
         let info = tables.field(value);
         if info.kind != FieldKind::Message || !tables.info(info.target).checked {
             return Ok(());
         }
+
         // An entry without a value has a default one, which may lack what it requires.
         let default = MessageState { end: span.end, ..MessageState::default() };
         let value = entry.children.remove(&value).unwrap_or(default);
@@ -389,6 +399,7 @@ impl ExactWalk<'_> {
                 what: format!("is not in the contract (field number {})", tag.number),
             });
         }
+
         let mut at = span.at;
         match tag.wire {
             0 => {
@@ -409,12 +420,14 @@ impl ExactWalk<'_> {
                             what: "is a group that never ends".to_owned(),
                         });
                     }
+
                     let inner_at = at;
                     let inner = self.tag(&mut at, span.end)?;
                     if inner.wire == 4 {
                         end_group(inner, inner_at, Some(group))?;
                         break;
                     }
+
                     self.path.push(PathSegment::Unknown(inner.number));
                     at = self.unknown(inner, inner_at, Span { at, end: span.end }, levels)?;
                     self.path.pop();
@@ -439,7 +452,8 @@ impl ExactWalk<'_> {
                 return Err(broken("has a tag over five bytes or above 2^32-1"));
             }
         };
-        let (number, wire) = (tag >> 3, (tag & 7) as u8);
+        let number = tag >> 3;
+        let wire = (tag & 7) as u8;
         match wire {
             6 | 7 => Err(broken(&format!("has a tag with wire type {wire}, which does not exist"))),
             _ if number == 0 => Err(broken("has a tag with field number 0")),
@@ -467,6 +481,7 @@ impl ExactWalk<'_> {
             let what = format!("has a length of {len} bytes where {left} are left");
             return Err(broken(ViolationKind::Truncated, &what));
         }
+
         let span = Span { at: *at, end: *at + len };
         *at = span.end;
         Ok(span)
@@ -518,6 +533,7 @@ impl ExactWalk<'_> {
         for missing in node.missing_values.into_values() {
             found = earlier(found, Some(missing));
         }
+
         for (index, child) in node.children {
             let missing = self.missing(self.tables.field(index).target, child);
             found = earlier(found, missing.map(|missing| missing.below(PathSegment::Field(index))));

@@ -50,6 +50,7 @@ impl<const STRICT: bool> WireWalk<'_, STRICT> {
                 }
                 break;
             };
+
             let tag;
             if first < 0x80 {
                 tag = u32::from(first);
@@ -57,6 +58,7 @@ impl<const STRICT: bool> WireWalk<'_, STRICT> {
             } else {
                 (tag, s) = long_tag(s)?;
             }
+
             let number = tag >> 3;
             let slot = match dense.get(number as usize) {
                 Some(slot) => *slot,

@@ -185,6 +185,7 @@ impl Tables {
             messages.push(table);
             infos.push(info);
         }
+
         Tables {
             messages: messages.into(),
             dense: compiler.dense.into(),
@@ -401,6 +402,7 @@ impl Compiler<'_> {
             if bit != BIT_OTHER {
                 need |= 1 << bit;
             }
+
             let slot = Slot {
                 shape: shape(info.kind),
                 wire: info.kind.wire(),
@@ -411,6 +413,7 @@ impl Compiler<'_> {
             slots.push((info.number, slot));
             self.fields.push(info);
         }
+
         let info = MessageInfo {
             name: self.intern(&message.full_name),
             fields_start,
@@ -425,6 +428,7 @@ impl Compiler<'_> {
         for (number, slot) in &slots[..dense_count] {
             self.dense[dense_start + *number as usize] = *slot;
         }
+
         let sparse_start = self.sparse.len();
         self.sparse.extend_from_slice(&slots[dense_count..]);
         let table = MessageTable {
@@ -509,6 +513,7 @@ fn checked(schema: &LinkedFiles, messages: &[u32], index: &HashMap<u32, u32>) ->
             }
         }
     }
+
     while let Some(used) = pending.pop() {
         for &user in &users[used as usize] {
             if !std::mem::replace(&mut checked[user as usize], true) {

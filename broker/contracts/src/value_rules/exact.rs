@@ -83,6 +83,7 @@ impl<'a> RuleChecker<'a> {
             }
             self.group(group, set)?;
         }
+
         for field in &rules.fields {
             self.at(RuleSegment::Field(field.index), |checker| {
                 checker.field(reader, field, &narrowed(field.index))
@@ -114,6 +115,7 @@ impl<'a> RuleChecker<'a> {
                 )
             });
         }
+
         let tables = &self.rules.tables;
         let names = group
             .members
@@ -136,7 +138,8 @@ impl<'a> RuleChecker<'a> {
         rules: &'a FieldRules,
         message: &Message<'a>,
     ) -> RuleResult {
-        let (index, tables) = (rules.index, reader.tables);
+        let index = rules.index;
+        let tables = reader.tables;
         let field = tables.field(index);
         let count = if field.is_repeated() { reader.count(message, index)? } else { 0 };
         let single = if field.is_repeated() { None } else { reader.single(message, index)? };
@@ -149,6 +152,7 @@ impl<'a> RuleChecker<'a> {
                 .report
                 .broken(&Label::new("required", "required", ""), "value is required");
         }
+
         if !is_set && rules.only_if_set {
             return Ok(());
         }
@@ -156,6 +160,7 @@ impl<'a> RuleChecker<'a> {
             let value = single.unwrap_or_else(|| reader.default(index));
             return self.value_and_inner(reader, &rules.whole, rules.inner, index, value);
         }
+
         self.collection(reader, &rules.whole, message, index, count)?;
         if rules.keys.is_empty() && rules.items.is_empty() && rules.inner.is_none() {
             return Ok(());

@@ -72,7 +72,9 @@ impl<'a, const STRICT: bool> RuleWalk<'a, STRICT> {
         let tables = self.reader.tables;
         let message = &tables.messages[plan.message as usize];
         let dense = tables.dense_of(message);
-        let (mut s, mut seen, mut present) = (all, Seen::default(), 0u64);
+        let mut s = all;
+        let mut seen = Seen::default();
+        let mut present = 0u64;
         let body = loop {
             let before = s;
             let tag;
@@ -107,6 +109,7 @@ impl<'a, const STRICT: bool> RuleWalk<'a, STRICT> {
         if present & message.need != message.need || seen.set & plan.required != plan.required {
             return Err(Inconclusive);
         }
+
         if plan.defaults & !seen.occurred != 0 || plan.has_more {
             self.finish(plan, &seen, body)?;
         }
@@ -182,13 +185,16 @@ impl<'a, const STRICT: bool> RuleWalk<'a, STRICT> {
         {
             return Err(Inconclusive);
         }
+
         if !seen.note(watch, integer(watch.kind, bits) == 0)? {
             return Ok(());
         }
         if !watch.checks.expressions.is_empty() {
             return self.evaluate_value(watch, &Stored::Number(bits));
         }
-        let (number, now) = (ordinal(watch.kind, bits), self.checker.now);
+
+        let number = ordinal(watch.kind, bits);
+        let now = self.checker.now;
         let passes =
             |test: &Test| matches!(test, Test::Number(test) if test.passes(number, tables, now));
         if watch.checks.tests.iter().all(passes) { Ok(()) } else { Err(Inconclusive) }
@@ -259,12 +265,14 @@ impl<'a, const STRICT: bool> RuleWalk<'a, STRICT> {
         }) {
             return Err(Inconclusive);
         }
+
         let mut absent = plan.defaults & !seen.occurred;
         while absent != 0 {
             let watch = &plan.watches[absent.trailing_zeros() as usize];
             self.evaluate_value(watch, &self.reader.default(watch.index))?;
             absent &= absent - 1;
         }
+
         for collection in plan
             .collections
             .iter()
@@ -282,6 +290,7 @@ impl<'a, const STRICT: bool> RuleWalk<'a, STRICT> {
                 count,
             )?;
         }
+
         plan.own.iter().try_for_each(|own| {
             Ok(self.checker.own_expressions(&mut self.reader, own, &message)?)
         })

@@ -86,10 +86,8 @@ impl ValueRules {
         tables: &Arc<Tables>,
     ) -> Arc<ValueRules> {
         static NONE: LazyLock<Arc<ValueRules>> = LazyLock::new(Arc::default);
-        let (rules, older) = (
-            compile::compile(schema, raw_files, roots, tables),
-            warnings::of_older_rules(schema, roots),
-        );
+        let rules = compile::compile(schema, raw_files, roots, tables);
+        let older = warnings::of_older_rules(schema, roots);
         if rules.is_none() && older.is_none() {
             return Arc::clone(&NONE);
         }

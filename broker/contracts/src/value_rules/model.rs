@@ -80,8 +80,8 @@ impl Label {
     const ID_CHARS_MAX: usize = 200;
 
     pub(super) fn new(id: &str, path: &str, message: &str) -> Label {
-        let (id, path) =
-            (printable(id, Label::ID_CHARS_MAX), printable(path, Label::MESSAGE_CHARS_MAX));
+        let id = printable(id, Label::ID_CHARS_MAX);
+        let path = printable(path, Label::MESSAGE_CHARS_MAX);
         Label { id, path, message: printable(message, Label::MESSAGE_CHARS_MAX) }
     }
 }

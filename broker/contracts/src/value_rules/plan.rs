@@ -127,6 +127,7 @@ impl Plan {
         if watched.len() > WATCHES_MAX || rules.groups.len() > GROUPS_MAX {
             return Plan { message, is_wide: true, has_more: true, ..Plan::default() };
         }
+
         let mut plan = Plan::watching(tables, message, &watched);
         let position = |index: u32| watched.partition_point(|other| *other < index);
         plan.own = Some(Arc::clone(&rules.own)).filter(|own| !own.is_empty());
@@ -136,6 +137,7 @@ impl Plan {
                 group.required,
             ));
         }
+
         for field in &rules.fields {
             let at = position(field.index);
             plan.required |= u64::from(field.required) << at;
@@ -150,6 +152,7 @@ impl Plan {
                 plan.single(tables, at, &field.whole, field.only_if_set);
             }
         }
+
         plan.has_more =
             !plan.groups.is_empty() || !plan.collections.is_empty() || plan.own.is_some();
         plan
@@ -218,6 +221,7 @@ impl Plan {
             watch.checks = Arc::clone(&field.items);
             watch.zero_passes = field.items.ignores_zero;
         }
+
         if field.whole.is_empty() {
             return;
         }

@@ -68,7 +68,8 @@ impl Report<'_> {
 
     fn add(&mut self, label: &Label, message: &str, unevaluated: bool) -> Result<(), Halt> {
         if self.violations.len() < self.violations_max {
-            let (path, message) = (self.path_text(), printable(message, Label::MESSAGE_CHARS_MAX));
+            let path = self.path_text();
+            let message = printable(message, Label::MESSAGE_CHARS_MAX);
             let for_key = matches!(self.path.last(), Some(RuleSegment::Key(_)));
             let subject = match self.path.last() {
                 None => "the message".to_owned(),

@@ -125,13 +125,15 @@ impl<'r> RuleComparison<'r> {
         old: Option<&FieldRules>,
         new: &FieldRules,
     ) -> Option<Stricter> {
-        let (fields, (old_tables, new_tables)) =
-            ([old_index, new.index], (self.versions.old, self.versions.new));
-        let (before, after) = (old_tables.field(old_index), new_tables.field(new.index));
+        let fields = [old_index, new.index];
+        let old_tables = self.versions.old;
+        let new_tables = self.versions.new;
+        let before = old_tables.field(old_index);
+        let after = new_tables.field(new.index);
         let (keys, elements) = match before.map && after.map {
             true => {
-                let (old, new) =
-                    (entry_fields(old_tables, old_index), entry_fields(new_tables, new.index));
+                let old = entry_fields(old_tables, old_index);
+                let new = entry_fields(new_tables, new.index);
                 ([old.0, new.0], [old.1, new.1])
             }
             false => (fields, fields),
@@ -146,6 +148,7 @@ impl<'r> RuleComparison<'r> {
         {
             return Some(Stricter::Reading(why));
         }
+
         let within = numbers_within(if before.is_repeated() { old_items } else { old_whole });
         let whole =
             |versions: &mut Versions<'_>, used| versions.value(fields, used, within.clone());
@@ -160,6 +163,7 @@ impl<'r> RuleComparison<'r> {
                     versions.element(elements, used, within.clone())
                 })
             });
+
         // If the old type has no rules, the comparison of the two types finds the new ones.
         let element = old_tables.field(elements[0]);
         let was_skipped = !element.is_message()
@@ -197,6 +201,7 @@ impl<'r> RuleComparison<'r> {
         {
             return Some(Stricter::Reading(format!("the enum loses the value `{lost}`")));
         }
+
         // `required` alone asks only whether the field is there, and a closed enum decides that by
         // its values.
         let is_read = !new.tests.is_empty()
@@ -257,7 +262,8 @@ impl<'r> RuleComparison<'r> {
         old: &[Group],
         new: &Group,
     ) -> Result<(), Option<String>> {
-        let (old_tables, new_tables) = (self.versions.old, self.versions.new);
+        let old_tables = self.versions.old;
+        let new_tables = self.versions.new;
         self.versions
             .charge(old.iter().map(|group| group.members.len() + new.members.len()).sum())?;
         // Maps the old index of each member that old payloads can have to its new index.
@@ -277,6 +283,7 @@ impl<'r> RuleComparison<'r> {
         {
             return Err(None);
         }
+
         if !new.required {
             return Ok(());
         }

@@ -33,6 +33,7 @@ pub(super) fn of_older_rules(schema: &LinkedFiles, roots: &[u32]) -> Option<Stri
         let own = fields.map(|field| &field.name).chain(oneofs.map(|oneof| &oneof.name));
         names.extend(own.map(|name| (&message.full_name, name)));
     }
+
     let mut named: Vec<String> = names
         .iter()
         .take(NAMED_MAX)
@@ -68,6 +69,7 @@ pub(super) fn of_nested_loops(compiled: &Compiled) -> Vec<String> {
             .and_then(|field| longest.get(&field).copied()),
     };
     let mut warnings = Vec::new();
+
     // `this` is the field whose whole value the checks apply to.
     let mut look_at = |checks: &Checks, this: Option<u32>, place: &dyn Fn() -> String| {
         for (program, label) in &checks.expressions {

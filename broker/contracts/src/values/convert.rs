@@ -71,6 +71,7 @@ impl<'a> Reader<'a> {
             }
             return Ok(Value::Map(Rc::new(entries)));
         }
+
         let mut elements = Vec::new();
         self.elements::<EvaluationError>(message, index, |reader, element| {
             reader.steps.hold(1)?;

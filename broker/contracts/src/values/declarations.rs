@@ -57,7 +57,9 @@ pub(crate) enum WellKnown {
 
 impl Declarations {
     pub(crate) fn of(schema: &LinkedFiles, closure: &Closure) -> Declarations {
-        let (mut presence, mut defaults, mut json_names) = (Vec::new(), Vec::new(), Vec::new());
+        let mut presence = Vec::new();
+        let mut defaults = Vec::new();
+        let mut json_names = Vec::new();
         for message in closure.messages.iter().map(|index| schema.message(*index)) {
             let mut fields: Vec<&Field> = message.all_fields().collect();
             fields.sort_unstable_by_key(|field| field.number);
@@ -72,6 +74,7 @@ impl Declarations {
                 json_names.extend(chosen.map(|name| (index, name.into())));
             }
         }
+
         let enums =
             closure.enums.iter().map(|index| schema.enumeration(*index)).map(|enumeration| {
                 EnumDeclaration {

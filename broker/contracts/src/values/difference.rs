@@ -53,7 +53,8 @@ impl<'t> Versions<'t> {
 
     /// Compares a field as an expression reads it from its message.
     pub(crate) fn field(&mut self, fields: [u32; 2], used: Use) -> Alike {
-        let (old, new) = (self.old.field(fields[0]), self.new.field(fields[1]));
+        let old = self.old.field(fields[0]);
+        let new = self.new.field(fields[1]);
         if old.number != new.number {
             return Err(format!(
                 "the number of field `{}` changes from {} to {}",
@@ -100,7 +101,8 @@ impl<'t> Versions<'t> {
             (false, true) => "a list",
             (false, false) => "a single value",
         };
-        let (old, new) = (self.old.field(fields[0]), self.new.field(fields[1]));
+        let old = self.old.field(fields[0]);
+        let new = self.new.field(fields[1]);
         if shape(old) != shape(new) {
             return Err(format!(
                 "field `{}` changes from {} to {}",
@@ -109,10 +111,12 @@ impl<'t> Versions<'t> {
                 shape(new)
             ));
         }
+
         if !old.map {
             return self.element(fields, used, within);
         }
-        let (old, new) = (entry_fields(self.old, fields[0]), entry_fields(self.new, fields[1]));
+        let old = entry_fields(self.old, fields[0]);
+        let new = entry_fields(self.new, fields[1]);
         let entries = self
             .element([old.0, new.0], used, ANY_NUMBER)
             .and_then(|()| self.element([old.1, new.1], used, within));
@@ -126,7 +130,8 @@ impl<'t> Versions<'t> {
         used: Use,
         within: RangeInclusive<i128>,
     ) -> Alike {
-        let (old, new) = (self.old.field(fields[0]), self.new.field(fields[1]));
+        let old = self.old.field(fields[0]);
+        let new = self.new.field(fields[1]);
         let keeps_numbers = numbers(old.kind).zip(numbers(new.kind)).is_some_and(
             |((old_form, had), (new_form, has))| {
                 old_form == new_form
@@ -144,12 +149,14 @@ impl<'t> Versions<'t> {
         };
         let fits = old.kind == new.kind || keeps_numbers && (keeps_sign || used < Use::Calculates);
         if !fits || well_known(self.old, old) != well_known(self.new, new) {
-            let (before, after) = (self.old.type_name(old), self.new.type_name(new));
+            let before = self.old.type_name(old);
+            let after = self.new.type_name(new);
             return Err(format!(
                 "the type of field `{}` changes from {before} to {after}",
                 self.name(fields)
             ));
         }
+
         match (old.kind, new.kind) {
             _ if is_closed(self.new, new) && !is_closed(self.old, old) => Err(format!(
                 "the enum of field `{}` is closed now, so unknown numbers read as unset",
@@ -171,7 +178,8 @@ impl<'t> Versions<'t> {
     /// Compares all fields of two messages, and of the messages in them. Old payloads lack a field
     /// that is new.
     pub(crate) fn message(&mut self, messages: [u32; 2], used: Use) -> Alike {
-        let (mut pending, mut seen) = (vec![messages], HashSet::from([messages]));
+        let mut pending = vec![messages];
+        let mut seen = HashSet::from([messages]);
         while let Some([old_message, new_message]) = pending.pop() {
             for old_index in self.old.field_range(old_message) {
                 self.charge(20)?;
@@ -179,7 +187,9 @@ impl<'t> Versions<'t> {
                 let new_index = self.new.find_field(new_message, old.number);
                 let new_index = new_index
                     .ok_or_else(|| format!("field `{}` is removed", self.old.field_name(old)))?;
-                let (fields, new) = ([old_index, new_index], self.new.field(new_index));
+                let fields = [old_index, new_index];
+                let new = self.new.field(new_index);
+
                 // A function can take a field by its name.
                 if used == Use::Calculates && self.old.field_name(old) != self.name(fields) {
                     return Err(format!(
@@ -188,6 +198,7 @@ impl<'t> Versions<'t> {
                         self.name(fields)
                     ));
                 }
+
                 self.presence(fields)?;
                 if old.is_message()
                     && old.kind == new.kind
@@ -218,10 +229,8 @@ impl<'t> Versions<'t> {
         if let Some(known) = self.enums.get(&enums) {
             return known.clone();
         }
-        let (old, new) = (
-            &self.old.declarations.enums[enums[0] as usize],
-            &self.new.declarations.enums[enums[1] as usize],
-        );
+        let old = &self.old.declarations.enums[enums[0] as usize];
+        let new = &self.new.declarations.enums[enums[1] as usize];
         self.charge(old.name_bytes() + new.name_bytes())?;
         let numbers: HashMap<&str, i32> = old.values().collect();
         let moved = new
@@ -243,12 +252,14 @@ impl<'t> Versions<'t> {
     /// Setting a oneof member clears the others. So an old payload loses data if two fields that it
     /// could both set now share a oneof.
     fn rivals(&mut self, fields: [u32; 2]) -> Alike {
-        let (old, new) = (self.old.field(fields[0]), self.new.field(fields[1]));
+        let old = self.old.field(fields[0]);
+        let new = self.new.field(fields[1]);
         if new.oneof.is_none() {
             return Ok(());
         }
-        let (old_message, members) =
-            (self.old.message_of(fields[0]), self.new.field_range(self.new.message_of(fields[1])));
+
+        let old_message = self.old.message_of(fields[0]);
+        let members = self.new.field_range(self.new.message_of(fields[1]));
         self.charge(members.len())?;
         let mut rivals = members
             .map(|index| self.new.field(index))

@@ -106,6 +106,7 @@ impl<'a> Reader<'a> {
                     self.steps.charge(before.len())?;
                     return Err(EvaluationError::Malformed.into());
                 };
+
                 // A group has no length, so its fields were read to find its end.
                 self.steps.charge(if let RawValue::Group(body) = field.value {
                     1 + body.len() / 2
@@ -217,8 +218,10 @@ impl<'a> Reader<'a> {
     ) -> Evaluated<Vec<(Stored<'a>, Stored<'a>)>> {
         let tables = self.tables;
         let (key_index, value_index) = entry_fields(tables, index);
-        let (key_kind, value_field) = (tables.field(key_index).kind, tables.field(value_index));
-        let (mut entries, mut key_bytes) = (Vec::new(), 0);
+        let key_kind = tables.field(key_index).kind;
+        let value_field = tables.field(value_index);
+        let mut entries = Vec::new();
+        let mut key_bytes = 0;
         self.elements(message, index, |reader, entry| {
             let Stored::Message(entry) = entry else { return Err(EvaluationError::Malformed) };
             let key = reader.single_or_default(&entry, key_index)?;
@@ -236,6 +239,7 @@ impl<'a> Reader<'a> {
             Ok(())
         })?;
         self.steps.sort(entries.len(), key_bytes)?;
+
         // The sort is stable, so the last entry of a key comes first, and stays.
         entries.reverse();
         entries.sort_by_key(|(key, _)| Key::of(key_kind, key));
@@ -269,7 +273,8 @@ impl<'a> Reader<'a> {
 
     /// Seconds and nanoseconds of a `Timestamp` or a `Duration` together, in nanoseconds.
     pub(crate) fn nanoseconds(&mut self, message: &Message<'a>) -> Evaluated<i128> {
-        let (mut seconds, mut nanos) = (0, 0);
+        let mut seconds = 0;
+        let mut nanos = 0;
         self.scan(message, |_, number, raw, _| {
             match (number, raw) {
                 (1, RawValue::Varint(value)) => seconds = value.cast_signed(),

@@ -22,7 +22,8 @@ enum Owner {
 
 impl<'a> Reader<'a> {
     pub(crate) fn sorted(&mut self, message: &Message<'a>) -> Evaluated<Sorted<'a>> {
-        let (tables, mut occurrences) = (self.tables, Vec::new());
+        let tables = self.tables;
+        let mut occurrences = Vec::new();
         self.scan(message, |reader, number, _, bytes| {
             occurrences.extend(
                 tables.find_field(message.index, number).map(|index| (owner(tables, index), bytes)),

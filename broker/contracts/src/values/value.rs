@@ -217,7 +217,8 @@ impl<'a> Reader<'a> {
                 return Ok(false);
             }
             if is_set {
-                let (a, b) = (self.field(a, index)?, self.field(b, index)?);
+                let a = self.field(a, index)?;
+                let b = self.field(b, index)?;
                 if !self.equal_within(&a, &b, levels)? {
                     return Ok(false);
                 }

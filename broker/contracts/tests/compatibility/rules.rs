@@ -320,6 +320,7 @@ fn every_rule_says_where_and_whom_it_breaks() {
             "{old} is compatible with itself"
         );
     }
+
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     // These have tests of their own.
     let apart = [Rule::ReplyTypeRemoved, Rule::ResultTypeRemoved, Rule::ValueRuleStricter];
@@ -333,7 +334,8 @@ fn every_rule_says_where_and_whom_it_breaks() {
 #[test]
 fn a_contract_that_loses_its_reply_type_cannot_be_called() {
     let text = "proto3: message M { int32 a = 1; } message R { int32 b = 1; }";
-    let (called, plain) = (version(text, Some("s.R")), version(text, None));
+    let called = version(text, Some("s.R"));
+    let plain = version(text, None);
     let said: Vec<_> = compare(&called, &plain).expect("small types").iter().map(said).collect();
     assert_eq!(said, ["reply-type-removed s.R wire/wire"]);
     assert_eq!(compare(&plain, &called), Ok(Vec::new()));
@@ -365,8 +367,10 @@ fn a_change_is_placed_in_both_files() {
     let version = |name: &str, text: &str| {
         Version::compile(&compile_sources(&[(name, text)]), "s.M", None).unwrap()
     };
-    let (old, new) = (version("old.proto", old), version("new.proto", new));
-    let (old_places, new_places) = (old.places(), new.places());
+    let old = version("old.proto", old);
+    let new = version("new.proto", new);
+    let old_places = old.places();
+    let new_places = new.places();
     let places: Vec<_> = compare(&old, &new)
         .expect("small types")
         .iter()
@@ -393,7 +397,8 @@ fn a_maps_value_is_told_with_the_declaration_and_the_place_of_the_map() {
     let version = |value: &str| {
         Version::compile(&compile_sources(&[("s.proto", &text(value))]), "s.M", None).unwrap()
     };
-    let (old, new) = (version("int32"), version("string"));
+    let old = version("int32");
+    let new = version("string");
     let changes = compare(&old, &new).expect("small types");
     let [change] = &changes[..] else { panic!("{changes:?}") };
     assert_eq!(

@@ -212,7 +212,8 @@ const CASES: &[(&str, &str, [bool; 2])] = &[
 
 /// A version in which case `n` is the message `Cn`, so that the bundled file is compiled once.
 fn version<'a>(fields: impl Iterator<Item = &'a str>, name: &str) -> Version {
-    let (mut messages, mut root) = (String::new(), String::new());
+    let mut messages = String::new();
+    let mut root = String::new();
     for (case, field) in fields.enumerate() {
         let field = field
             .replace('@', "(buf.validate.field)")
@@ -221,6 +222,7 @@ fn version<'a>(fields: impl Iterator<Item = &'a str>, name: &str) -> Version {
         messages.push_str(&format!("message C{case} {{ {field}; }}\n"));
         root.push_str(&format!("C{case} c{case} = {};\n", case + 1));
     }
+
     let imports =
         format!("import '{}'; import 'google/protobuf/duration.proto';", bundled::VALIDATE);
     let text = format!("syntax = 'proto3'; {imports}\n{messages}message M {{ {root} }}");
@@ -234,10 +236,8 @@ fn version<'a>(fields: impl Iterator<Item = &'a str>, name: &str) -> Version {
 #[test]
 fn a_rule_is_stricter_if_it_can_refuse_what_the_old_ones_accept() {
     // Fields are paired by their numbers.
-    let (old, new) = (
-        version(CASES.iter().map(|case| case.0), "a"),
-        version(CASES.iter().map(|case| case.1), "b"),
-    );
+    let old = version(CASES.iter().map(|case| case.0), "a");
+    let new = version(CASES.iter().map(|case| case.1), "b");
     let changes =
         [compare(&old, &new), compare(&new, &old)].map(|changes| changes.expect("small types"));
     for (case, (before, after, expected)) in CASES.iter().enumerate() {
@@ -249,6 +249,7 @@ fn a_rule_is_stricter_if_it_can_refuse_what_the_old_ones_accept() {
         });
         assert_eq!(is_stricter, *expected, "{before} -> {after}");
     }
+
     assert_eq!(compare(&new, &new), Ok(Vec::new()));
     let bound = changes[0]
         .iter()

@@ -31,6 +31,7 @@ fn length_and_depth_are_limited() {
         assert!(judge(&nested(deepest), &[]).is_ok());
         assert!(refusal(&nested(250)).contains("more than 50 levels"));
     }
+
     assert!(
         refusal(&format!("[1]{} == []", ".map(x, [[[[x]]]])".repeat(30)))
             .contains("more than 50 levels")
@@ -89,6 +90,7 @@ fn a_filter_takes_a_million_steps_at_most_however_large_the_payload_is() {
         judge("total_cents == 5 && note.startsWith('aa') && 1 in sizes", &payload),
         Ok(true)
     );
+
     let mut steps = 0;
     let verdict = ORDER
         .filter("sizes.all(a, sizes.all(b, a == b))")

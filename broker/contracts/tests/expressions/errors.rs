@@ -83,6 +83,7 @@ fn a_mistake_has_its_place_and_a_suggestion() {
             wrong.push(format!("{expression}: {error}"));
         }
     }
+
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     let error = ORDER.filter("gift &&\n  nots == ''").unwrap_err();
     assert_eq!(

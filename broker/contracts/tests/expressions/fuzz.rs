@@ -37,6 +37,7 @@ fn no_mutated_expression_panics_or_hangs() {
     let end =
         number("QWERQ_FUZZ_SECONDS").map(|seconds| Instant::now() + Duration::from_secs(seconds));
     let (tell, told) = mpsc::channel();
+
     // The thread has the stack that the threads of the broker have.
     let worker = thread::Builder::new()
         .stack_size(2 << 20)
@@ -52,6 +53,7 @@ fn no_mutated_expression_panics_or_hangs() {
             Err(RecvTimeoutError::Disconnected) => break,
         }
     }
+
     let (tried, compiled) =
         worker.join().unwrap_or_else(|_| panic!("seed {seed}: this expression panics: {last:?}"));
     assert!(compiled > tried / 50 && compiled < tried / 2, "{compiled} of {tried} compiled");
@@ -75,9 +77,11 @@ fn mutants(seed: u64, end: Option<Instant>, tell: &mpsc::Sender<String>) -> (u64
         .chain(patterns)
         .map(|text| text.trim().to_owned())
         .collect();
-    let (mut rng, mut population) = (Rng::new(seed), seeds.clone());
+    let mut rng = Rng::new(seed);
+    let mut population = seeds.clone();
     let pieces: Vec<&str> = PIECES.split_whitespace().chain(["\n", "\0", " "]).collect();
-    let (mut tried, mut compiled) = (0, 0);
+    let mut tried = 0;
+    let mut compiled = 0;
     while tried < MUTANTS || end.is_some_and(|end| Instant::now() < end) {
         // In a long run the population fills with texts that compile after most mutations. So every
         // second mutant begins at a seed.
@@ -87,6 +91,7 @@ fn mutants(seed: u64, end: Option<Instant>, tell: &mpsc::Sender<String>) -> (u64
             let other = &population[rng.below(population.len())];
             mutate(&mut rng, &mut text, other, &pieces);
         }
+
         let text: String = text.into_iter().take(5_000).collect();
         let mut damaged = SAMPLE.clone();
         damaged[rng.below(SAMPLE.len())] = rng.next().to_le_bytes()[0];

@@ -58,6 +58,7 @@ fn an_error_says_where_it_is_and_what_was_expected() {
         assert_eq!(error.path, path, "{text}");
         assert!(error.message.contains(part), "{text}: {error}");
     }
+
     // The second of two timestamps has a negative number of nanoseconds.
     let payload = b"\xaa\x01\x00\xaa\x01\x0b\x10\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01";
     let error: JsonError =
@@ -76,11 +77,13 @@ fn messages_inside_each_other_end_at_a_hundred() {
     let payload = decode(&tree, nested(99).as_bytes()).expect("100 messages");
     assert_eq!(encode(&tree, &payload).map(|json| json.to_string()), Ok(nested(99)));
     assert!(decode(&tree, nested(100).as_bytes()).is_err());
+
     let lists =
         |levels: usize| format!("{{\"value\":{}{}}}", "[".repeat(levels), "]".repeat(levels));
     assert!(decode(&known, lists(49).as_bytes()).is_ok());
     assert!(decode(&known, lists(50).as_bytes()).is_err());
     assert!(decode(&known, lists(100_000).as_bytes()).is_err());
+
     // An Any starts a payload of its own, so their number has to be counted through it.
     let mut any = Vec::new();
     for _ in 0..20_000 {
@@ -97,6 +100,7 @@ fn messages_inside_each_other_end_at_a_hundred() {
             break;
         }
     }
+
     let descriptor = descriptor(&pool, "google.protobuf.Any");
     let error = encode(&descriptor, &any).expect_err("too deep");
     assert!(error.message.contains("are nested more than"), "{error}");

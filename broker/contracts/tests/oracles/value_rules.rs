@@ -24,7 +24,8 @@ fn violations_are_those_of_bufs_python_package() {
     let messages = seeded::messages(seed, count);
 
     let folder = tempfile::tempdir().unwrap();
-    let (set, input) = (folder.path().join("set.binpb"), folder.path().join("messages"));
+    let set = folder.path().join("set.binpb");
+    let input = folder.path().join("messages");
     fs::write(&set, &*seeded::SET).unwrap();
     fs::write(
         &input,
@@ -41,6 +42,7 @@ fn violations_are_those_of_bufs_python_package() {
         .output()
         .expect("Python runs");
     assert!(output.status.success(), "the oracle failed: {}", output.status);
+
     let answers: Vec<Vec<String>> = String::from_utf8(output.stdout)
         .unwrap()
         .lines()
@@ -56,6 +58,7 @@ fn violations_are_those_of_bufs_python_package() {
             different.push(format!("{name} {payload:02x?}\n  ours {ours:?}\n  theirs {theirs:?}"));
         }
     }
+
     different.sort_by_key(String::len);
     assert!(
         different.is_empty(),
@@ -63,6 +66,7 @@ fn violations_are_those_of_bufs_python_package() {
         different.len(),
         different[..different.len().min(30)].join("\n")
     );
+
     let valid = answers.iter().filter(|violations| violations.is_empty()).count();
     assert!(valid > count / 5 && valid < count * 4 / 5, "{valid} of {count} are valid");
     say(&format!("{count} messages have the same violations; {valid} are valid"));

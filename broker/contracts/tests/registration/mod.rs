@@ -90,13 +90,15 @@ fn no_descriptor_bytes_make_registration_panic() {
     for set in &population {
         assert!(registration(set), "the seeds are contracts");
     }
+
     let mut rng = Rng::new(seed);
     // Libraries panic inside of our seat belt; what gets out is reported below.
     panic::set_hook(Box::new(|_| ()));
     let mut failures: BTreeMap<String, Vec<u8>> = BTreeMap::new();
     let mut accepted = 0_u64;
     for _ in 0..mutants {
-        let (from, donor) = (rng.below(population.len()), rng.below(population.len()));
+        let from = rng.below(population.len());
+        let donor = rng.below(population.len());
         let mutant = mutate::mutate(&mut rng, &population[from], &population[donor]);
         match panic::catch_unwind(|| registration(&mutant)) {
             Ok(false) => {}
@@ -115,6 +117,7 @@ fn no_descriptor_bytes_make_registration_panic() {
             }
         }
     }
+
     drop(panic::take_hook());
     let shown: Vec<String> =
         failures.iter().map(|(words, bytes)| format!("{words}: {}", hex::encode(bytes))).collect();
@@ -124,6 +127,7 @@ fn no_descriptor_bytes_make_registration_panic() {
         failures.len(),
         shown.join("\n")
     );
+
     let _ = writeln!(
         std::io::stdout().lock(),
         "{mutants} mutants of {seeds} descriptor sets: {accepted} made a contract"

@@ -181,6 +181,7 @@ fn mutate_tree(rng: &mut Rng, fields: &mut Vec<Field>, donor: &[Field]) {
             return mutate_tree(rng, inner, parts);
         }
     }
+
     if fields.is_empty() {
         return fields.extend(part(rng, donor));
     }

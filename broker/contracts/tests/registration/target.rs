@@ -43,6 +43,7 @@ pub(crate) fn registration(bytes: &[u8]) -> bool {
         let again =
             Contract::restore(&stored, &name, None).expect("what was accepted is accepted again");
         assert_eq!(again.fingerprint(), contract.fingerprint(), "{name}");
+
         let called = Contract::restore(&stored, &name, Some(name.as_str()))
             .expect("a message can be its own reply");
         assert_eq!(called.reply_type(), Some(name.as_str()));
@@ -55,12 +56,14 @@ pub(crate) fn registration(bytes: &[u8]) -> bool {
                 );
             }
         }
+
         let version = Version::compile(&stored, &name, None).expect("what was accepted links");
         assert_eq!(
             compare(&version, &version).map(|changes| changes.len()),
             Ok(0),
             "{name} breaks nobody's {name}"
         );
+
         let places = version.places();
         // Nothing is to be found, but looking must be possible.
         drop(places);

@@ -24,10 +24,8 @@ static POOL: LazyLock<DescriptorPool> =
 
 /// `All` and the types of its fields.
 pub(crate) static CONTRACTS: LazyLock<BTreeMap<String, Contract>> = LazyLock::new(|| {
-    let (files, all) = (
-        StoredFiles::of_set(SET.clone().into()).expect("the schema has it"),
-        POOL.get_message_by_name("seeded.All").expect("the schema has it"),
-    );
+    let files = StoredFiles::of_set(SET.clone().into()).expect("the schema has it");
+    let all = POOL.get_message_by_name("seeded.All").expect("the schema has it");
     let inner =
         all.fields().map(|field| field.kind().as_message().expect("the schema has it").clone());
     let inner = inner.map(|message| {
@@ -73,8 +71,8 @@ const TEXTS: [&str; 17] = [
 
 /// The type and the payload of each message of a seed.
 pub(crate) fn messages(seed: u64, count: usize) -> Vec<(&'static str, Vec<u8>)> {
-    let (mut rng, names): (_, Vec<&str>) =
-        (Rng::new(seed), CONTRACTS.keys().map(String::as_str).collect());
+    let mut rng: _ = Rng::new(seed);
+    let names: Vec<&str> = CONTRACTS.keys().map(String::as_str).collect();
     (0..count)
         .map(|at| names[at % names.len()])
         .map(|name| (name, message(&mut rng, name)))
@@ -102,6 +100,7 @@ fn fields(rng: &mut Rng, message: &MessageDescriptor, levels: usize) -> Vec<u8> 
         };
         occurrences.extend((0..count).map(|_| occurrence(rng, field, levels)));
     }
+
     // Python's parser drops a map entry that has an unknown field, and the others keep it.
     if !message.is_map_entry() && rng.percent(5) {
         occurrences.push(vec![0xf8, 0x07, 1]);
@@ -111,7 +110,8 @@ fn fields(rng: &mut Rng, message: &MessageDescriptor, levels: usize) -> Vec<u8> 
 }
 
 fn occurrence(rng: &mut Rng, field: &FieldDescriptor, levels: usize) -> Vec<u8> {
-    let (number, tag) = (field.number(), |wire: u32| varint((field.number() << 3 | wire).into()));
+    let number = field.number();
+    let tag = |wire: u32| varint((field.number() << 3 | wire).into());
     match field.kind() {
         Kind::Message(inner) if field.is_group() => {
             [tag(3), fields(rng, &inner, levels - 1), tag(4)].concat()

@@ -69,6 +69,7 @@ fn a_reply_type_is_judged_by_its_own_rules() {
         ("shop.Order", Some("shop.Quote"))
     );
     assert!(contract.validate(b"\x0a\x01a", Unknown::Refuse).is_ok());
+
     let violation =
         contract.validate_reply(b"\x0a\x01a", Unknown::Refuse).expect_err("cents is an int64");
     assert_eq!(
@@ -76,6 +77,7 @@ fn a_reply_type_is_judged_by_its_own_rules() {
         "field `cents` (int64) has wire type 2 (length-delimited) instead of 0 (varint), at byte \
          0 of a shop.Quote"
     );
+
     let same = Contract::compile(&set, "shop.Order", Some("shop.Order")).expect("it compiles");
     assert!(same.validate_reply(b"\x0a\x01a", Unknown::Refuse).is_ok());
     let none = Contract::compile(&set, "shop.Order", None).expect("it compiles");
@@ -263,6 +265,7 @@ fn editions_are_judged_by_their_features() {
         })
         .collect();
     assert_eq!(contracts[0].fingerprint(), contracts[1].fingerprint());
+
     let part = b"\x0a\x01x";
     type Case<'a> = (&'a [&'a [u8]], Option<(&'a str, &'a str)>);
     let cases: [Case<'_>; 10] = [
@@ -352,6 +355,7 @@ fn features_of_a_oneof_do_not_count() {
     let oneof =
         nested(0x42, &[&nested(0x0a, &[b"o"]), &nested(0x12, &[&nested(0x0a, &[&[0x28, 2]])])]);
     let message = nested(0x22, &[&nested(0x0a, &[b"A"]), &field, &oneof]);
+
     // Edition 2023.
     let set = nested(
         0x0a,
@@ -388,6 +392,7 @@ fn queues_with_one_fingerprint_share_tables() {
     for queue in 0..300 {
         registry.install(&format!("q{queue}"), 1, contract(), true);
     }
+
     let first = registry.get("q0").expect("it is there");
     let last = registry.get("q299").expect("it is there");
     let of = |queue: &qwerq_contracts::registry::QueueContract| {

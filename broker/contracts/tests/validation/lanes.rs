@@ -124,6 +124,7 @@ fn the_last_value_wins_and_absent_empty_and_zero_are_the_unnamed_lane() {
             "{path} {payload:02x?}"
         );
     }
+
     let long = [b"\x0a\x85\x01\x0a\x82\x01a", "€".repeat(43).as_bytes()].concat();
     let field = contract.lane_field("customer.id").expect("a string");
     assert_eq!(field.lane(&long), format!("a{}", "€".repeat(42)));
@@ -135,10 +136,8 @@ fn the_last_value_wins_and_absent_empty_and_zero_are_the_unnamed_lane() {
 #[test]
 fn a_wrong_path_gets_its_cause_and_a_suggestion() {
     let contract = mail();
-    let (needs, some) = (
-        "and a lane needs one string, integer or enum",
-        "use a field such as `shop_id`, `robot`, `customer.id`",
-    );
+    let needs = "and a lane needs one string, integer or enum";
+    let some = "use a field such as `shop_id`, `robot`, `customer.id`";
     for (path, cause, suggestion) in [
         (
             "custmer.id",

@@ -36,6 +36,7 @@ fn payloads_that_know_where_they_are_broken_are_refused_there() {
                     *kinds.entry(invalid.kind).or_insert(0) += 1;
                 }
             }
+
             let decoded =
                 DynamicMessage::decode(subject.descriptor.clone(), payloads.valid.as_slice());
             assert!(decoded.is_ok(), "{name} seed {seed}: {decoded:?}");
@@ -61,6 +62,7 @@ fn check(subject: &Subject, payload: &[u8]) {
         subject.contract.validate_exactly(payload, Unknown::Refuse),
         "{subject:?} {payload:02x?}"
     );
+
     let theirs = DynamicMessage::decode(subject.descriptor.clone(), payload);
     let good = match (&ours, &theirs) {
         (Ok(()), Ok(message)) => is_complete(message),

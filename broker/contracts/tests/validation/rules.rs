@@ -149,7 +149,8 @@ fn violations_are_placed_as_the_rules_say() {
 #[test]
 fn parts_complete_each_other_and_replaced_ones_do_not_count() {
     let contract = contract();
-    let (a, b) = (field(1, b"a"), field(2, b"b"));
+    let a = field(1, b"a");
+    let b = field(2, b"b");
     let both = [a.clone(), b.clone()].concat();
     for payload in [
         [field(10, &a), field(10, &b)].concat(),
@@ -163,6 +164,7 @@ fn parts_complete_each_other_and_replaced_ones_do_not_count() {
     ] {
         assert_eq!(contract.validate(&payload, Unknown::Refuse), Ok(()), "{payload:02x?}");
     }
+
     // After another member a part stands alone.
     let alone = [field(10, &a), field(11, &both), field(10, &b)].concat();
     assert_eq!(

@@ -17,6 +17,7 @@ fn all_elements_and_rules_share_the_steps_of_their_message() {
         ),
     );
     assert_eq!(broken(&costly, &delimited(1, &[1; 5])), [""; 0]);
+
     let violations = costly.rule_violations(&delimited(1, &[1; 100]), NOW_MS);
     let [violation] = violations.as_slice() else { panic!("{violations:?}") };
     assert!(
@@ -85,7 +86,8 @@ fn compiling_ends_when_a_contract_has_too_many_rules() {
         r#"extend buf.validate.Int32Rules {{ optional bool long = 1001 [(buf.validate.predefined).cel = {{ expression: "{rule}" }}]; }}"#
     );
     let contract = contract("proto2", &format!("{extension} message M {{ {fields} }}"));
-    let (count, senseless) = (contract.value_rules().count(), contract.value_rules().senseless());
+    let count = contract.value_rules().count();
+    let senseless = contract.value_rules().senseless();
     assert_eq!((count + senseless.len(), count / 10), (200, 12));
     assert!(
         senseless.last().unwrap().why.contains("more rules than the broker compiles"),

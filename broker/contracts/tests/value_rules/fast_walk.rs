@@ -8,7 +8,10 @@ use super::{NOW_MS, broken};
 
 #[test]
 fn the_fast_walk_accepts_nothing_that_the_exact_walks_refuse() {
-    let (mut rng, mut fast, mut merged, mut refused) = (Rng::new(2), 0, 0, 0);
+    let mut rng = Rng::new(2);
+    let mut fast = 0;
+    let mut merged = 0;
+    let mut refused = 0;
     for (name, mut payload) in messages(1, 20_000) {
         let contract = &CONTRACTS[name];
         assert_eq!(contract.value_rules().senseless(), []);
@@ -16,6 +19,7 @@ fn the_fast_walk_accepts_nothing_that_the_exact_walks_refuse() {
             let at = rng.below(payload.len());
             payload[at] ^= 1 << rng.below(8);
         }
+
         let is_valid = broken(contract, &payload).is_empty();
         let is_strictly_valid =
             is_valid && contract.validate_exactly(&payload, Unknown::Refuse).is_ok();
@@ -24,6 +28,7 @@ fn the_fast_walk_accepts_nothing_that_the_exact_walks_refuse() {
             is_strictly_valid,
             "{name} {payload:x?}"
         );
+
         *match (is_valid, contract.certainly_keeps_rules(&payload, Unknown::Accept, NOW_MS)) {
             (true, true) => &mut fast,
             (true, false) => &mut merged,

@@ -84,6 +84,7 @@ fn an_older_and_a_newer_validate_proto_have_their_meaning() {
         broken(&contract, b"\x0a\x01a\x12\x01b\x1a\x01c"),
         ["a string.min_len", "c string.upper"]
     );
+
     let [unknown] = contract.value_rules().senseless() else {
         panic!("{:?}", contract.value_rules().senseless())
     };
@@ -108,10 +109,13 @@ fn a_contract_loads_whatever_its_options_hold() {
         .map(|file| file.content)
         .collect();
     let (own, imports) = files.split_last().unwrap();
+
     // Each option begins with this tag, and then has its length.
     let options: Vec<usize> =
         (0..own.len() - 2).filter(|at| own[*at..].starts_with(&[0xba, 0x48])).collect();
-    let (mut rng, mut loaded, mut senseless) = (Rng::new(1), 0, 0);
+    let mut rng = Rng::new(1);
+    let mut loaded = 0;
+    let mut senseless = 0;
     let payloads: Vec<Vec<u8>> = (0..20).map(|_| seeded::message(&mut rng, "seeded.All")).collect();
     for _ in 0..20 {
         let mut damaged = own.to_vec();
@@ -119,6 +123,7 @@ fn a_contract_loads_whatever_its_options_hold() {
             damaged[at + 3 + rng.below(own[at + 2].into())] ^=
                 u8::from(rng.percent(40)) << rng.below(8);
         }
+
         let contract = Contract::restore(
             &descriptor_set(imports.iter().chain([&damaged.into()])),
             "seeded.All",

@@ -144,7 +144,8 @@ fn two_queues_with_one_fingerprint_keep_their_own_predefined_rules() {
             fields.concat()
         )
     };
-    let (a, b) = ("optional A a = 1;", "optional B b = 2;");
+    let a = "optional A a = 1;";
+    let b = "optional B b = 2;";
     let registry = Registry::new();
     for (queue, text) in [("below", text("<", [a, b])), ("above", text(">", [b, a]))] {
         let files = StoredFiles::of_set(set_of(&[("m.proto", &text)]).into()).unwrap();
@@ -155,6 +156,7 @@ fn two_queues_with_one_fingerprint_keep_their_own_predefined_rules() {
             true,
         );
     }
+
     let [below, above] = ["below", "above"]
         .map(|queue| registry.get(queue).unwrap().active().unwrap().contract.clone());
     assert!(below.shares_tables_with(&above) && below.value_rules().depends_on_files());

@@ -139,8 +139,10 @@ impl Pending {
     /// The messages that a queue has once everything is applied, and their bytes.
     #[inline]
     fn stored_after(&self, queue: &Queue) -> (u64, u64) {
-        let (mut messages, mut bytes, mut freed_messages, mut freed_bytes) =
-            (queue.stored_messages(), queue.stored_bytes(), 0, 0);
+        let mut messages = queue.stored_messages();
+        let mut bytes = queue.stored_bytes();
+        let mut freed_messages = 0;
+        let mut freed_bytes = 0;
         let mut add = |queues: &PendingQueues| {
             if let Some(pending) = queues.get(&queue.id) {
                 (messages, bytes) = (messages + pending.messages, bytes + pending.bytes);
@@ -229,6 +231,7 @@ impl Queue {
                 max: options.max_message_bytes,
             });
         }
+
         if !message.idempotency_key.is_empty() {
             let key = LookupKey::new(self, message.idempotency_key);
             let known = match &key {
@@ -240,6 +243,7 @@ impl Queue {
             if let Some((id, seq)) = known {
                 return Ok(Admission::Duplicate { id, seq });
             }
+
             if let Some(id) = pending.of(self.id).find_map(|pending| pending.id_of(&key)) {
                 return Ok(Admission::DuplicateOfPending { id: *id });
             }
@@ -247,6 +251,7 @@ impl Queue {
                 self.check_key_limit(pending, now)?;
             }
         }
+
         if options.lane_max_messages != 0 {
             let lane = key_hash(message.lane);
             let coming: u64 =
@@ -263,6 +268,7 @@ impl Queue {
                 });
             }
         }
+
         if options.on_full == OnFull::Reject
             && (options.max_messages != 0 || options.max_bytes != 0)
         {

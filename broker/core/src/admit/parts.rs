@@ -130,6 +130,7 @@ impl Queue {
                 return None;
             }
         }
+
         let (member, status) =
             state.member(self, self.delayed.holder(delay_key, now)?, set, index)?;
         let seq = (member.place.due == 0).then_some(member.place.number);

@@ -172,6 +172,7 @@ impl SetRetries {
         else {
             return;
         };
+
         let parts = (0..set.tally().count).filter_map(|index| {
             let (member, status) = state.member(queue, waiting, &set, index)?;
             let is_skipped = match status {

@@ -291,6 +291,7 @@ impl Calls {
         if self.callers.contains_key(&call.caller) {
             return Err(NotTaken::RequestIdInUse);
         }
+
         let bytes = call.request.len() as u64;
         if line.free.is_empty() && !line.has_room(bytes) {
             return Err(NotTaken::LineFull {
@@ -298,6 +299,7 @@ impl Calls {
                 bytes: line.waiting_bytes,
             });
         }
+
         let counter = self.next_call;
         self.next_call += 1;
         self.callers.insert(call.caller, counter);
@@ -352,11 +354,14 @@ impl Calls {
         };
         let call = self.calls.get_mut(&id.counter).expect("its responder was found by it");
         let Stage::Handed { kept: Some(request), .. } = &call.stage else { return false };
-        let (queue, bytes, request) = (Arc::clone(&call.queue), call.bytes, Arc::clone(request));
+        let queue = Arc::clone(&call.queue);
+        let bytes = call.bytes;
+        let request = Arc::clone(request);
         let Some(line) = self.lines.get_mut(&queue) else {
             self.end_without_reply(id.counter, |_| End::NoResponders);
             return true;
         };
+
         call.stage = Stage::Waiting { request };
         line.wait(id.counter, bytes);
         self.kept_bytes -= bytes;
@@ -387,6 +392,7 @@ impl Calls {
             .range((session, 0)..=(session, ResponderNumber::MAX))
             .map(|(_, number)| *number)
             .collect();
+
         // Closed first, so that nothing is handed to a connection that is gone.
         let open =
             gone.iter().filter(|number| self.responders[*number].open).copied().collect::<Vec<_>>();
@@ -397,6 +403,7 @@ impl Calls {
         for counter in made {
             self.abandon(now, counter, |_| End::CallerLost);
         }
+
         for number in gone {
             self.lose_calls(number);
             self.forget_if_done(number);
@@ -417,12 +424,14 @@ impl Calls {
                 self.end_without_reply(counter, |handed| End::TimedOut { handed });
                 continue;
             }
+
             line.leave(counter, call.bytes);
             let Stage::Waiting { request } = &call.stage else {
                 unreachable!("a call in the line waits")
             };
             let request = Arc::clone(request);
-            let (bytes, remaining_ms) = (call.bytes, call.deadline - now);
+            let bytes = call.bytes;
+            let remaining_ms = call.deadline - now;
             let kept = (self.kept_bytes + bytes <= KEPT_BYTES_MAX).then(|| Arc::clone(&request));
             self.kept_bytes += if kept.is_some() { bytes } else { 0 };
             call.stage = Stage::Handed { by: number, kept };
@@ -563,6 +572,7 @@ impl Calls {
                 self.deadlines.contains(&(call.deadline, *counter)),
                 "every call has a deadline"
             );
+
             let there = match call.stage {
                 Stage::Waiting { .. } => self.lines[&call.queue].waiting.contains(counter),
                 Stage::Handed { by, .. } => self.responders[&by].calls.contains(counter),
@@ -572,11 +582,13 @@ impl Calls {
                 "a call waits in its queue's line or is with the responder that it was handed to"
             );
         }
+
         assert_eq!(
             (self.callers.len(), self.deadlines.len()),
             (self.calls.len(), self.calls.len()),
             "nothing outlives its call"
         );
+
         let kept = self
             .calls
             .values()
@@ -586,6 +598,7 @@ impl Calls {
             self.kept_bytes,
             "what is kept is counted"
         );
+
         let waiting: usize = self.lines.values().map(|line| line.waiting.len()).sum();
         let with_responders: usize =
             self.responders.values().map(|responder| responder.calls.len()).sum();
@@ -611,6 +624,7 @@ impl Calls {
                 line.waiting.iter().map(|counter| self.calls[counter].bytes).sum::<u64>(),
                 line.waiting_bytes
             );
+
             let free =
                 self.responders.values().filter(theirs).filter(|responder| responder.is_free());
             assert!(
@@ -618,6 +632,7 @@ impl Calls {
                 "a line knows who could take a call"
             );
         }
+
         for responder in self.responders.values().collect::<Vec<_>>() {
             assert_eq!(
                 responder.calls.iter().map(|counter| self.calls[counter].bytes).sum::<u64>(),

@@ -157,7 +157,8 @@ mod tests {
 
     #[test]
     fn backoff_doubles_to_its_maximum_less_a_quarter_of_jitter() {
-        let (options, none) = (&QueueOptions::default(), &Controls::default());
+        let options = &QueueOptions::default();
+        let none = &Controls::default();
         let rules = Rules { options, queue: none, group: none };
         for (attempts, full) in
             [(1, 1_000), (2, 2_000), (3, 4_000), (7, 60_000), (4_000_000, 60_000)]

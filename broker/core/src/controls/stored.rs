@@ -153,7 +153,8 @@ impl Controls {
 
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<Controls, DecodeError> {
         format::format(from, "controls version")?;
-        let (pause, options) = (Pause(from.varint()?), GroupOptions::decode(from)?);
+        let pause = Pause(from.varint()?);
+        let options = GroupOptions::decode(from)?;
         let lanes = (0..from.count("lanes")?)
             .map(|_| LaneException::decode(from).map(|lane| (key_hash(&lane.name), lane)));
         Ok(Controls { pause, options, lanes: lanes.collect::<Result<_, _>>()? })

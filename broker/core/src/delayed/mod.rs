@@ -87,6 +87,7 @@ impl DelayedMessage {
             out.extend_from_slice(&lane.to_le_bytes());
             out.push(priority.number());
         }
+
         if !delay_key.is_empty() || has_extensions {
             put_bytes(out, delay_key.as_bytes());
         }
@@ -250,6 +251,7 @@ impl Delayed {
         self.scratch.clear();
         message.pack(delay_key, &mut self.scratch);
         self.messages.insert(key, &self.scratch);
+
         // Older messages with the same delay key are due already, and may load in any order.
         if !delay_key.is_empty() {
             let holder = self.delay_keys.entry(delay_key.into()).or_insert_with(|| {
@@ -281,6 +283,7 @@ impl Delayed {
             });
             self.messages.insert(*key, &self.scratch);
         }
+
         if !changed.is_empty() {
             self.discard_packed_rows();
         }
@@ -331,6 +334,7 @@ impl Delayed {
             (properties.lane, properties.priority) =
                 (u64::from_le_bytes(from.array()?), Priority::decode(from)?);
         }
+
         let delay_key = if from.is_empty() { "" } else { from.text()? };
         if !from.is_empty() {
             extension::read_all(from, |tag, from| {
@@ -360,10 +364,11 @@ mod tests {
             (new, "", &[2, 0, 0, 0, 0, 0, 0, 0, 9]),
             (old, "k", &[0, 0, 0, 0, 0, 0, 0, 0, 4, 1, b'k']),
         ] {
-            let (key, message) =
-                (DelayedKey { due: 7, number: 0 }, DelayedMessage { size: 5, properties });
-            let (mut delayed, mut loaded, mut row) =
-                (Delayed::default(), Delayed::default(), Vec::new());
+            let key = DelayedKey { due: 7, number: 0 };
+            let message = DelayedMessage { size: 5, properties };
+            let mut delayed = Delayed::default();
+            let mut loaded = Delayed::default();
+            let mut row = Vec::new();
             delayed.insert(key, message, delay_key);
             assert!(delayed.encode(key, &mut row));
             assert_eq!(row, [&first_format[..], more].concat());

@@ -155,6 +155,7 @@ impl Block {
             self.records().find(|record| record.key > key).map(|record| record.place.start)
         };
         let end = self.bytes.len();
+
         // A buffer that doubles would be half empty.
         if self.bytes.capacity() - end < value.len() + 16 {
             self.bytes.reserve_exact(value.len() + BLOCK_BYTES / 4);

@@ -170,6 +170,7 @@ impl Dispatch {
                 self.drop_group(key);
             }
         }
+
         match queue {
             Some(queue) => self.retention.queue_changed(queue),
             None => {
@@ -178,6 +179,7 @@ impl Dispatch {
                 self.sweeps.forget(id);
             }
         }
+
         match state.queue(id.records()) {
             Some(stream) => self.retention.queue_changed(stream),
             None => self.retention.forget(id.records()),
@@ -224,6 +226,7 @@ impl Dispatch {
         else {
             return;
         };
+
         for ended in &attempt.ended {
             let Some(live) = self.groups.get(&key) else { return };
             let lease = live.leased.get(&ended.seq).copied().map(|counter| self.free(counter));
@@ -231,6 +234,7 @@ impl Dispatch {
             if group.is_settled(ended.seq) {
                 continue;
             }
+
             let live = self.groups.get_mut(&key).expect("looked up above");
             live.avoided.extend(lease.map(|lease| (ended.seq, lease.subscription.session)));
             live.bounces.remove(&ended.seq);
@@ -238,6 +242,7 @@ impl Dispatch {
             if let Some(at) = live.backing_off.remove(&ended.seq) {
                 self.retries.remove(&(at, key, ended.seq));
             }
+
             if live.suspects.contains_key(&ended.seq) {
                 continue;
             }
@@ -276,6 +281,7 @@ impl Dispatch {
             let lease = self.free(counter);
             self.leases.notify(counter, &lease, NoticeKind::Removed);
         }
+
         let live = self.groups.get_mut(&key).expect("looked up above");
         for (seq, at) in live.forget_below(to, group) {
             self.retries.remove(&(at, key, seq));
@@ -296,6 +302,7 @@ impl Dispatch {
             let lease = self.free(counter);
             self.leases.notify(counter, &lease, NoticeKind::Sought);
         }
+
         self.unreserve(key);
         let floor = state
             .queue(key.queue)
@@ -329,6 +336,7 @@ impl Dispatch {
         if let Some(Isolation::Reserved { until, .. }) = live.isolation {
             self.isolations.remove(&(until, key));
         }
+
         self.retention.forget_group(key);
         self.retention.leases_gone(key.queue);
         if live.consumers > 0 {
@@ -342,6 +350,7 @@ impl Dispatch {
                 self.ended.push(subscription);
             }
         }
+
         if !live.leased.is_empty() {
             self.closed.retain(|_, subscription| subscription.group != key);
         }

@@ -124,6 +124,7 @@ impl Dispatch {
                 self.expire_in_group(queue, key, seq, now, proposals);
             }
         }
+
         let mut budget = PER_TICK_MAX;
         for (at, id) in self.sweeps.due(now) {
             let Some(left) = budget.checked_sub(1) else { break };
@@ -157,6 +158,7 @@ impl Dispatch {
                 self.sweeps.schedule(queue.id, now);
                 return;
             }
+
             let read = queue
                 .keeps_records()
                 .then(|| queue.messages().get(seq))
@@ -167,6 +169,7 @@ impl Dispatch {
             if queue.groups().is_empty() && self.sweeps.leaving.insert((queue.id, seq)) {
                 proposals.push(expiry_of(queue, None, seq, now));
             }
+
             for group in queue.groups().keys() {
                 self.expire_in_group(
                     queue,
@@ -177,6 +180,7 @@ impl Dispatch {
                 );
             }
         }
+
         self.sweeps.swept.insert(queue.id, until);
         if let Some(next) = queue.messages().next_expiry(until) {
             self.sweeps.schedule(queue.id, next);
@@ -201,6 +205,7 @@ impl Dispatch {
         {
             return;
         }
+
         if queue.groups().get(&key.group).is_none_or(|group| group.is_settled(seq)) {
             return;
         }

@@ -193,29 +193,34 @@ impl GroupDispatch {
         if !self.bounces.is_empty() {
             self.bounces.remove(&seq);
         }
+
         if !self.restored.is_empty() {
             self.restored.remove(&seq);
         }
         if !self.excused.is_empty() {
             self.excused.remove(&seq);
         }
+
         if let Some(filter) = &mut self.filter {
             filter.forget(seq);
         }
         if !self.ready.is_empty() {
             self.ready.remove(&seq);
         }
+
         if !self.suspects.is_empty() {
             self.suspects.remove(&seq);
         }
         if !self.leaving.is_empty() {
             self.leaving.remove(&seq);
         }
+
         if !self.tried.is_empty()
             && let Some(lane) = self.tried.remove(&seq)
         {
             self.lanes.unpin(lane);
         }
+
         if !self.batches.is_empty() {
             self.leave_batch(seq);
         }
@@ -277,6 +282,7 @@ impl GroupDispatch {
         for (_, lane) in self.tried.extract_if(..to, |_, _| true) {
             self.lanes.unpin(lane);
         }
+
         self.keys.mark_stale_below(to);
         self.release_stale_keys(group, RELEASED_AT_ONCE);
         void

@@ -304,6 +304,7 @@ impl Dispatch {
                 self.retries.insert((attempt.not_before, key, *seq));
             }
         }
+
         self.leases.restore(context, &mut live);
         if queue.options.receipt_key.is_some() {
             live.restore_keys(context);
@@ -328,6 +329,7 @@ impl Dispatch {
         if let Some(delivery) = self.deliver_in_turn(state, now, is_ready) {
             return Some(delivery);
         }
+
         while let Some(&key) = self.runnable.front() {
             if let Some(delivery) = self.deliver_from(state, now, key, is_ready) {
                 return Some(delivery);
@@ -404,6 +406,7 @@ impl Dispatch {
         {
             return None;
         }
+
         let picked = live.pick_for(context, subscription, &self.leases, is_ready);
         let Some(picked) = picked.inspect_err(|_| self.steps.interrupt(key, live, context)).ok()?
         else {
@@ -411,11 +414,13 @@ impl Dispatch {
             self.steps.wake(key, live, at);
             return None;
         };
+
         if !subscription.has_room(picked.bytes) {
             live.withdraw(to, subscription);
             subscription.pull.as_mut().expect("only a pull has no room").full = true;
             return None;
         }
+
         if subscription.pull.is_none() && live.avoided.get(&picked.seq) == Some(&to.session) {
             return Some(self.grant_avoiding(context, key, to, &picked));
         }
@@ -433,6 +438,7 @@ impl Dispatch {
                 self.make_runnable(key);
             }
         }
+
         self.next_step();
         self.release_stale_keys(state, now);
         self.end_waits_for_limits(now);
@@ -448,12 +454,14 @@ impl Dispatch {
             if self.keeps_batch_order(state, now, counter) {
                 continue;
             }
+
             let Lease { subscription: key, serial, visibility_timeout_ms, holder, .. } =
                 *self.leases.get(counter).expect("it has just run out");
             if holder == Holder::Unclaimed {
                 self.give_back(counter);
                 continue;
             }
+
             // A lease of 0 ms counts as a nack, not as a timeout.
             let cause = if visibility_timeout_ms == 0 { Cause::Nack } else { Cause::Expired };
             let failure = Failure { cause, now, not_before: now, error: "" };
@@ -472,6 +480,7 @@ impl Dispatch {
                 self.unreserve_consumer(key);
             }
         }
+
         self.propose_filtered(state, now, &mut proposals);
         self.expire(state, now, &mut proposals);
         self.apply_retention(state, now, &mut proposals);
@@ -620,6 +629,7 @@ impl Dispatch {
                     [&lease.group.group];
             assert!(!group.is_settled(lease.seq), "{} is leased and settled", lease.seq);
         }
+
         self.leases.check_invariants();
         let running = self.leases.iter().map(|(_, lease)| lease).filter(|lease| !lease.settling);
         self.leases.pools.check_invariants(running);
@@ -632,6 +642,7 @@ impl Dispatch {
                     .map(|lease| lease.lane),
             );
         }
+
         for (key, subscription) in &self.subscriptions {
             assert_eq!(
                 self.leases.of(subscription.leases).count(),
@@ -643,6 +654,7 @@ impl Dispatch {
                 self.silent.contains(key),
                 "silent subscriptions are listed"
             );
+
             let is_offered = self.groups[&subscription.group].is_offered(*key, subscription);
             assert_eq!(
                 is_offered,
@@ -650,6 +662,7 @@ impl Dispatch {
                 "subscription {key:?} is offered while it has credit"
             );
         }
+
         self.readers.check_invariants(state);
         self.check_isolations(state);
         self.check_skips();

@@ -32,7 +32,9 @@ pub(super) fn is_over_limit(stream: &Queue) -> bool {
 /// What goes at `now`, but at most `count_max` records. The stream of a queue that no longer keeps
 /// records has the age 0, and loses all.
 pub(super) fn trim(stream: &Queue, now: Millis, count_max: u64) -> Trim {
-    let (records, age, first) = (stream.messages(), stream.options.max_age_ms, stream.first_seq());
+    let records = stream.messages();
+    let age = stream.options.max_age_ms;
+    let first = stream.first_seq();
     let Some(oldest) = records.get(first) else { return Trim::Nothing };
     let end = stream.next_seq().min(first.saturating_add(count_max));
     let mut to = match (now - now % AGE_STEP_MS).checked_sub(age) {
@@ -41,7 +43,8 @@ pub(super) fn trim(stream: &Queue, now: Millis, count_max: u64) -> Trim {
         None => first,
     };
     if is_over_limit(stream) {
-        let (mut bytes, mut seq) = (records.bytes(), first);
+        let mut bytes = records.bytes();
+        let mut seq = first;
         // The newest record stays, whatever its size.
         while bytes > stream.options.max_bytes - stream.options.max_bytes / FREED_PART
             && seq < end.min(stream.next_seq() - 1)
@@ -51,6 +54,7 @@ pub(super) fn trim(stream: &Queue, now: Millis, count_max: u64) -> Trim {
         }
         to = to.max(seq);
     }
+
     if to > first {
         return Trim::Below(to);
     }

@@ -228,18 +228,21 @@ impl Dispatch {
         } else {
             self.retention.holding.insert(queue.id);
         }
+
         if gone.is_empty() {
             if let Some(at) = next {
                 self.retention.look_again_at(queue.id, at);
             }
             return;
         }
+
         // The queue is checked again when these removals are applied.
         let stays = leased.front().map_or(Seq::MAX, |(seq, _)| *seq);
         let (below, between) = gone.split_at(gone.partition_point(|seq| *seq < stays));
         if let Some(last) = below.last() {
             proposals.push(Proposal::Floor { queue: queue.id, to: last + 1 });
         }
+
         for seqs in between.chunks(MESSAGES_PER_ENTRY_MAX) {
             proposals.push(Proposal::Remove {
                 queue: queue.id,
@@ -256,8 +259,10 @@ impl Dispatch {
         let is_older =
             |facts: Facts, times: u64| outlives(facts, times).is_some_and(|until| until <= now);
         let mut surplus = Surplus::default();
+
         // What is left: `newer` than the message that is examined, and `all` in the end.
-        let (mut newer, mut all) = (Held::by(queue), Held::by(queue));
+        let mut newer = Held::by(queue);
+        let mut all = Held::by(queue);
         let mut next = queue.messages().next_at(0);
         while let Some(seq) = next {
             if surplus.gone.len() == PER_LOOK_MAX {
@@ -270,6 +275,7 @@ impl Dispatch {
                 surplus.next = outlives(facts, 1);
                 break;
             }
+
             newer.lose(facts);
             if self.is_leased(queue, seq) && !is_older(facts, 2) {
                 surplus.leased.push_back((seq, facts));
@@ -278,12 +284,14 @@ impl Dispatch {
                 surplus.gone.push(seq);
             }
         }
+
         while all.exceeds(&queue.options, 2)
             && let Some((seq, facts)) = surplus.leased.pop_front()
         {
             all.lose(facts);
             surplus.gone.push(seq);
         }
+
         surplus.gone.sort_unstable();
         let oldest_leased = surplus.leased.front().and_then(|(_, facts)| outlives(*facts, 2));
         surplus.next = surplus.next.into_iter().chain(oldest_leased).min();

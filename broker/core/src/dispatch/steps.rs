@@ -95,6 +95,7 @@ impl StepScheduler {
         if live.filter.as_ref().is_some_and(|filter| filter.holds_group(context)) {
             return Ok(false);
         }
+
         if live.step.number != self.number {
             let sorting = (self.resumed.max(self.interrupted.len() + 1) as u64).min(SHARES_MAX);
             let arrived = live.step.interrupted_at.map_or(0, |end| context.queue.next_seq() - end);

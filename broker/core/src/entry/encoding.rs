@@ -302,8 +302,9 @@ impl Body {
                 Body::SchemaRefreshed { queue: queue(from)?, record: SchemaRecord::decode(from)? }
             }
             EntryKind::Token => {
-                let (name, is_there, facts) =
-                    (from.text()?.to_owned(), from.byte()? != 0, from.bytes()?.to_vec());
+                let name = from.text()?.to_owned();
+                let is_there = from.byte()? != 0;
+                let facts = from.bytes()?.to_vec();
                 Body::Token { name, facts: is_there.then_some(facts) }
             }
             EntryKind::Controlled => Body::Controlled {
@@ -369,7 +370,9 @@ fn ended(from: &mut Decoder<'_>) -> Result<Vec<Ended>, DecodeError> {
     let count = from.count("attempts")?;
     (0..count)
         .map(|_| {
-            let (seq, attempts, cause) = (from.varint()?, from.u32("attempts")?, from.byte()?);
+            let seq = from.varint()?;
+            let attempts = from.u32("attempts")?;
+            let cause = from.byte()?;
             Ok(Ended {
                 seq,
                 attempts,
@@ -597,6 +600,7 @@ mod tests {
                 |_| (),
             );
             assert_eq!(writer.positioned(), 1);
+
             let items = writer.finish();
             let stored = items[0].stored.clone();
             let (kind, body) = match origin {

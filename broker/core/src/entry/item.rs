@@ -184,18 +184,21 @@ impl ItemWriter {
         if key != 0 {
             out.extend_from_slice(&key.to_le_bytes());
         }
+
         if due != 0 {
             put_varint(out, due);
         }
         if expires_at != 0 {
             put_varint(out, expires_at);
         }
+
         if lane != 0 {
             out.extend_from_slice(&lane.to_le_bytes());
         }
         if priority != Priority::DEFAULT {
             out.push(priority.number());
         }
+
         if let Some((text, id)) = &dedup {
             put_bytes(out, text.as_bytes());
             out.extend_from_slice(&id.0);
@@ -203,6 +206,7 @@ impl ItemWriter {
         if let Some(text) = &delay_key {
             put_bytes(out, text.as_bytes());
         }
+
         if has_extensions {
             find.put_extension(out);
             if let Some(tie) = &tie {
@@ -210,6 +214,7 @@ impl ItemWriter {
             }
             out.push(extension::MARK);
         }
+
         // The stored form's length is known only once it is written, so its four bytes are filled
         // in afterwards.
         let length_at = out.len();
@@ -270,7 +275,8 @@ pub(super) fn items(from: &mut Decoder<'_>) -> Result<Vec<Item>, DecodeError> {
             None
         };
         let delay_key = if has(ITEM_HAS_DELAY_KEY) { Some(from.text()?.into()) } else { None };
-        let (mut find, mut tie) = (FindHashes::NONE, None);
+        let mut find = FindHashes::NONE;
+        let mut tie = None;
         if has(ITEM_HAS_EXTENSIONS) {
             extension::read_all(from, |tag, from| {
                 match tag {
@@ -281,6 +287,7 @@ pub(super) fn items(from: &mut Decoder<'_>) -> Result<Vec<Item>, DecodeError> {
                 Ok(true)
             })?;
         }
+
         let length = u32::from_le_bytes(from.array()?);
         let start = u32::try_from(from.at()).map_err(|_| DecodeError::Truncated)?;
         from.take(length as usize)?;

@@ -208,7 +208,8 @@ impl Messages {
 
     /// The lane of each stored message in `seqs` that has one.
     pub(crate) fn lanes(&self, seqs: Range<Seq>) -> impl Iterator<Item = u64> {
-        let (first, end) = (self.index(seqs.start / CHUNK).unwrap_or_else(|next| next), seqs.end);
+        let first = self.index(seqs.start / CHUNK).unwrap_or_else(|next| next);
+        let end = seqs.end;
         let chunks = self.chunks.range(first..).take_while(move |chunk| chunk.number * CHUNK < end);
         chunks
             .flat_map(Chunk::live_lanes)
@@ -262,12 +263,14 @@ impl Messages {
         if self.chunks.back().is_none_or(|chunk| chunk.number != number) {
             self.chunks.push_back(Chunk::new(number, facts.at));
         }
+
         let chunk = self.chunks.back_mut().expect("just pushed");
         chunk.push(at, facts);
         if chunk.is_full() {
             chunk.thin_if_sparse();
             chunk.recount(&mut self.memory_bytes);
         }
+
         if facts.properties.has_lane_or_priority() {
             self.plain_from = seq + 1;
         }
@@ -319,7 +322,8 @@ impl Messages {
 
     /// The ranges of sequences without a message from `from` up to `end`, in order.
     pub(crate) fn gaps(&self, from: Seq, end: Seq) -> Vec<Range<Seq>> {
-        let (mut gaps, mut at) = (Vec::new(), from);
+        let mut gaps = Vec::new();
+        let mut at = from;
         let first = self.index(from / CHUNK).unwrap_or_else(|next| next);
         for range in self.chunks.range(first.min(self.chunks.len())..).flat_map(Chunk::ranges) {
             if range.start >= end {
@@ -330,6 +334,7 @@ impl Messages {
             }
             at = at.max(range.end);
         }
+
         if at < end {
             gaps.push(at..end);
         }
@@ -403,12 +408,14 @@ mod tests {
             assert!(messages.remove(seq));
             assert!(!messages.remove(seq));
         }
+
         assert_eq!(messages.next_at(0), Some(3_000));
         assert_eq!(messages.next_at(3_500), Some(3_600));
         assert_eq!(messages.next_at(5_000), None);
         assert_eq!(messages.first_since(1_000 + 400), Some(4_000));
         assert_eq!(messages.first_since(0), Some(3_000));
         assert_eq!(messages.first_since(9_999), None);
+
         let mut copy = Messages::default();
         for number in 0..10 {
             if messages.chunk_is_live(number) {
@@ -419,6 +426,7 @@ mod tests {
                 from.finish().unwrap();
             }
         }
+
         assert_eq!((copy.count(), copy.bytes()), (messages.count(), messages.bytes()));
         for seq in 0..5_100 {
             assert_eq!(copy.get(seq), messages.get(seq), "{seq}");
@@ -434,8 +442,12 @@ mod tests {
         messages.remove(2);
         let mut bytes = Vec::new();
         messages.encode_chunk(0, &mut bytes);
-        let (length, base_time, sizes, times, keys, expiries) =
-            ([4], [0xe8, 7], [0, 6, 0, 1], [0, 0, 3, 0], [0], [0]);
+        let length = [4];
+        let base_time = [0xe8, 7];
+        let sizes = [0, 6, 0, 1];
+        let times = [0, 0, 3, 0];
+        let keys = [0];
+        let expiries = [0];
         assert_eq!(bytes, [&length[..], &base_time, &sizes, &times, &keys, &expiries].concat());
     }
 
@@ -483,11 +495,13 @@ mod tests {
         let whole = filled(100..9_000);
         let holes = |seq: &Seq| seq % 1_000 > 900 || (3_000..5_500).contains(seq);
         for to in [0, 100, 101, 1_024, 3_500, 5_000, 8_999, 9_000] {
-            let (mut together, mut one_by_one) = (whole.clone(), whole.clone());
+            let mut together = whole.clone();
+            let mut one_by_one = whole.clone();
             for seq in (100..9_000).filter(holes) {
                 together.remove(seq);
                 one_by_one.remove(seq);
             }
+
             let missing: Vec<_> =
                 (150..to.max(150)).filter(|seq| together.get(*seq).is_none()).collect();
             assert_eq!(
@@ -495,6 +509,7 @@ mod tests {
                 missing,
                 "gaps below {to}"
             );
+
             let mut gone = Vec::new();
             together.remove_below(to, |range| gone.extend(range));
             let expected: Vec<_> = (0..to).filter(|seq| one_by_one.remove(*seq)).collect();
@@ -602,6 +617,7 @@ mod tests {
                     messages.bytes(),
                     left.iter().map(|(_, facts)| u64::from(facts.size)).sum::<u64>()
                 );
+
                 let expired =
                     left.iter().filter(|(_, facts)| facts.is_expired(20_000)).map(|(seq, _)| *seq);
                 assert!(messages.expired(0, 0, 20_000).eq(expired), "one in {step}");
@@ -676,7 +692,8 @@ mod tests {
 
     #[test]
     fn a_chunk_has_format_4_only_while_a_message_of_it_has_a_lane_or_a_priority() {
-        let (mut plain, mut messages) = (Messages::default(), Messages::default());
+        let mut plain = Messages::default();
+        let mut messages = Messages::default();
         for (seq, lane, priority) in
             [(0, 0, Priority::DEFAULT), (1, 7, Priority::MAX), (2, 7, Priority::MAX)]
         {
@@ -690,6 +707,7 @@ mod tests {
                 },
             );
         }
+
         let ranges = [1, 0, 0, 0, 0, 0, 0, 0, 0, 4, 2, 7, 0, 0, 0, 0, 0, 0, 0, 9];
         assert_eq!(encoded(&messages, 0), [&encoded(&plain, 0)[..], &ranges].concat());
         for seq in [1, 2] {

@@ -150,7 +150,9 @@ impl Agenda {
         else {
             return runs;
         };
-        let (mut after, missed) = (schedule.progress.through, schedule.definition.missed);
+
+        let mut after = schedule.progress.through;
+        let missed = schedule.definition.missed;
         let jitter = schedule.definition.jitter;
         let due = times.count(after, jitter.due_through(wall));
         let previous = schedule
@@ -162,11 +164,13 @@ impl Agenda {
             self.put(key, WaitSet::Unsettled(seq)).waiting = Some(Blocker::Unsettled(seq));
             return runs;
         }
+
         if due == 0
             && let Some(slot) = self.slots.get_mut(key)
         {
             slot.waiting = None;
         }
+
         let reason = self.waiting(key).map_or(Reason::Down, Blocker::reason);
         let mut skip = due.saturating_sub(if missed == Missed::Last { 1 } else { CATCH_UP_MAX });
         while let Some(time) = times.next(after, skip) {

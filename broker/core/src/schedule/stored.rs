@@ -62,6 +62,7 @@ impl Definition {
                 put_varint(out, *interval);
             }
         }
+
         put_bytes(out, zone.as_bytes());
         let jitter_flag = if jitter.max_ms > 0 { HAS_JITTER } else { 0 };
         let code_flag = if *is_from_code { FROM_CODE } else { 0 };
@@ -70,6 +71,7 @@ impl Definition {
             put_varint(out, jitter.max_ms);
             put_varint(out, jitter.delay_ms);
         }
+
         put_bytes(out, payload);
         put_varint(out, headers.len() as u64);
         for text in
@@ -88,7 +90,8 @@ impl Definition {
             2 => Timing::Every(from.varint()?),
             other => return Err(newer("timing of a schedule", other)),
         };
-        let (zone, flags) = (text(from)?, from.byte()?);
+        let zone = text(from)?;
+        let flags = from.byte()?;
         Ok(Definition {
             timing,
             zone,
@@ -200,7 +203,8 @@ impl Schedule {
 
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<Schedule, DecodeError> {
         from.version("schedule version", VERSION)?;
-        let (start, is_paused) = (from.varint()?, from.byte()? != 0);
+        let start = from.varint()?;
+        let is_paused = from.byte()? != 0;
         Ok(Schedule {
             start,
             is_paused,

@@ -38,6 +38,7 @@ impl State {
         for range in queue.delayed.numbers() {
             removed.insert(range);
         }
+
         // Their memory is freed like that of a deleted queue.
         let mut gone = Queue::new(id, queue.name.clone(), QueueOptions::default(), 0);
         (gone.delayed, gone.stored_lanes) =
@@ -110,6 +111,7 @@ impl Queue {
         } else if !self.delayed.has_packed_rows() {
             dirty.delayed.insert((self.id, key));
         }
+
         dirty
             .removed
             .entry((self.id, Space::Delayed))

@@ -28,6 +28,7 @@ impl State {
             Some(None) => return Vec::new(),
             group => group.flatten(),
         };
+
         // Positions mostly rise, and then none is there twice.
         let mut seen =
             (!endings.seqs.is_sorted_by(|seq, next| seq < next)).then(IntervalSet::default);

@@ -57,6 +57,7 @@ impl State {
         else {
             return Vec::new();
         };
+
         let last = |(index, seq): (usize, &Seq)| {
             let lease = *group
                 .leases
@@ -84,6 +85,7 @@ impl State {
         else {
             return;
         };
+
         for LastLease { index, lease, arrived_at } in last {
             if let Ok(offset) = taken.binary_search(&index) {
                 let moved = DeadLettered {

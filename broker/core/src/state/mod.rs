@@ -396,9 +396,12 @@ impl State {
         self.uses_items(&publish.items);
         let id = publish.queue;
         let Some(mut queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
-        let (first, first_delayed) = (queue.next_seq, queue.next_delayed);
+        let first = queue.next_seq;
+        let first_delayed = queue.next_delayed;
         let due_before = queue.delayed.first();
-        let (mut expiry, mut replaced, mut client) = (None, Vec::new(), None);
+        let mut expiry = None;
+        let mut replaced = Vec::new();
+        let mut client = None;
         for item in &publish.items {
             if let Some(delay_key) = &item.delay_key {
                 replaced.extend(queue.replace(delay_key, now, &mut self.dirty));
@@ -418,6 +421,7 @@ impl State {
                 self.tie(now, id, place, tie);
                 queue = self.queues.get_mut(&id).expect("it was just used");
             }
+
             if let Some(ItemKey::Retry(key, message)) = &item.dedup {
                 queue.retries.record(key, now, *message, seq);
                 if client.replace(key.client) != Some(key.client) {
@@ -428,12 +432,14 @@ impl State {
                 queue.dedup.record(&dedup.0, Remembered { id: dedup.1, seq, until }, first);
             }
         }
+
         self.dirty.retries.extend(queue.retries.forget(now).into_iter().map(|client| (id, client)));
         self.dirty.added(id, first..queue.next_seq);
         let count = u32::try_from(queue.next_seq - first).expect("an entry is bounded");
         if queue.next_delayed > first_delayed || !replaced.is_empty() {
             self.reschedule_due(id, due_before);
         }
+
         self.keys_changed(id);
         self.evict_keys(now);
         Applied::Published { queue: id, first, count, first_delayed, expiry, replaced }
@@ -458,6 +464,7 @@ impl State {
                 group.hear_of_skipped(seq);
             }
         }
+
         removal.flush(&mut self.dirty);
         if !alone {
             self.note_handled(settle.queue, &settle.seqs);
@@ -473,7 +480,8 @@ impl State {
             return;
         }
         let mut removal = Removal::new(id);
-        let (mut is_settled, mut alike) = (false, 0..0);
+        let mut is_settled = false;
+        let mut alike = 0..0;
         for seq in seqs {
             if !alike.contains(&seq) {
                 (is_settled, alike) = queue.is_settled_by_all(seq);
@@ -538,7 +546,8 @@ impl State {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let to = to.min(queue.next_seq);
         let mut skipped = Vec::new();
-        let (next_seq, is_stream) = (queue.next_seq, queue.options.mode == Mode::Stream);
+        let next_seq = queue.next_seq;
+        let is_stream = queue.options.mode == Mode::Stream;
         for group in queue.groups.values_mut() {
             let before = group.lag(next_seq);
             group.raise_floor(to);
@@ -547,6 +556,7 @@ impl State {
             }
             self.dirty.groups.insert((id, group.id));
         }
+
         let before = queue.messages.count();
         queue.uncount_lanes_below(to);
         queue.messages.remove_below(to, |seqs| self.dirty.gone.insert(id, seqs));
@@ -604,12 +614,14 @@ impl State {
         self.key_totals.update(id, queue.dedup.counted, Usage::default());
         self.schedules.remove_queue(id);
         self.delete_records(id);
+
         // `take_changes` skips its other dirty rows.
         self.dirty.dropped.push(id);
         self.completed.remove(&id);
         if let Some(first) = queue.delayed.first() {
             self.dues.remove(&(first.due, id));
         }
+
         self.drop_orphans(
             queue.schemas.versions.iter().flat_map(|record| record.contents().copied()).collect(),
         );
@@ -662,6 +674,7 @@ impl State {
         self.dirty
             .controls
             .extend((gone.controls != Controls::default()).then_some((id, Some(group))));
+
         // Only what all others have settled can go now.
         let end = queue
             .groups
@@ -802,6 +815,7 @@ impl State {
         for hash in dirty.files {
             rows.push(row::file(hash, self.files.get(&hash)));
         }
+
         rows.extend(
             dirty.ties.into_iter().filter_map(|(id, place)| Some(row::tie(queue(id)?, place))),
         );
@@ -838,6 +852,7 @@ impl State {
         for queue in self.queues_and_records() {
             queue.check_invariants();
         }
+
         self.check_records();
         let first_dues = self
             .queues()

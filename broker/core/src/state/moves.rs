@@ -27,6 +27,7 @@ impl State {
         if taken.is_empty() {
             return Applied::Nothing;
         }
+
         self.uses_items(&items);
         let to = self.destination(now, &origin);
         let queue = self.queues.get_mut(&to).expect("the destination was just looked up");
@@ -39,6 +40,7 @@ impl State {
                 queue.dedup.fell_due(key, *id, seq);
             }
         }
+
         let seqs = first..queue.next_seq;
         if let Origin::Redriven { only: Some(only), .. } = &origin {
             for group in queue.groups.values_mut().filter(|group| group.id != *only) {
@@ -51,11 +53,13 @@ impl State {
                 handled.possibly.insert(seqs.clone());
             }
         }
+
         if let Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } =
             &origin
         {
             self.note_handled(*queue, seqs);
         }
+
         self.dirty.added(to, seqs);
         self.keys_changed(to);
         self.move_parts(&origin, &parts, &taken, to, first);
@@ -185,6 +189,7 @@ impl State {
             let group = groups.get_mut(group).expect("just listed");
             seqs.iter().for_each(|seq| group.skip(1, *seq));
         }
+
         Applied::Removed {
             queue: id,
             seqs,

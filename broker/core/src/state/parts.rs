@@ -118,6 +118,7 @@ impl State {
         let Some(queue) = self.queue(*id).filter(|queue| !queue.ties.is_empty()) else {
             return Vec::new();
         };
+
         let places = keys.iter().copied().chain(seqs.iter().copied().map(DelayedKey::of_position));
         let stays = |part: &Part| match origin {
             Origin::Failed { group, .. } => {

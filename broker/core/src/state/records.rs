@@ -68,6 +68,7 @@ impl State {
             max_age_ms: owner.options.keep_finished_ms,
             ..QueueOptions::default()
         };
+
         // Only logs and reports of damage show it.
         let name = format!("{} (records)", owner.name).into();
         let id = id.records();

@@ -30,6 +30,7 @@ impl State {
         if id.is_records() {
             return self.adopt_records(now, id.owner());
         }
+
         let name = self.free_name(id);
         self.names.insert(Arc::clone(&name), id);
         // Its limits are not known, and it may hold more than the usual ones allow.
@@ -38,6 +39,7 @@ impl State {
             (options.keep_finished_ms, options.keep_finished_bytes) =
                 (stream.options.max_age_ms, stream.options.max_bytes);
         }
+
         self.insert_queue(Queue::new(id, name, options, now));
         self.next_queue = self.next_queue.max(id.0.saturating_add(1));
         self.dirty.queues.insert(id);
@@ -150,6 +152,7 @@ impl State {
                 ids.push(id.owner());
             }
         }
+
         for id in ids {
             // Rows of different commits may give two queues one name.
             if self.names.get(&self.queues[&id].name) != Some(&id) {
@@ -157,6 +160,7 @@ impl State {
                 self.names.insert(Arc::clone(&name), id);
                 self.queues.get_mut(&id).expect("it was just listed").name = name;
             }
+
             let queue = self.queues.get_mut(&id).expect("it was just listed");
             queue.mend();
             // Surviving tombstones must not hide a message that is adopted or published later.
@@ -172,6 +176,7 @@ impl State {
             self.dirty.groups.extend(queue.groups.keys().map(|group| (id, *group)));
             self.follow_record_options(self.clock, id);
         }
+
         self.mend_schedules();
         self.mend_ties();
         self.mend_rosters();
@@ -188,6 +193,7 @@ impl Queue {
             }
             self.group_names.insert(group.name.clone(), group.id);
         }
+
         let settled = self.groups.values().map(|group| group.settled_end());
         self.next_seq = settled.fold(self.next_seq.max(self.messages.end()), Seq::max);
         self.next_delayed =
@@ -202,6 +208,7 @@ impl Queue {
             group.attempts.retain(|seq, _| self.messages.get(*seq).is_some());
             group.leases.running.retain(|seq, _| self.messages.has(*seq));
         }
+
         if self.schemas.active == 0 {
             self.schemas.active = self.schemas.versions.last().map_or(0, |record| record.version);
         }
@@ -295,6 +302,7 @@ mod tests {
                 }
                 state.load(key, value).unwrap();
             }
+
             state.mend();
             publish(&mut state, 5);
             let queue = state.queue(ORDERS).unwrap();

@@ -73,6 +73,7 @@ impl State {
             self.uses(schedule.definition.format());
             self.schedules.insert(key.clone(), schedule);
         }
+
         self.uses(Format::FLOW_CONTROL);
         self.dirty.schedules.insert(key.clone());
         self.dirty.schedule_progress.insert(key.clone());

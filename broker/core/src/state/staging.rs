@@ -22,6 +22,7 @@ impl State {
         for id in dirty.queues.extract_if(from..end, |_| true) {
             dirty.staged.extend(self.queues.get(&id).map(row::queue));
         }
+
         for (id, chunk) in dirty.chunks.extract_if((from, 0)..(end, 0), |_| true) {
             dirty.staged.extend(self.queues.get(&id).map(|queue| row::chunk(queue, chunk)));
         }

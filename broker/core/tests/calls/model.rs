@@ -189,12 +189,14 @@ impl Model {
         if self.calls.iter().any(|call| call.caller == caller) {
             return Err(NotTaken::RequestIdInUse);
         }
-        let (line, line_bytes) =
-            (self.waiting(queue).count(), self.waiting(queue).map(|call| call.bytes).sum::<u64>());
+
+        let line = self.waiting(queue).count();
+        let line_bytes = self.waiting(queue).map(|call| call.bytes).sum::<u64>();
         let room = line < LINE_CALLS_MAX && (line == 0 || line_bytes + bytes <= LINE_BYTES_MAX);
         if self.best(queue).is_none() && !room {
             return Err(NotTaken::LineFull { calls: line, bytes: line_bytes });
         }
+
         self.taken += 1;
         self.calls.push(Call {
             number: self.taken,
@@ -238,6 +240,7 @@ impl Model {
             theirs.iter().for_each(|at| self.fill(now, self.responders[*at].queue));
             return None;
         };
+
         self.calls.retain(|other| other.number != number);
         self.heard(call.with.expect("found so"));
         self.fill(now, call.queue);
@@ -253,6 +256,7 @@ impl Model {
             self.end(number, End::NoResponders);
             return true;
         }
+
         let with = call.with.expect("somebody has it");
         let given_back =
             self.calls.iter_mut().find(|call| call.number == number).expect("in flight");

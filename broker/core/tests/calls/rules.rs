@@ -111,6 +111,7 @@ fn a_responder_that_lets_calls_run_out_does_not_draw_them_all() {
         assert_eq!(session, works);
         assert!(calls.reply(21, SessionId(works), id).is_some());
     }
+
     // Any answer of the other, late as it is, makes it an equal again.
     assert_eq!(calls.reply(30, SessionId(stuck), first), None);
     call(&mut calls, 40, 6, 1_000).unwrap();
@@ -203,6 +204,7 @@ fn a_responder_that_leaves_loses_its_calls_and_the_last_one_ends_the_line() {
         (0, End::ResponderLost),
         "and nobody else gets it: the work may have been done"
     );
+
     calls.disconnect(1, SessionId(2));
     assert_eq!(ended(&mut calls), (1, End::ResponderLost));
     assert_eq!(ended(&mut calls), (2, End::NoResponders));
@@ -234,6 +236,7 @@ fn a_call_that_its_responder_has_not_begun_goes_to_another_one() {
     let (first, id) = handed(&mut calls);
     assert!(!calls.give_back(1, SessionId(2), id), "it is not theirs");
     assert!(calls.give_back(1, SessionId(first), id));
+
     let (second, id) = handed(&mut calls);
     assert_ne!(first, second);
     assert!(calls.give_back(1, SessionId(second), id));

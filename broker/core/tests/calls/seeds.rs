@@ -52,20 +52,24 @@ impl World {
         let now = self.now;
         match self.random.below(20) {
             0..=1 => {
-                let (key, queue, bounds) = (self.key(), self.queue(), self.bounds());
+                let key = self.key();
+                let queue = self.queue();
+                let bounds = self.bounds();
                 let served =
                     self.calls.serve(now, key, &Serve { queue, bounds, contract: None }).is_ok();
                 assert_eq!(served, self.model.serve(now, key, queue, bounds));
             }
             2 => {
-                let (key, bounds) = (self.key(), self.bounds());
+                let key = self.key();
+                let bounds = self.bounds();
                 assert_eq!(
                     self.calls.credit(now, key, bounds),
                     self.model.credit(now, key, bounds)
                 );
             }
             3 => {
-                let (key, keep) = (self.key(), self.random.one_in(2));
+                let key = self.key();
+                let keep = self.random.one_in(2);
                 assert_eq!(self.calls.unsubscribe(key, keep), self.model.unsubscribe(key, keep));
             }
             4 => {
@@ -91,7 +95,8 @@ impl World {
     }
 
     fn call(&mut self) {
-        let (caller, queue) = (self.caller(), self.queue());
+        let caller = self.caller();
+        let queue = self.queue();
         let deadline = self.now + self.random.within(1, 100);
         let bytes = if self.random.one_in(10) { 6 << 20 } else { self.random.below(30) };
         let request = vec![0; usize::try_from(bytes).expect("small")];
@@ -117,6 +122,7 @@ impl World {
             None,
             "an id that the broker never made is nobody's"
         );
+
         let replied = self.calls.reply(self.now, session, id);
         assert_eq!(replied, self.model.reply(self.now, session, number));
         if let Some(caller) = replied {

@@ -188,6 +188,7 @@ fn a_claimed_job_keeps_its_ordering_key_and_its_place_under_each_limit() {
             leader.pass(20_000);
             assert_eq!(leader.deliver(), []);
         }
+
         assert!(leader.ack(worker, &job));
         leader.pass(0);
         assert_eq!(seqs_and_attempts(&leader.deliver()), [(1, 1)]);

@@ -162,7 +162,8 @@ impl Halved {
 
     /// Runs the filter until it rests; how many messages it has judged.
     fn run(&mut self) -> u64 {
-        let (mut judged, GroupKey { queue, group }) = (0, Halved::KEY);
+        let mut judged = 0;
+        let GroupKey { queue, group } = Halved::KEY;
         while let Some(key) = self.dispatch.next_to_filter(&self.state) {
             self.dispatch.filter(&self.state, 1, key, &mut |seq| {
                 judged += 1;
@@ -181,7 +182,8 @@ impl Halved {
 
 #[test]
 fn a_filter_rests_at_a_million_gaps_and_goes_on_when_consumers_close_them() {
-    let (state, GroupKey { queue, group }) = (State::default(), Halved::KEY);
+    let state = State::default();
+    let GroupKey { queue, group } = Halved::KEY;
     let mut halved = Halved { dispatch: Dispatch::new(&state, 1), state };
     halved.commit(
         halved
@@ -203,6 +205,7 @@ fn a_filter_rests_at_a_million_gaps_and_goes_on_when_consumers_close_them() {
         halved.commit(Body::Publish(Publish { queue, items: vec![item.clone(); 1_000] }))
     });
     assert_eq!(halved.run(), 2_000_000);
+
     let obstacle = halved.dispatch.explain_message(&halved.state, 1, Halved::KEY, 2_000_000);
     assert_eq!(obstacle, Obstacle::Paused { intervals: 1_000_000, limit: 1_000_000 });
     halved.commit(Body::SettledThrough { queue, group, through: 19_999 });
@@ -296,16 +299,12 @@ impl Ledger {
                     .replace('_', &name)
             }
             _ => {
-                let (name, key) = (
-                    format!("{}{}", one_of(random, &["a", "b", "c"]), self.published.len()),
-                    random.below(3),
-                );
+                let name = format!("{}{}", one_of(random, &["a", "b", "c"]), self.published.len());
+                let key = random.below(3);
                 self.owed.extend(self.matches(&name).then(|| name.clone()));
                 self.published.push((name.clone(), key));
-                let (turn, key) = (
-                    one_of(random, &["", "", "", ":A", "^9"]),
-                    if key == 0 { String::new() } else { format!("/{key}") },
-                );
+                let turn = one_of(random, &["", "", "", ":A", "^9"]);
+                let key = if key == 0 { String::new() } else { format!("/{key}") };
                 format!("publish {name}{turn}{key}")
             }
         }
@@ -315,7 +314,8 @@ impl Ledger {
 #[test]
 fn in_any_order_of_events_a_group_gets_all_that_matches_and_nothing_else() {
     for seed in 0..1_500 {
-        let (mut random, mut ledger) = (Random::new(seed), Ledger::default());
+        let mut random = Random::new(seed);
+        let mut ledger = Ledger::default();
         let mode = if seed % 3 == 0 { Mode::Stream } else { Mode::Queue };
         let mut scenario = Scenario::new(QueueOptions {
             mode,
@@ -326,6 +326,7 @@ fn in_any_order_of_events_a_group_gets_all_that_matches_and_nothing_else() {
             let step = ledger.next_step(&mut random);
             ledger.take(&mut scenario, step);
         }
+
         for step in [
             "ticks",
             "verdicts 99",
@@ -342,6 +343,7 @@ fn in_any_order_of_events_a_group_gets_all_that_matches_and_nothing_else() {
                 held.extend(ledger.take(&mut scenario, format!("ack {name}")));
             }
         }
+
         scenario.take("why");
         assert_eq!(scenario.seen(), ["g: idle"], "seed {seed}, after: {}", ledger.steps.join("; "));
         assert!(

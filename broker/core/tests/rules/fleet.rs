@@ -87,6 +87,7 @@ impl Fleet {
                 state.queue(queue).and_then(|queue| queue.group("g")).expect("just created").id;
             groups.push(GroupKey { queue, group });
         }
+
         Fleet {
             now: 1,
             dispatch: Dispatch::new(&state, 1),
@@ -127,6 +128,7 @@ impl Fleet {
             self.dispatch.follow_controls(&self.state, self.now, key);
             self.dispatch.count_slots(key, shared);
         }
+
         self.workers
             .insert(session, Worker { settings, buffered: VecDeque::new(), running: Vec::new() });
         session

@@ -666,6 +666,7 @@ fn leased_messages_exceed_a_limit_by_as_much_again_and_then_the_oldest_goes() {
             seen,
         );
     }
+
     let short = QueueOptions { max_age_ms: 5_000, ..stream() };
     check_with(
         short,
@@ -934,7 +935,8 @@ fn ten_messages_that_always_fail_hold_up_no_good_one() {
         .collect();
     let mut scenario = Scenario::new(QueueOptions::default());
     scenario.take(&format!("publish {}; lease 600s x10", names.join(" ")));
-    let (mut good, mut bad) = (0, 0);
+    let mut good = 0;
+    let mut bad = 0;
     loop {
         let granted = scenario.granted();
         if granted.is_empty() {
@@ -952,12 +954,14 @@ fn ten_messages_that_always_fail_hold_up_no_good_one() {
         }
         scenario.take("+1ms");
     }
+
     assert_eq!((good, bad), (1_000, 50), "a good one is delivered once, a bad one five times");
     scenario.seen();
     scenario.take("letters; depth");
     let dead_letters = (0..10).map(|n| format!("bad{} max-deliveries of g after 5", n * 101));
     let mut seen = scenario.seen();
     assert_eq!(seen.pop().as_deref(), Some("depth 0"));
+
     seen.sort();
     let mut dead_letters: Vec<_> = dead_letters.collect();
     dead_letters.sort();
@@ -983,6 +987,7 @@ fn a_hundred_other_keys_flow_while_one_is_held() {
         assert_eq!(acked, 100, "round {round}");
         scenario.take("close; +1s");
     }
+
     scenario.seen();
     scenario.take("depth");
     assert_eq!(scenario.seen(), ["depth 2"]);
@@ -1009,6 +1014,7 @@ fn what_is_in_the_way_of_a_message_is_told() {
     ] {
         check(steps, seen);
     }
+
     let few = QueueOptions { max_unsettled: 1, ..QueueOptions::default() };
     check_with(
         few,

@@ -89,6 +89,7 @@ impl World {
             let number = self.queue().next_delayed();
             self.delayed.insert(DelayedKey { due, number }, (key.clone(), id));
         }
+
         self.apply(Body::Publish(Publish {
             queue: QUEUE,
             items: vec![item(due, Some((key, id)))],
@@ -199,6 +200,7 @@ fn keys_and_delays_survive_restarts_and_migrations_in_both_directions() {
                 }
             }
         }
+
         world.checkpoint();
         world.restart();
         world.check(&format!("seed {seed}"));

@@ -136,10 +136,8 @@ fn a_run_takes_its_key_first_and_the_key_waits_until_the_run_ends() {
 
 #[test]
 fn a_run_comes_again_in_order() {
-    let (run, again) = (
-        "publish a/k b/k c/k d/k; receive 5s x3 runs",
-        "deliver a #2; deliver b #2; deliver c #2; deliver d #1",
-    );
+    let run = "publish a/k b/k c/k d/k; receive 5s x3 runs";
+    let again = "deliver a #2; deliver b #2; deliver c #2; deliver d #1";
     check(&format!("{run}; +6s; receive 5s x9 runs"), &format!("{ABC}; {again}"));
     check(&format!("{run}; +6s; crash; receive 5s x9 runs"), &format!("{ABC}; {again}"));
     for (hidden, before) in [("a", "deliver a #2"), ("b", "deliver b #2"), ("c", "deliver c #2")] {
@@ -156,10 +154,8 @@ fn a_run_comes_again_in_order() {
 
 #[test]
 fn the_dead_letters_of_a_run_keep_its_order() {
-    let (run, letters) = (
-        "deliveries 1; publish a/k b/k c/k; receive 5s x3 runs",
-        ["a", "b", "c"].map(|name| format!("{name} max-deliveries of g after 1")),
-    );
+    let run = "deliveries 1; publish a/k b/k c/k; receive 5s x3 runs";
+    let letters = ["a", "b", "c"].map(|name| format!("{name} max-deliveries of g after 1"));
     for end in ["hide c 0s; hide b 0s; letters; hide a 0s", "hide a 9s; +6s; letters; +4s"] {
         check(
             &format!("{run}; {end}; +50ms; +50ms; letters"),

@@ -78,8 +78,8 @@ impl Core {
 
     fn pull(&mut self, messages: u32) -> Vec<Seq> {
         self.pulls += 1;
-        let (key, bounds) =
-            (SubscriptionKey::pull(SessionId(1), self.pulls), Bounds { messages, bytes: u64::MAX });
+        let key = SubscriptionKey::pull(SessionId(1), self.pulls);
+        let bounds = Bounds { messages, bytes: u64::MAX };
         self.dispatch.open_pull(
             key,
             &Subscribe { group: KEY, bounds, concurrency: 1, visibility_timeout_ms: 30_000 },

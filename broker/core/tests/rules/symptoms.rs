@@ -57,6 +57,7 @@ fn a_handler_hangs_when_it_takes_far_longer_than_its_lease_and_than_others() {
     );
     let slow = "publish a; lease 30s; extend a 900s; +100s; ack a; publish b; extend b 900s";
     check(&format!("{slow}; +300s; symptoms; +1s; symptoms"), "well; b hangs 301 s");
+
     // The time in the queue does not count, and what waits behind a handler that hangs is no second
     // trouble.
     check(
@@ -118,6 +119,7 @@ fn a_group_is_late_by_the_time_that_a_message_could_have_been_delivered() {
         "limit g 1; publish a b; lease 900s; +60s; symptoms; stop g; symptoms",
         "at limit 60 s; well",
     );
+
     // Other keys can be late beside one that is stuck.
     check(
         "publish a/k b/k c d; lease 900s x1; nack a 900s; +60s; symptoms",
@@ -129,7 +131,9 @@ fn a_group_is_late_by_the_time_that_a_message_could_have_been_delivered() {
 fn ten_minutes_with_bursts_retries_and_restarts_show_no_trouble() {
     let mut scenario = Scenario::new(QueueOptions::default());
     scenario.take("lease 30s x5");
-    let (mut acked, mut published, mut held) = (0, 0, Vec::new());
+    let mut acked = 0;
+    let mut published = 0;
+    let mut held = Vec::new();
     for second in 0..600 {
         // A burst takes the worker 20 s. It is away for 20 s at each restart, and one restart meets
         // a burst.
@@ -147,6 +151,7 @@ fn ten_minutes_with_bursts_retries_and_restarts_show_no_trouble() {
             110 => scenario.take("lease 30s x5"),
             _ => {}
         }
+
         held.extend(scenario.granted());
         scenario.take("+1s");
         assert_eq!(scenario.symptoms(), "well", "in second {second}");

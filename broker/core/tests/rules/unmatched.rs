@@ -180,9 +180,11 @@ impl Ledger {
         {
             self.consumers.insert(scenario.newest_session(), group);
         }
+
         self.steps.push(step);
         for lease in &scenario.leases()[before..] {
-            let (group, name) = (self.consumers[&lease.session], &lease.name);
+            let group = self.consumers[&lease.session];
+            let name = &lease.name;
             let is_wanted =
                 self.matches(group, name) && !self.acked.contains(&(group, name.clone()));
             assert!(is_wanted, "{group} gets {name}, after: {}", self.steps.join("; "));
@@ -192,7 +194,8 @@ impl Ledger {
 
     /// Ends the lease at a place among all that were granted.
     fn settle(&mut self, scenario: &mut Scenario, at: usize, how: &str) {
-        let (lease, earlier) = (scenario.leases()[at].clone(), &scenario.leases()[..=at]);
+        let lease = scenario.leases()[at].clone();
+        let earlier = &scenario.leases()[..=at];
         let nth = earlier.iter().filter(|other| other.name == lease.name).count();
         let seen = self.take(scenario, how.replace('_', &format!("{}@{nth}", lease.name)));
         if how == "ack _" && !seen.contains(&"stale".to_owned()) {
@@ -256,9 +259,11 @@ impl Ledger {
 fn in_any_order_of_changes_a_message_is_handled_is_a_dead_letter_or_is_counted_as_dropped() {
     let seeds = std::env::var("QWERQ_SEEDS")
         .map_or(1_000, |count| count.parse().expect("a number of seeds"));
-    let (mut kept, mut all_dropped) = (0, 0);
+    let mut kept = 0;
+    let mut all_dropped = 0;
     for seed in 0..seeds {
-        let (mut random, mut ledger) = (Random::new(seed), Ledger::default());
+        let mut random = Random::new(seed);
+        let mut ledger = Ledger::default();
         let on_unmatched = if seed % 4 == 0 { OnUnmatched::Dlq } else { OnUnmatched::Drop };
         let mut scenario = Scenario::new(QueueOptions { on_unmatched, ..QueueOptions::default() });
         scenario.take("group h; group i");
@@ -279,6 +284,7 @@ fn in_any_order_of_changes_a_message_is_handled_is_a_dead_letter_or_is_counted_a
                 ledger.take(&mut scenario, step);
             }
         }
+
         let mut settled = scenario.leases().len();
         let round = ["+31s", "lease 30s g", "lease 30s h", "lease 30s i"];
         for step in
@@ -290,6 +296,7 @@ fn in_any_order_of_changes_a_message_is_handled_is_a_dead_letter_or_is_counted_a
                 settled += 1;
             }
         }
+
         let letters = ledger.take(&mut scenario, "letters".to_owned());
         kept += letters.iter().filter(|letter| letter.contains("unmatched")).count();
         let dead = letters.iter().filter_map(|letter| letter.split(' ').next().map(str::to_owned));
@@ -301,11 +308,12 @@ fn in_any_order_of_changes_a_message_is_handled_is_a_dead_letter_or_is_counted_a
             "seed {seed} calls an acknowledged message unmatched, after: {}",
             ledger.steps.join("; ")
         );
+
         let ended: BTreeSet<String> =
             ledger.acked.iter().map(|(_, name)| name.clone()).chain(dead).collect();
         let dropped = ledger.published.difference(&ended).count();
-        let (seen, after) =
-            (ledger.take(&mut scenario, "dropped; depth".to_owned()), ledger.steps.join("; "));
+        let seen = ledger.take(&mut scenario, "dropped; depth".to_owned());
+        let after = ledger.steps.join("; ");
         assert_eq!(
             seen,
             [format!("dropped {dropped}"), "depth 0".to_owned()],
@@ -321,6 +329,7 @@ fn in_any_order_of_changes_a_message_is_handled_is_a_dead_letter_or_is_counted_a
         );
         all_dropped += dropped;
     }
+
     assert!(
         kept > 0 && all_dropped > 0,
         "the seeds keep {kept} unmatched messages, and drop {all_dropped}"

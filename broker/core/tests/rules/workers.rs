@@ -189,6 +189,7 @@ fn random_fleets_finish_every_job_and_leave_no_worker_idle() {
             }
             fleet.run(dice.below(80));
         }
+
         fleet.start(WORKER);
         fleet.finish();
         assert!(fleet.longest_idle_ms <= 500, "idle for {} ms", fleet.longest_idle_ms);

@@ -153,6 +153,7 @@ impl World {
                 _ => world.crash(),
             }
         }
+
         world.commit();
         world.now += 1_000;
         world.fall_due();
@@ -173,13 +174,16 @@ impl World {
     }
 
     fn enter(&mut self, body: Body, promised: Vec<u64>) {
-        let (kind, mut payload) = (body.kind(), Vec::new());
+        let kind = body.kind();
+        let mut payload = Vec::new();
         Entry { now: self.now, body }.encode(&mut payload);
         self.batch.push(Written { kind, payload, after: self.model.clone(), promised });
     }
 
     fn publish(&mut self) {
-        let (now, mut payload, mut promised) = (self.now, Vec::new(), Vec::new());
+        let now = self.now;
+        let mut payload = Vec::new();
+        let mut promised = Vec::new();
         let mut writer = ItemWriter::begin_publish(&mut payload, now, QUEUE, 3);
         for _ in 0..self.dice.within(1, 3) {
             self.names += 1;
@@ -203,10 +207,8 @@ impl World {
             );
 
             let all = || self.model.delayed.iter().chain(&self.model.ready);
-            let (is_full, bytes) = (
-                all().count() as u64 >= MESSAGES_MAX,
-                all().map(|other| u64::from(other.size)).sum::<u64>(),
-            );
+            let is_full = all().count() as u64 >= MESSAGES_MAX;
+            let bytes = all().map(|other| u64::from(other.size)).sum::<u64>();
             let fits = (expected.is_some() || !is_full)
                 && bytes + message.size - expected.map_or(0, |old| old.size.into()) <= BYTES_MAX;
             let is_duplicate = self.model.idempotency_keys.contains(idempotency_key);
@@ -216,6 +218,7 @@ impl World {
                 (fits && !is_duplicate, !fits && !is_duplicate),
                 "{new:?}"
             );
+
             self.note("a duplicate replaces nothing", is_duplicate && expected.is_some());
             if admission != Ok(Admission::New) {
                 continue;
@@ -227,16 +230,15 @@ impl World {
                 expected.is_none() && self.model.holder(new.delay_key, 0).is_some(),
             );
 
-            let (id, properties) = (
-                MessageId(u128::from(new.name).to_be_bytes()),
-                Properties { key: new.name, ..Properties::PLAIN },
-            );
+            let id = MessageId(u128::from(new.name).to_be_bytes());
+            let properties = Properties { key: new.name, ..Properties::PLAIN };
             self.pending.add(self.state.queue(QUEUE).expect("it was created"), &message, id);
             if !new.delay_key.is_empty() {
                 let next =
                     (due != 0).then_some((due, DelayedMessage { size: new.size, properties }));
                 self.pending.pass_delay_key(QUEUE, new.delay_key, replaced, next);
             }
+
             let dedup = (!idempotency_key.is_empty()).then(|| (idempotency_key.to_owned(), id));
             self.model.idempotency_keys.extend(dedup.is_some().then_some(idempotency_key));
             writer.item_with_delay_key(
@@ -249,6 +251,7 @@ impl World {
                 .extend(expected.and_then(|old| self.model.remove(old.name)).map(|old| old.name));
             if due == 0 { self.model.ready.push(new) } else { self.model.delayed.push(new) }
         }
+
         self.batch.push(Written {
             kind: PUBLISH_KIND,
             payload,
@@ -259,15 +262,14 @@ impl World {
 
     fn cancel(&mut self) {
         let delay_key = self.any_delay_key();
-        let (gone, expected) = (
-            self.queue().holder_of(&self.pending, self.now, delay_key),
-            self.model.holder(delay_key, self.now),
-        );
+        let gone = self.queue().holder_of(&self.pending, self.now, delay_key);
+        let expected = self.model.holder(delay_key, self.now);
         assert_eq!(
             gone.map(|gone| gone.properties.key),
             expected.map(|gone| gone.name),
             "what a cancel of `{delay_key}` removes"
         );
+
         let Some(Message { name, .. }) = expected else { return };
         self.note(
             "a cancel of a pending message",
@@ -308,6 +310,7 @@ impl World {
             self.note("a message falls due behind the entry that removes it", moved.is_none());
             self.model.ready.extend(moved);
         }
+
         self.batch.push(Written {
             kind: MOVED_KIND,
             payload,
@@ -384,6 +387,7 @@ impl World {
             self.journal.push((kind, payload));
             self.durable = after;
         }
+
         self.state = State::default();
         self.rows.iter().for_each(|(key, value)| {
             self.state.load(key, value).expect("a row that was written can be read")
@@ -392,6 +396,7 @@ impl World {
         for (kind, payload) in &self.journal {
             self.state.apply(Entry::decode(*kind, payload).expect("it was written"));
         }
+
         (self.pending, self.model) = (Pending::default(), self.durable.clone());
         self.now = self.state.clock().max(self.now + self.dice.below(80) - 50);
         self.check();

@@ -80,10 +80,13 @@ fn the_core_keeps_its_promises_through_any_crash() {
         println!("seed {seed} holds: {covered:?}");
         return;
     }
+
     let seeds = variable("QWERQ_SIM_SEEDS").unwrap_or(SEEDS);
     let first = variable("QWERQ_SIM_FIRST_SEED").unwrap_or(0);
-    let (next, failed, total) =
-        (AtomicU64::new(first), Mutex::new(None::<u64>), Mutex::new(world::Covered::default()));
+    let next = AtomicU64::new(first);
+    let failed = Mutex::new(None::<u64>);
+    let total = Mutex::new(world::Covered::default());
+
     // The first failure is replayed with its trace below; until then the panics of the threads
     // would only be noise.
     let hook = std::panic::take_hook();
@@ -116,6 +119,7 @@ fn the_core_keeps_its_promises_through_any_crash() {
             "seed {seed} breaks a rule: {outcome:?}\nreplay it: cargo xtask simulate --seed {seed}"
         );
     }
+
     let total = total.into_inner().unwrap();
     println!("{seeds} seeds from {first} on hold: {total:?}");
     // The rarest things happen ten times in a whole run.

@@ -62,8 +62,8 @@ impl Model {
     }
 
     fn check_removal(&self, now: Millis, to: u64) {
-        let (mut bytes, is_over) =
-            (self.bytes(), self.keep_bytes != 0 && self.bytes() > self.keep_bytes);
+        let mut bytes = self.bytes();
+        let is_over = self.keep_bytes != 0 && self.bytes() > self.keep_bytes;
         for (number, record) in self.records.range(..to) {
             let makes_room = is_over
                 && bytes > self.keep_bytes - self.keep_bytes / 64
@@ -134,6 +134,7 @@ impl World {
         for group in 0..world.dice.within_u32(0, 3) {
             world.commit_alone(world.state.create_group(QUEUE, &name_of(Some(GroupId(group))), 0));
         }
+
         world.crash();
         for _ in 0..STEPS {
             match world.dice.below(100) {
@@ -151,6 +152,7 @@ impl World {
             }
             world.check();
         }
+
         world.commit_alone(Body::QueueDeleted { queue: QUEUE });
         world.checkpoint();
         assert!(
@@ -321,7 +323,8 @@ impl World {
     /// Writes an ending. Some entries name their message twice, and some messages cannot be read.
     fn finish(&mut self, group: Option<GroupId>, seq: Seq, outcome: Outcome) {
         let seqs = vec![seq; if self.dice.one_in(8) { 2 } else { 1 }];
-        let (mut payload, count) = (Vec::new(), seqs.len());
+        let mut payload = Vec::new();
+        let count = seqs.len();
         let mut writer = ItemWriter::begin_finished(
             &mut payload,
             self.now,
@@ -330,7 +333,9 @@ impl World {
         for _ in (0..count).filter(|_| outcome == Outcome::DeadLettered) {
             writer.item(&mut payload, head(1, Properties::PLAIN), |out| out.push(0));
         }
-        let (mut stored, error) = (Vec::new(), "e".repeat(self.dice.within_u32(0, 40) as usize));
+
+        let mut stored = Vec::new();
+        let error = "e".repeat(self.dice.within_u32(0, 40) as usize);
         let record = Record {
             seq,
             group: &name_of(group),
@@ -348,6 +353,7 @@ impl World {
         if !self.dice.one_in(30) {
             record.encode(&[], &mut stored);
         }
+
         assert_eq!(self.state.needs_outcome(QUEUE, seq), self.model.keep_ms != 0);
         for _ in (0..count).filter(|_| self.has_room) {
             writer.item(&mut payload, head(stored.len(), Properties::PLAIN), |out| {
@@ -358,7 +364,8 @@ impl World {
     }
 
     fn push(&mut self, body: Body) {
-        let (kind, mut payload) = (body.kind(), Vec::new());
+        let kind = body.kind();
+        let mut payload = Vec::new();
         Entry { now: self.now, body }.encode(&mut payload);
         self.batch.push_back((kind, payload));
     }
@@ -488,6 +495,7 @@ impl World {
             self.state.queue(QUEUE).map(Queue::stored_messages),
             Some(self.model.messages.len() as u64)
         );
+
         let counts = self.stream().map_or((0, 0, 0), |stream| {
             (stream.messages().count(), stream.messages().bytes(), stream.next_seq())
         });

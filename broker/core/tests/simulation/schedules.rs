@@ -158,7 +158,8 @@ impl World {
 
     /// What the shard does when a schedule is due. Says whether one was.
     fn turn(&mut self) -> bool {
-        let (mut left, mut was_due) = (if self.dice.one_in(2) { 3 } else { 256 }, false);
+        let mut left = if self.dice.one_in(2) { 3 } else { 256 };
+        let mut was_due = false;
         for key in self.agenda.retries(self.now) {
             if self.refusing.contains(&key.0) {
                 self.agenda.refuse(&key, "it is still full")
@@ -166,6 +167,7 @@ impl World {
                 self.agenda.look_at(&key)
             }
         }
+
         while left > 0
             && let Some(key) = self.agenda.take_due(self.wall)
         {
@@ -199,6 +201,7 @@ impl World {
             run.time <= self.wall && (run.time - grid.start).is_multiple_of(grid.interval),
             "{run:?} is for a time that is due"
         );
+
         let later = grid.count(run.time, self.wall);
         match schedule.definition.missed {
             Missed::Last => {
@@ -218,10 +221,8 @@ impl World {
     }
 
     fn waits_for_a_group(&self, key: &Key) -> bool {
-        let (queue, schedule) = (
-            self.state.queue(key.0).expect("it exists"),
-            self.state.schedules().get(key).expect("it exists"),
-        );
+        let queue = self.state.queue(key.0).expect("it exists");
+        let schedule = self.state.schedules().get(key).expect("it exists");
         let is_open = |seq| {
             queue.messages().get(seq).is_some()
                 && queue.groups().values().all(|group| !group.is_settled(seq))
@@ -242,7 +243,8 @@ impl World {
 
     /// Commits an entry without messages.
     fn enter(&mut self, body: Body) {
-        let (entry, mut payload) = (Entry { now: self.now, body }, Vec::new());
+        let entry = Entry { now: self.now, body };
+        let mut payload = Vec::new();
         entry.encode(&mut payload);
         assert_eq!(Entry::decode(entry.body.kind(), &payload).as_ref(), Ok(&entry));
         self.batch.push((entry.body.kind(), payload));
@@ -252,8 +254,8 @@ impl World {
     fn commit(&mut self) {
         for (kind, payload) in std::mem::take(&mut self.batch) {
             let stored = |state: &State| state.queues().map(|queue| queue.next_seq()).sum::<u64>();
-            let (entry, before) =
-                (Entry::decode(kind, &payload).expect("it was just written"), stored(&self.state));
+            let entry = Entry::decode(kind, &payload).expect("it was just written");
+            let before = stored(&self.state);
             let is_run = matches!(&entry.body, Body::Moved(moved) if matches!(moved.origin, Origin::Scheduled(_)));
             let applied = self.state.apply(entry);
             if let Applied::Moved { origin: Origin::Scheduled(run), .. } = &applied {
@@ -308,10 +310,8 @@ impl World {
                 self.commit();
             }
             (5, _) | (_, None) => {
-                let (name, floor) = (
-                    format!("group-{}", self.dice.below(3)),
-                    if self.dice.one_in(3) { to } else { 0 },
-                );
+                let name = format!("group-{}", self.dice.below(3));
+                let floor = if self.dice.one_in(3) { to } else { 0 };
                 self.enter(self.state.create_group(id, &name, floor));
             }
             (_, Some(group)) => self.enter(Body::Settle(Settle { queue: id, group, seqs })),
@@ -349,14 +349,16 @@ impl World {
     /// What an operator does to a schedule.
     fn operate(&mut self) {
         let key: Key = (self.queue(), if self.dice.one_in(2) { "first" } else { "second" }.into());
-        let (definition, wall) = (self.definition(), self.wall);
+        let definition = self.definition();
+        let wall = self.wall;
         let Some(schedule) = self.state.schedules().get(&key).cloned() else {
             self.books.insert(key.clone(), Books::default());
             self.late.clear();
             return self.enter(Body::Schedule { key, change: Change::create(definition, wall) });
         };
-        let (grid, books) =
-            (Grid::of(&schedule), self.books.get_mut(&key).expect("it was created"));
+
+        let grid = Grid::of(&schedule);
+        let books = self.books.get_mut(&key).expect("it was created");
         let change = match self.dice.below(8) {
             0 => {
                 self.books.remove(&key);
@@ -410,6 +412,7 @@ impl World {
         for (kind, payload) in &self.journal {
             state.apply(Entry::decode(*kind, payload).expect("it was read before"));
         }
+
         assert_eq!(
             state.schedules(),
             self.state.schedules(),
@@ -427,6 +430,7 @@ impl World {
             self.books.len(),
             "deleted schedules are gone, and others are there"
         );
+
         let mut bytes = 0;
         for (key, books) in &self.books {
             let schedule = self.state.schedules().get(key).expect("it was not deleted");
@@ -490,6 +494,7 @@ fn no_time_is_published_twice_and_every_missed_time_is_counted() {
             panic!("seed {seed} breaks a rule of schedules: {}", why(panic))
         }));
     }
+
     let all = [
         "a new beginning after a step back",
         "a run that was overtaken",

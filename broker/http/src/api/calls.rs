@@ -113,12 +113,13 @@ pub(crate) async fn call(
             format!("timeout_ms must be 1 to {TIMEOUT_MS_MAX}, got {timeout_ms}"),
         ));
     }
+
     let typed = state.contracts.active(&mut session, Opcode::Call, &queue).await?;
     let (payload, contract) = match is_raw {
         true => (body, Bytes::new()),
         false => {
-            let (text, base64) =
-                (request.payload_text.as_deref(), request.payload_base64.as_deref());
+            let text = request.payload_text.as_deref();
+            let base64 = request.payload_base64.as_deref();
             let payload = payload(request.body.as_deref(), text, base64, typed.as_ref());
             let payload = payload.inspect_err(|problem| refused(&session, problem, &body))?;
             (
@@ -139,11 +140,13 @@ pub(crate) async fn call(
     if let Some(peer) = &peer {
         peer.waits(call.payload.len());
     }
+
     let reply: wire::CallResponse =
         Peer::while_there(peer.as_deref(), session.ask(op::Call, &call)).await??;
     if let Some(error) = reply.error {
         return Err(failed(&queue, error));
     }
+
     let schema_version = Some(reply.schema_version).filter(|version| *version > 0);
     if ResponseFormat::of(&request_headers) == ResponseFormat::Raw {
         let head = message_header(&ReplyHead { headers: headers(&reply.headers), schema_version })?;
@@ -153,6 +156,7 @@ pub(crate) async fn call(
         ];
         return Ok((names, reply.payload).into_response());
     }
+
     let typed = match schema_version {
         Some(version) => state.contracts.version(&mut session, &queue, version).await,
         None => None,

@@ -110,6 +110,7 @@ impl FromRequest<HttpState> for ProposedContract {
             .is_some_and(|route| route.as_str().ends_with("/check"));
         let caller = caller(&parts)?;
         let RawBody(body) = RawBody::from_request(Request::from_parts(parts, body), state).await?;
+
         // The broker compiles nothing for a caller without the right.
         state.broker.demand(
             &caller,
@@ -143,6 +144,7 @@ async fn read(
             ..wire::SchemaRegister::default()
         });
     }
+
     let candidate: Candidate = parse(&body)?;
     let register = wire::SchemaRegister {
         queue,
@@ -252,6 +254,7 @@ fn definition(
             .map_err(|error| invalid(format!("descriptor_set_base64: {error}")))?;
         return Ok(Definition::Descriptors(set));
     }
+
     if set.is_some() || files.is_empty() {
         return Err(invalid("set either files or descriptor_set_base64".to_owned()));
     }
@@ -277,7 +280,8 @@ async fn compiling<T: Send + 'static>(
     work: impl FnOnce(&dyn ProtoText) -> Result<T, String> + Send + 'static,
 ) -> Result<T, Problem> {
     static COMPILER: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-    let (proto_text, lock) = (Arc::clone(proto_text), COMPILER.lock().await);
+    let proto_text = Arc::clone(proto_text);
+    let lock = COMPILER.lock().await;
     let compile = move || {
         // The lock is held until the compiler ends, even if the client has left.
         let _lock = lock;

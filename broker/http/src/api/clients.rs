@@ -211,6 +211,7 @@ pub fn connected(
         *count += 1;
         *in_flight += consumer.in_flight;
     }
+
     let connection = |info: qwerq_broker::front_end::ConnectionInfo| {
         let (consumers, in_flight) = of_session.get(&info.session.0).copied().unwrap_or_default();
         let since = info.since.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();

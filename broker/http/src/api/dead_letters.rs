@@ -143,13 +143,16 @@ pub(crate) async fn list(
         error: query.error,
         filter: searched::filter(query.filter)?,
     };
-    let (mut page, mut bytes, mut searched) = (wire::Fetched::default(), 0, None);
+    let mut page = wire::Fetched::default();
+    let mut bytes = 0;
+    let mut searched = None;
     for _ in 0..STEPS_MAX {
         let step = session.ask(op::DeadLetters, &letters).await?;
         Searched::add(&mut searched, step.searched);
         bytes += step.messages.iter().map(|message| message.payload.len()).sum::<usize>();
         page.messages.extend(step.messages);
         page.next_seq = step.next_seq;
+
         // A step of a search may find little, so the handler takes the next one. It does the same
         // when a list reaches `QUEUE.dlq`.
         let continues = searched.is_some() || step.next_seq == Some(OWN_DLQ_BASE);
@@ -162,6 +165,7 @@ pub(crate) async fn list(
         (letters.from_seq, letters.max) =
             (next, u32::try_from(limit - page.messages.len()).expect("1,000 at most"));
     }
+
     let messages = decode_all(&mut session, &state.contracts, &queue, &page.messages).await;
     let holder = dead_letter_queue(&session, &queue).await;
     let own = format!("{queue}{}", name::DLQ_SUFFIX);
@@ -225,7 +229,8 @@ pub(crate) async fn by_error(
     Path(queue): Path<String>,
     Query(KindsQuery { group, reason, error, filter, since, until }): Query<KindsQuery>,
 ) -> Result<Json<LetterKinds>, Problem> {
-    let (mut tally, mut searched) = (Tally::default(), None);
+    let mut tally = Tally::default();
+    let mut searched = None;
     for mut letters in
         (LetterChoice { group, reason, error, filter, since, until, ..LetterChoice::default() })
             .into_wire(lookup_name(&session, queue).await)?
@@ -238,6 +243,7 @@ pub(crate) async fn by_error(
             letters.from_seq = next;
         }
     }
+
     let (kinds, others) = tally.finish();
     Ok(Json(LetterKinds {
         kinds: kinds.into_iter().map(LetterKind::from).collect(),
@@ -308,11 +314,13 @@ impl RedriveRequest {
                 Err(invalid("`after` continues a rate-limited redrive; pass `rate` again"))
             });
         };
+
         if self.ids.is_some() {
             return Err(invalid(
                 "`rate` and `ids` cannot be combined in a redrive; omit one of them",
             ));
         }
+
         let range = |after: &str| {
             after
                 .split_once('-')
@@ -352,10 +360,11 @@ pub(crate) async fn redrive(
         group, ids, reason, error, filter, since, until, max, to, all_groups, ..
     } = request;
     let choice = LetterChoice { group, ids, reason, error, filter, since, until, max };
-    let (mut all, mut left, deadline) =
-        (Redriven::default(), Remaining::of(&choice), Instant::now() + PACED_TIME_MAX);
-    let (to, mut end_seq) =
-        (to.unwrap_or_default(), positions.as_ref().map(|positions| positions.end));
+    let mut all = Redriven::default();
+    let mut left = Remaining::of(&choice);
+    let deadline = Instant::now() + PACED_TIME_MAX;
+    let to = to.unwrap_or_default();
+    let mut end_seq = positions.as_ref().map(|positions| positions.end);
     for mut letters in choice.into_wire(lookup_name(&session, queue).await)? {
         letters.from_seq = positions.as_ref().map_or(0, |positions| positions.start);
         let mut due = Instant::now();
@@ -370,6 +379,7 @@ pub(crate) async fn redrive(
                 letters.max = pace.limit(letters.max);
                 sleep_until(due).await;
             }
+
             let redrive = wire::Redrive {
                 letters: Some(letters.clone()),
                 to: to.clone(),
@@ -412,7 +422,8 @@ pub(crate) async fn purge(
     Path(queue): Path<String>,
     JsonBody(choice): JsonBody<LetterChoice>,
 ) -> Result<Json<Purged>, Problem> {
-    let (mut purged, mut searched) = (0, None);
+    let mut purged = 0;
+    let mut searched = None;
     let mut left = Remaining::of(&choice);
     let queue = lookup_name(&session, queue).await;
     for mut letters in choice.into_wire(queue.clone())? {
@@ -460,6 +471,7 @@ impl LetterChoice {
             None => vec![Bytes::new()],
             Some(ids) => ids.iter().map(|id| parse_id(id)).collect::<Result<_, _>>()?,
         };
+
         // A second request for the same id would find the message again if it has failed meanwhile.
         let mut seen = HashSet::new();
         ids.retain(|id| seen.insert(id.to_vec()));

@@ -58,11 +58,13 @@ pub(crate) async fn list_delayed(
     Query(query): Query<DelayedQuery>,
 ) -> Result<Json<DelayedPage>, Problem> {
     let max = u32::try_from(limit(query.limit, 20, 1_000)?).expect("1,000 at most");
-    let (after, delay_key) = (query.after.unwrap_or_default(), query.delay_key.unwrap_or_default());
+    let after = query.after.unwrap_or_default();
+    let delay_key = query.delay_key.unwrap_or_default();
     let page = session
         .ask(op::PeekDelayed, &wire::PeekDelayed { queue: queue.clone(), after, max, delay_key })
         .await?;
-    let (mut messages, mut known) = (Vec::with_capacity(page.messages.len()), (0, None));
+    let mut messages = Vec::with_capacity(page.messages.len());
+    let mut known = (0, None);
     for stored in page.messages {
         let version = stored.message.as_ref().map_or(0, |message| message.schema_version);
         if known.0 != version {

@@ -76,6 +76,7 @@ pub(crate) async fn find_messages(
             format!("value must have 1 to {FIND_VALUE_BYTES_MAX} bytes, got {}", query.value.len());
         return Err(Problem::new(ErrorCode::InvalidArgument, text));
     }
+
     let after = query.after.unwrap_or_default();
     let (queues, mut next) = if let Some(name) = query.queue {
         (vec![session.ask(op::QueueInfo, &wire::QueueName { name }).await?], None)
@@ -88,7 +89,8 @@ pub(crate) async fn find_messages(
         let listed = session.ask(op::QueueList, &list).await?;
         (listed.queues, non_empty(listed.next))
     };
-    let (mut findings, mut bytes) = (Findings::default(), 0);
+    let mut findings = Findings::default();
+    let mut bytes = 0;
     for (at, queue) in queues.iter().enumerate() {
         // A queue sorts before its dead letter queue, so an earlier page may have had it.
         if !Findings::searches(&queue.name, |source| {
@@ -96,6 +98,7 @@ pub(crate) async fn find_messages(
         }) {
             continue;
         }
+
         if findings.count() >= FOUND_MAX || bytes >= FOUND_BYTES_MAX {
             next = Some(queues[at - 1].name.clone());
             break;
@@ -111,6 +114,7 @@ pub(crate) async fn find_messages(
             Err(error) => return Err(error.into()),
         }
     }
+
     let (found, notes) = findings.end();
     let mut messages = Vec::with_capacity(found.len());
     for (queue, tracked) in &found {

@@ -86,6 +86,7 @@ pub(crate) async fn list_finished(
         max: u32::try_from(limit(query.limit, 20, 1_000)?).expect("1,000 at most"),
     };
     let mut page = FinishedPage { messages: Vec::new(), next: None, records: None, searched: None };
+
     // A reply bounds the bytes of a page, so the first one with a record ends it.
     for _ in 0..STEPS_MAX {
         let step = session.ask(op::RecordList, &list).await?;

@@ -84,7 +84,8 @@ pub(crate) async fn list_messages(
     Query(query): Query<StatesQuery>,
 ) -> Result<Json<MessageStates>, Problem> {
     let max = u32::try_from(limit(query.limit, 100, 1_000)?).expect("1,000 at most");
-    let (state, after) = (query.state.unwrap_or_default(), query.after.unwrap_or_default());
+    let state = query.state.unwrap_or_default();
+    let after = query.after.unwrap_or_default();
     let list = wire::MessageList { queue, group: one_group(group)?, state, after, max };
     let page = session.ask(op::MessageList, &list).await?;
     Ok(Json(MessageStates {

@@ -138,10 +138,11 @@ pub(crate) async fn create(
             "`where` is set twice; remove it from `options`",
         ));
     }
+
     let mut notes = Vec::new();
     if let Some(changes) = changes {
-        let (change, create_at) =
-            (Some(Change::Update(changes)), Some(start_at.unwrap_or_default()));
+        let change = Some(Change::Update(changes));
+        let create_at = Some(start_at.unwrap_or_default());
         let request = wire::Control {
             queue: queue.clone(),
             group: group.clone(),
@@ -242,6 +243,7 @@ pub(crate) async fn preview(
                 "`from` and `where` are separate changes; preview one at a time",
             ));
         }
+
         let update = Some(wire::OptionChanges {
             filter: Some(searched::filter(query.filter)?),
             ..wire::OptionChanges::default()
@@ -257,6 +259,7 @@ pub(crate) async fn preview(
             session.ask(op::ChangePreview, &request).await?,
             &mut request,
         ) {}
+
         let dropped = effect.losses.iter().map(|loss| loss.filtered).sum();
         return Ok(Json(
             wire::Done {
@@ -267,6 +270,7 @@ pub(crate) async fn preview(
             .into(),
         ));
     }
+
     let done =
         session.ask(op::GroupPreview, &wire::GroupRequest { queue, group, start_at }).await?;
     Ok(Json(done.into()))

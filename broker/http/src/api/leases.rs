@@ -102,11 +102,13 @@ pub(crate) async fn fetch(
             format!("wait_ms is {}, but the maximum is {WAIT_MS_MAX}", request.wait_ms),
         ));
     }
+
     let max = request.max.unwrap_or(1);
     if max == 0 || max > MAX || (format == ResponseFormat::Raw && max > 1) {
         let text = format!("max is {max}, but must be 1 to {MAX} for JSON, or 1 for a raw payload");
         return Err(Problem::new(ErrorCode::InvalidArgument, text));
     }
+
     let fetch = wire::Fetch {
         queue: queue.clone(),
         group: request.group,
@@ -263,6 +265,7 @@ pub(crate) async fn ack(
                 "a result applies to one message; lease_ids must contain exactly one id",
             ));
         }
+
         let typed = state.contracts.active(&mut session, Opcode::Ack, &queue).await?;
         match result.into_bytes(typed.as_ref()) {
             Ok(bytes) => {
@@ -367,6 +370,7 @@ impl<R: Settlement> Leases<R> {
         if session.caller().who.may(Right::Look, &queue) {
             session.ask(op::QueueInfo, &wire::QueueName { name: queue.clone() }).await?;
         }
+
         let (leases, settle) = request.into_parts();
         let lease_ids = leases
             .iter()
@@ -393,6 +397,7 @@ impl<R: Settlement> Leases<R> {
         {
             return Err(problem.detail("lease_id", lease_id));
         }
+
         let refused = refused
             .map(|(lease_id, problem)| RefusedLease { lease_id, error: problem.into_body() })
             .collect();

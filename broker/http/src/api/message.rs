@@ -128,6 +128,7 @@ pub(crate) fn message_header(value: &impl Serialize) -> Result<HeaderValue, Prob
             }
         }
     }
+
     HeaderValue::from_str(&escaped).map_err(|_| {
         Problem::new(
             ErrorCode::Internal,

@@ -150,6 +150,7 @@ pub(crate) async fn publish(
             .await
             .map(IntoResponse::into_response);
     }
+
     let messages = parse_one_or_many::<NewMessage>(&body)
         .inspect_err(|problem| refused(&session, problem, &body))?;
     let typed = state.contracts.active(&mut session, Opcode::Publish, &queue).await?;
@@ -167,7 +168,8 @@ pub(crate) async fn publish(
             publish_one(&mut session, queue, item, contract).await.map(IntoResponse::into_response)
         }
         OneOrMany::Many(messages) => {
-            let (mut items, mut unreadable) = (Vec::new(), 0);
+            let mut items = Vec::new();
+            let mut unreadable = 0;
             for message in &messages {
                 let item = parse_element::<NewMessage>(message).and_then(convert);
                 unreadable += usize::from(item.is_err());
@@ -176,6 +178,7 @@ pub(crate) async fn publish(
                     break;
                 }
             }
+
             let wrong = items.iter().zip(&messages).filter_map(|(item, message)| {
                 Some((item.as_ref().err()?, message.get().as_bytes()))
             });
@@ -192,6 +195,7 @@ pub(crate) async fn publish(
                 );
                 return Err(first.after(&text).detail("index", at));
             }
+
             let publish =
                 wire::Publish { queue, items: Vec::new(), atomic: query.atomic, contract };
             publish_many(&mut session, publish, items).await.map(IntoResponse::into_response)
@@ -234,7 +238,8 @@ async fn publish_many(
     mut publish: wire::Publish,
     items: Vec<Result<Converted, Problem>>,
 ) -> Result<PublishedMany, Problem> {
-    let (atomic, mut violations) = (publish.atomic, Vec::new());
+    let atomic = publish.atomic;
+    let mut violations = Vec::new();
     let mut refused_before: Vec<Option<Problem>> = Vec::with_capacity(items.len());
     for (at, item) in items.into_iter().enumerate() {
         match item {
@@ -247,12 +252,15 @@ async fn publish_many(
             Err(problem) => refused_before.push(Some(problem)),
         }
     }
-    let (mut results, mut durability) = (Vec::new().into_iter(), "");
+
+    let mut results = Vec::new().into_iter();
+    let mut durability = "";
     if !publish.items.is_empty() {
         let ack = send(session, publish, violations).await?;
         durability = durability_word(ack.durability());
         results = ack.results.into_iter();
     }
+
     let no_result = || ErrorCode::Internal.with("the broker returned no result for the message");
     let mut all = PublishedMany {
         published: 0,
@@ -395,12 +403,14 @@ pub(crate) async fn look(
         ..wire::Peek::default()
     };
     let mut found = peek(&mut session, from.clone(), limit, &filter).await?;
+
     // A raw response cannot say where a search goes on.
     while let Some(from_seq) = found.next.filter(|_| {
         format == ResponseFormat::Raw && found.messages.is_empty() && found.searched.is_some()
     }) {
         found = peek(&mut session, wire::Peek { from_seq, ..from.clone() }, limit, &filter).await?;
     }
+
     match format {
         ResponseFormat::Raw => message::raw(&queue, &found.messages),
         ResponseFormat::Json => {

@@ -54,8 +54,9 @@ impl<'de> Visitor<'de> for Object {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<wire::OptionChanges, A::Error> {
-        let (mut set, mut inherit, mut seen) =
-            (wire::QueueOptions::default(), Vec::new(), Vec::new());
+        let mut set = wire::QueueOptions::default();
+        let mut inherit = Vec::new();
+        let mut seen = Vec::new();
         let mut filter = None;
         while let Some(name) = fields.next_key::<String>()? {
             if name == WHERE && self.0 == Scope::Group {
@@ -67,6 +68,7 @@ impl<'de> Visitor<'de> for Object {
                 }
                 continue;
             }
+
             let Some(option) = self.0.options().find(|option| option.name == name) else {
                 let known: Vec<_> = self
                     .0
@@ -80,6 +82,7 @@ impl<'de> Visitor<'de> for Object {
                     known.join(", ")
                 )));
             };
+
             if seen.contains(&option.name) {
                 return Err(A::Error::duplicate_field(option.name));
             }

@@ -109,8 +109,11 @@ pub(crate) async fn peek(
     filter: &PeekFilter,
 ) -> Result<PeekResult, Problem> {
     let limit = extract::limit(limit, PAGE, PAGE_MAX)?;
-    let (mut messages, mut scanned, mut bytes, mut steps, mut searched) =
-        (Vec::new(), 0, 0, 0, None);
+    let mut messages = Vec::new();
+    let mut scanned = 0;
+    let mut bytes = 0;
+    let mut steps = 0;
+    let mut searched = None;
     loop {
         let missing = u32::try_from(limit - messages.len()).expect("1,000 at most");
         from.max = if filter.is_empty() { missing } else { SEARCH_PAGE };
@@ -133,6 +136,7 @@ pub(crate) async fn peek(
                 return Ok(PeekResult { messages, next: Some(seq + 1), searched });
             }
         }
+
         match next {
             Some(next) if scanned < SCANNED_MAX && steps < STEPS_MAX => {
                 (from.from_seq, from.start_at) = (next, None)

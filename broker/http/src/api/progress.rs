@@ -57,6 +57,7 @@ pub(crate) async fn report_progress(
     {
         return Err(of_another_queue(&queue).into());
     }
+
     let progress =
         wire::Progress { lease_id, confirm: true, percent: request.percent, text: request.text };
     match session.ask(op::Progress, &progress).await?.refused.pop() {

@@ -144,6 +144,7 @@ pub(crate) async fn update(
     {
         notes = change_effect::of_records(&changes, &before, SystemTime::now());
     }
+
     let queue = session
         .ask(
             op::QueueUpdate,

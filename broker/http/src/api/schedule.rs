@@ -78,8 +78,8 @@ impl ScheduleSettings {
         } = self;
         let payload =
             payload(body.as_deref(), payload_text.as_deref(), payload_base64.as_deref(), typed)?;
-        let (replaces_headers, headers) =
-            (headers.is_some(), headers.unwrap_or_default().into_wire());
+        let replaces_headers = headers.is_some();
+        let headers = headers.unwrap_or_default().into_wire();
         Ok(wire::ScheduleSet {
             from_code: false,
             queue,

@@ -142,6 +142,7 @@ pub(crate) async fn register_service(
     if !session.caller().who.may_somewhere(Right::Contract) {
         session.demand(Opcode::SchemaRegister, Right::Contract, "")?;
     }
+
     let (registrations, warnings) = candidate.registrations(&state.proto_text).await?;
     for register in registrations.clone() {
         session.demand(Opcode::SchemaRegister, Right::Contract, &register.queue)?;
@@ -151,6 +152,7 @@ pub(crate) async fn register_service(
             return Err(refused(&register.queue, &checked));
         }
     }
+
     let mut contracts = Vec::new();
     for register in registrations {
         let registered = session.ask(op::SchemaRegister, &register).await?;
@@ -394,7 +396,8 @@ pub(crate) async fn diff(
     )
     .await?;
     let compared = tokio::task::spawn_blocking(move || {
-        let (old, new) = (linked(&from)?, linked(&to)?);
+        let old = linked(&from)?;
+        let new = linked(&to)?;
         let changes =
             compare(&old, &new).map_err(|error| Problem::new(error.code(), error.to_string()))?;
         let changes = changes.iter().map(SchemaChange::from).collect();

@@ -59,6 +59,7 @@ pub(crate) async fn read(
         );
         return Err(Problem::new(ErrorCode::WrongMode, text).detail("queue", &queue));
     }
+
     let from = wire::Peek {
         queue: queue.clone(),
         start_at,
@@ -66,6 +67,7 @@ pub(crate) async fn read(
         ..wire::Peek::default()
     };
     let mut found = peek(&mut session, from, query.limit, &PeekFilter::default()).await?;
+
     // A stream grows, so a reader at its end continues from the same position.
     let after_last = found.messages.last().map(|last| last.seq + 1);
     let reached =

@@ -68,6 +68,7 @@ pub(crate) async fn validate(
             .with(format!("queue `{queue}` has no contract, so no payload can be checked"));
         return Err(error.detail("queue", &queue).into());
     };
+
     let payload = new_message::payload(
         body.as_deref(),
         payload_text.as_deref(),
@@ -76,13 +77,15 @@ pub(crate) async fn validate(
     )?;
     let payload = payload.ok_or_else(new_message::no_payload)?;
     let unknown = session.broker().unknown_fields(&queue);
-    let (version, bytes, now_ms) =
-        (typed.version.version, payload.len(), session.broker().arrival_ms());
+    let version = typed.version.version;
+    let bytes = payload.len();
+    let now_ms = session.broker().arrival_ms();
     typed
         .version
         .contract
         .validate(&payload, unknown)
         .map_err(|violation| violation.to_error(version))?;
+
     // An expression can take milliseconds, and other requests go on meanwhile.
     let broken = tokio::task::spawn_blocking(move || {
         typed.version.contract.rule_violations(&payload, now_ms)

@@ -42,6 +42,7 @@ impl Sample {
         {
             return Arc::clone(self);
         }
+
         let seen = || {
             self.stats
                 .queues
@@ -50,10 +51,8 @@ impl Sample {
                 .filter(|(_, queue)| is_seen(&queue.name))
                 .map(|(at, _)| at)
         };
-        let (rates, checked) = (
-            seen().map(|at| self.rates[at]).collect(),
-            seen().map(|at| self.checked[at].clone()).collect(),
-        );
+        let rates = seen().map(|at| self.rates[at]).collect();
+        let checked = seen().map(|at| self.checked[at].clone()).collect();
         let mut stats = self.stats.clone();
         stats.hide(is_seen);
         let changes =
@@ -182,7 +181,8 @@ mod tests {
 
     #[test]
     fn a_sample_tells_which_contracts_have_changed_since_the_one_before() {
-        let (mut sampler, now) = (Sampler::default(), Instant::now());
+        let mut sampler = Sampler::default();
+        let now = Instant::now();
         let told = |sample: Sample| -> Vec<(String, u32, u32)> {
             sample
                 .changes
@@ -194,6 +194,7 @@ mod tests {
             told(sampler.sample(stats(&[("a", 1), ("b", 0), ("c", 4)]), Vec::new(), now)),
             []
         );
+
         let changed =
             sampler.sample(stats(&[("a", 2), ("b", 1), ("c", 4), ("d", 0)]), Vec::new(), now);
         assert_eq!(told(changed), [("a".to_owned(), 1, 2), ("b".to_owned(), 0, 1)]);

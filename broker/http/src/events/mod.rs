@@ -151,12 +151,14 @@ impl Watcher {
                 .await?;
             }
         }
+
         let mut groups = Vec::new();
         for queue in self.watch.with_groups().to_vec() {
             if let Some(of_queue) = self.groups(&queue).await {
                 groups.push((queue, of_queue));
             }
         }
+
         let state = view::State::of(&sample, &self.watch, groups);
         let event = if is_snapshot { Event::Snapshot(state) } else { Event::Tick(state) };
         self.event(&event).await

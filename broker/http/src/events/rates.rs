@@ -49,6 +49,7 @@ impl Rates {
         if self.times.len() > SAMPLES {
             self.times.pop_front();
         }
+
         let mut rates = Vec::new();
         for (name, activity) in counts {
             let mut samples = before.remove(name).unwrap_or_default();
@@ -58,6 +59,7 @@ impl Rates {
             }) {
                 samples.clear();
             }
+
             // A new queue had counts of zero at the previous sample.
             if samples.is_empty() && known > 0 {
                 samples.push_back(Activity::default());
@@ -109,7 +111,8 @@ mod tests {
 
     /// The rate of the only queue after samples a second apart.
     fn rate_after(counts: &[Option<u64>]) -> f64 {
-        let (start, name) = (Instant::now(), Arc::from("a"));
+        let start = Instant::now();
+        let name = Arc::from("a");
         let mut rates = Rates::default();
         let mut last = 0.0;
         for (second, count) in counts.iter().enumerate() {
@@ -143,7 +146,8 @@ mod tests {
 
     #[test]
     fn queues_that_are_gone_are_forgotten() {
-        let (now, name) = (Instant::now(), Arc::from("a"));
+        let now = Instant::now();
+        let name = Arc::from("a");
         let mut rates = Rates::default();
         rates.advance(now, [(&name, published(1))].into_iter());
         rates.advance(now, std::iter::empty());

@@ -237,6 +237,7 @@ impl<'a> State<'a> {
         if watch.top < others.len() && watch.top > 0 {
             others.select_nth_unstable_by(watch.top - 1, |a, b| by_activity(sample, *a, *b));
         }
+
         others.truncate(watch.top);
         others.sort_by(|a, b| by_activity(sample, *a, *b));
         named.extend(others);
@@ -297,7 +298,8 @@ fn by_activity(sample: &Sample, a: usize, b: usize) -> Ordering {
         let QueueRates { published, delivered, acked, dead_lettered } = sample.rates[at];
         published + delivered + acked + dead_lettered
     };
-    let (left, right) = (&sample.stats.queues[a], &sample.stats.queues[b]);
+    let left = &sample.stats.queues[a];
+    let right = &sample.stats.queues[b];
     busy(b)
         .total_cmp(&busy(a))
         .then(right.depth.cmp(&left.depth))

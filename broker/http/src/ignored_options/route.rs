@@ -131,6 +131,7 @@ impl Route {
         if SAFEGUARDS.contains(&option) || option.starts_with("dry") || self.body.contains(option) {
             return Verdict::Matters;
         }
+
         match (self.reach, SELECTORS.contains(&option)) {
             (Reach::Exact, true) => Verdict::Redundant,
             (Reach::Exact | Reach::Fetch | Reach::Resource, false) => Verdict::Unrelated,

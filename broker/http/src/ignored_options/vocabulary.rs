@@ -91,6 +91,7 @@ impl Vocabulary {
                 routes.insert((method.clone(), path.clone()), route);
             }
         }
+
         // In a query, a token is the credential for a proxy and selects nothing.
         options.remove("token");
         Vocabulary { routes, options }

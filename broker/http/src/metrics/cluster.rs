@@ -91,6 +91,7 @@ pub(super) fn families(page: &mut Page, status: &ClusterStatus, leaders: &Leader
             page.sample("qwerq_cluster_replication_lag", &[("node", &member.id.to_string())], lag);
         }
     }
+
     page.family(
         "qwerq_cluster_last_contact_seconds",
         "gauge",

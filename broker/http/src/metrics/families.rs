@@ -165,6 +165,7 @@ fn refusals(page: &mut Page, metrics: &Metrics, stats: &Stats, is_labelled: bool
         });
         return;
     }
+
     let mut sums = std::collections::BTreeMap::<String, u64>::new();
     metrics.violations(|_, code, count| *sums.entry(code.to_owned()).or_default() += count);
     for (code, count) in sums {
@@ -286,6 +287,7 @@ fn clients(page: &mut Page, metrics: &Metrics, stats: &Stats) {
             metrics.open(transport),
         );
     }
+
     page.family(
         "qwerq_connections_opened_total",
         "counter",
@@ -298,6 +300,7 @@ fn clients(page: &mut Page, metrics: &Metrics, stats: &Stats) {
             metrics.opened(transport),
         );
     }
+
     page.gauge("qwerq_consumers", "Open subscriptions and waiting fetches.", stats.consumers);
     page.gauge(
         "qwerq_consumer_credit",
@@ -320,6 +323,7 @@ fn tls(page: &mut Page, metrics: &Metrics) {
             page.sample(EXPIRY, &[("peers", peers)], valid_until);
         }
     }
+
     page.counter(
         "qwerq_tls_reload_failures_total",
         "New certificates that could not be used.",
@@ -401,6 +405,7 @@ fn process(page: &mut Page, metrics: &Metrics) {
     if let Some(bytes) = process::resident_bytes() {
         page.gauge("qwerq_memory_resident_bytes", "Memory of the process in RAM.", bytes);
     }
+
     page.gauge("qwerq_uptime_seconds", "Time since startup.", metrics.uptime().as_secs());
     page.family("qwerq_build_info", "gauge", "The running version.");
     page.sample("qwerq_build_info", &[("version", env!("CARGO_PKG_VERSION"))], 1);
@@ -493,6 +498,7 @@ fn groups(page: &mut Page, stats: &Stats, is_labelled: bool) {
     if !is_labelled {
         page.sample(LAG, &[("queue", ALL), ("group", ALL)], stats.lag);
     }
+
     let each = || {
         stats
             .queues
@@ -503,6 +509,7 @@ fn groups(page: &mut Page, stats: &Stats, is_labelled: bool) {
     for (queue, group) in each() {
         page.sample(LAG, &[("queue", queue), ("group", &group.name)], group.lag);
     }
+
     page.family(CONSUMERS, "gauge", "Open subscriptions and waiting fetches of a group.");
     if !is_labelled {
         page.sample(CONSUMERS, &[("queue", ALL), ("group", ALL)], stats.consumers);
@@ -510,6 +517,7 @@ fn groups(page: &mut Page, stats: &Stats, is_labelled: bool) {
     for (queue, group) in each() {
         page.sample(CONSUMERS, &[("queue", queue), ("group", &group.name)], group.consumers);
     }
+
     page.family(
         BEHIND,
         "gauge",
@@ -520,6 +528,7 @@ fn groups(page: &mut Page, stats: &Stats, is_labelled: bool) {
         let longest = stats.queues.iter().map(|queue| queue.behind_ms).max().unwrap_or(0);
         page.sample(BEHIND, &[("queue", ALL), ("group", ALL)], longest / 1_000);
     }
+
     for (queue, group) in each() {
         page.sample(BEHIND, &[("queue", queue), ("group", &group.name)], group.behind_ms() / 1_000);
     }
@@ -541,6 +550,7 @@ fn groups(page: &mut Page, stats: &Stats, is_labelled: bool) {
             sum(|queue| queue.settlements),
         );
     }
+
     for (queue, group) in each() {
         summary(
             &[("queue", queue), ("group", &group.name)],
@@ -663,6 +673,7 @@ mod tests {
         let few = render(&metrics, &queues(1_000), None);
         assert_eq!(lines(&few, "qwerq_queue_depth{").len(), 1_000);
         assert_eq!(lines(&few, "qwerq_group_lag{").len(), 1_000);
+
         let many = render(&metrics, &queues(1_001), None);
         assert_eq!(lines(&many, "qwerq_queue_depth"), ["qwerq_queue_depth{queue=\"_all\"} 2002"]);
         assert_eq!(

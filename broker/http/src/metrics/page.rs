@@ -104,6 +104,7 @@ mod tests {
         for us in [1_500_000, 2_000_000] {
             tally.observe(us);
         }
+
         tally.observe_duration(Duration::from_millis(1));
         for _ in 0..2 {
             tally.pour_into(&histogram);

@@ -24,6 +24,7 @@ pub(super) fn ids<'a>(
                 .with(format!("The batch has {count} entries. Send at most {ENTRIES_MAX}.")));
         }
     }
+
     let mut ids = Vec::with_capacity(given.len());
     for id in given.map(|id| id.clone().unwrap_or_default()) {
         if !is_word(&id) {

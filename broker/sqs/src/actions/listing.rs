@@ -80,6 +80,7 @@ async fn page(call: &Call<'_>, request: &Request, wanted: QueueNames) -> Result<
     let limit = most.unwrap_or(PAGE_MAX) as usize;
     let wanted = QueueNames { after: after.to_owned(), limit: limit + 1, ..wanted };
     let mut names = call.endpoint.broker.queue_names(call.session.caller(), wanted).await;
+
     // As in SQS, only a request with MaxResults gets a token.
     let has_more = most.is_some() && names.len() > limit;
     names.truncate(limit);

@@ -100,6 +100,7 @@ impl MoveTasks {
                 "There is already a task running for this source. Wait for it, or cancel it.",
             ));
         }
+
         if tasks.iter().filter(|task| task.is_active()).count() >= RUNNING_MAX {
             return Err(Kind::OverLimit
                 .with(format!("{RUNNING_MAX} tasks are running. Wait for one, or cancel one.")));
@@ -171,6 +172,7 @@ pub(super) async fn start(call: &mut Call<'_>, request: Request) -> Result<Start
             ));
         }
     }
+
     let sources =
         QueueNames { dead_letter_queue: Some(from.clone()), limit: 1, ..QueueNames::default() };
     if !name::is_dlq(&from)
@@ -180,6 +182,7 @@ pub(super) async fn start(call: &mut Call<'_>, request: Request) -> Result<Start
             the token has a permission.";
         return Err(Kind::InvalidParameterValue.with(text));
     }
+
     let [visible, ..] =
         queue_attributes::counts(call, &QueueName { queue: from.clone(), group: None }).await?;
     let id = uuid(rand::random());
@@ -276,7 +279,9 @@ async fn run(
 ) {
     // With a rate there is one step a second. The audit trail gets a record for each.
     let (max, pause) = rate.map_or((0, Duration::ZERO), |rate| (rate, Duration::from_secs(1)));
-    let (mut from_seq, mut end_seq, mut failure) = (0, None, None);
+    let mut from_seq = 0;
+    let mut end_seq = None;
+    let mut failure = None;
     while endpoint.move_tasks.with(&id, |task| task.status) == Some(Status::Running) {
         let step = match session
             .move_messages(MoveStep { from: from.clone(), to: to.clone(), max, from_seq, end_seq })
@@ -298,6 +303,7 @@ async fn run(
             sleep(pause).await;
         }
     }
+
     endpoint.move_tasks.with(&id, |task| {
         task.task_handle = None;
         task.status = match (task.status, failure.map(Error::from)) {

@@ -38,6 +38,7 @@ pub(super) async fn add(call: &mut Call<'_>, request: Request) -> Result<(), Err
             actions.len()
         )));
     }
+
     let (mut policy, mut statements) = read(&view);
     if !is_word(&label) {
         return Err(invalid(
@@ -46,6 +47,7 @@ pub(super) async fn add(call: &mut Call<'_>, request: Request) -> Result<(), Err
             "Must have 1 to 80 letters, digits, hyphens and underscores.",
         ));
     }
+
     if statements.iter().any(|statement| statement["Sid"] == label) {
         return Err(invalid("Label", &label, "Already exists. Remove that permission first."));
     }

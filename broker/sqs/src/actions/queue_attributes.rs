@@ -47,6 +47,7 @@ pub(super) async fn get(call: &mut Call<'_>, request: Request) -> Result<Found, 
     if let Some(unknown) = wanted.iter().find(|name| !is_known(name)) {
         return Err(settings::unknown(unknown));
     }
+
     let is_wanted = |name: &str| wanted.iter().any(|wanted| wanted == ALL || wanted == name);
     let mut attributes = Settings(&view).all(call.location);
     attributes.insert(ARN.to_owned(), call.location.arn(&name));
@@ -106,6 +107,7 @@ pub(super) async fn check_dead_letter_queue(
     else {
         return Ok(());
     };
+
     call.session.demand(opcode, Right::Publish, &policy.queue)?;
     let reason = match call.find(&policy.queue).await? {
         None => "Dead letter target does not exist. Create it first.",

@@ -40,6 +40,7 @@ pub(super) async fn create(call: &mut Call<'_>, request: Request) -> Result<Url,
     if attributes.get(FIFO_QUEUE).is_some_and(|value| value.eq_ignore_ascii_case("false")) {
         attributes.remove(FIFO_QUEUE);
     }
+
     let existing = call.find(&name.queue).await?;
     if says_fifo.unwrap_or(existing.is_some() && name.is_fifo()) != name.is_fifo() {
         return Err(invalid(
@@ -48,6 +49,7 @@ pub(super) async fn create(call: &mut Call<'_>, request: Request) -> Result<Url,
             "A FIFO queue needs both the .fifo suffix and the attribute FifoQueue=true.",
         ));
     }
+
     let wanted = Wanted::check(attributes, name.is_fifo())?;
     let url = Url { queue_url: call.location.url(&name) };
     let existing = match existing {
@@ -82,6 +84,7 @@ pub(super) async fn create(call: &mut Call<'_>, request: Request) -> Result<Url,
              {attribute}. SetQueueAttributes changes it."
         )));
     }
+
     let QueueName { queue, group: Some(group) } = name else { return Ok(url) };
     match call
         .session

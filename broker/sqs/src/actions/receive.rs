@@ -220,6 +220,7 @@ async fn text_of_payload(call: &mut Call<'_>, queue: &str, received: &Received) 
     if message.schema_version == 0 {
         return plain();
     }
+
     // In a queue without a contract, a message that has moved has a version of another queue's
     // contract.
     let has_contract = call
@@ -237,6 +238,7 @@ async fn text_of_payload(call: &mut Call<'_>, queue: &str, received: &Received) 
         // A dead letter that REST has refused for its contract has the JSON that was sent.
         return plain().filter(|text| serde_json::from_str::<IgnoredAny>(text).is_ok());
     };
+
     let text = serde_json::to_string(&json).ok()?;
     // JSON escapes all other characters that SQS forbids.
     Some(if is_text(&text) {
@@ -258,6 +260,7 @@ fn system_attributes(
         .into_iter()
         .find(|id| !id.is_empty() && is_text(id))
         .cloned();
+
     // Every message of a FIFO queue has both ids. One that another client has published without a
     // key is a group of its own.
     let own_id = name.is_fifo().then(|| uuid(number_of(&message.id)));

@@ -96,6 +96,7 @@ pub(super) async fn batch(call: &mut Call<'_>, request: Batch) -> Result<Outcome
         );
         return Err(Kind::BatchRequestTooLong.with(text));
     }
+
     // SQS refuses the whole batch for these.
     for message in messages.iter().filter(|_| name.is_fifo()) {
         check_fifo_ids(message, Settings(&view))
@@ -114,7 +115,9 @@ async fn publish(
     let typed =
         call.endpoint.contracts.active(&mut call.session, Opcode::Publish, &name.queue).await?;
     let target = Target { call, name: &name, settings, typed: typed.as_ref() };
-    let (mut items, mut results, mut violations) = (Vec::new(), Vec::new(), Vec::new());
+    let mut items = Vec::new();
+    let mut results = Vec::new();
+    let mut violations = Vec::new();
     for message in messages {
         results.push(target.prepare(message).map(
             |Prepared { item, attachment, violation, sent }| {
@@ -127,6 +130,7 @@ async fn publish(
             },
         ));
     }
+
     if items.is_empty() {
         return Ok(results);
     }
@@ -188,7 +192,8 @@ struct Target<'a> {
 
 impl Target<'_> {
     fn prepare(&self, mut message: NewMessage) -> Result<Prepared, Error> {
-        let (bytes, bytes_max) = (message.bytes(), self.settings.message_bytes_max());
+        let bytes = message.bytes();
+        let bytes_max = self.settings.message_bytes_max();
         let body = required("MessageBody", message.message_body.take().map(|body| body.0))?;
         if bytes > bytes_max {
             let text = format!(
@@ -197,11 +202,13 @@ impl Target<'_> {
             );
             return Err(Kind::InvalidParameterValue.with(text));
         }
+
         if !is_text(&body) {
             return Err(Kind::InvalidMessageContents.with(
                 "The body has a character that XML does not allow. Send binary data in base64.",
             ));
         }
+
         let attributes =
             Attributes::of_request(message.message_attributes.take().unwrap_or_default())?;
         let system_attributes =
@@ -219,6 +226,7 @@ impl Target<'_> {
         if let who @ Who::Token(_) = &self.call.session.caller().who {
             attachment.sender = who.to_string();
         }
+
         let mut violation = None;
         match self.typed.map(|typed| typed.decode(body.as_bytes())) {
             None => item.payload = body.into(),
@@ -256,6 +264,7 @@ impl Target<'_> {
             };
             return Ok((item, Attachment { group_id, ..Attachment::default() }));
         }
+
         check_fifo_ids(&message, self.settings)?;
         if let Some(delay_s @ 1..) = delay_s {
             return Err(invalid("DelaySeconds", &delay_s.to_string(), &not_for("FIFO")));
@@ -263,6 +272,7 @@ impl Target<'_> {
         let ordering_key = message.message_group_id.unwrap_or_default();
         let deduplication_id =
             message.message_deduplication_id.unwrap_or_else(|| hex::encode(Sha256::digest(body)));
+
         // Neither id can have a space.
         let idempotency_key = match self.settings.stored(SCOPE) {
             PER_GROUP => format!("{ordering_key} {deduplication_id}"),

@@ -93,7 +93,8 @@ async fn redeem(
     action: Action,
     entries: &[Entry],
 ) -> Result<Vec<Result<(), Error>>, Error> {
-    let (now_ms, mut receipts) = (call.now_ms(), Vec::with_capacity(entries.len()));
+    let now_ms = call.now_ms();
+    let mut receipts = Vec::with_capacity(entries.len());
     let checked: Vec<_> = entries
         .iter()
         .map(|entry| receipt(entry, action, now_ms).map(|receipt| receipts.push(receipt)))
@@ -101,6 +102,7 @@ async fn redeem(
     if receipts.is_empty() {
         return Ok(checked);
     }
+
     if name.is_fifo() {
         call.endpoint.attempts.forget(receipts.iter().map(|(receipt, _)| receipt));
     }
@@ -140,6 +142,7 @@ fn receipt(entry: &Entry, action: Action, now_ms: u64) -> Result<(Bytes, Redempt
     if action == Action::Delete {
         return Ok((receipt, Redemption::Settle));
     }
+
     let seconds = within("VisibilityTimeout", entry.visibility_timeout, 0..=VISIBILITY_S_MAX)?
         .ok_or_else(|| missing("VisibilityTimeout"))?;
     let left_s =

@@ -89,6 +89,7 @@ pub(crate) fn labels(
             "Too many tags: the queue would have {count}. Keep at most {COUNT_MAX}."
         )));
     }
+
     let label = |(key, value): (String, String)| {
         if !(1..=KEY_CHARS_MAX).contains(&key.chars().count())
             || !is_text(&key)

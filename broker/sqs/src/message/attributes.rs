@@ -114,6 +114,7 @@ impl Attributes {
                 attributes.set_text(name, value);
             }
         }
+
         for TypedAttribute { name, data_type, value } in typed {
             if let Some(bytes) = value {
                 let value = if data_type.starts_with(BINARY) {
@@ -131,7 +132,8 @@ impl Attributes {
 
     /// The headers, and what the attachment keeps.
     pub(crate) fn into_stored(self) -> (Vec<wire::Header>, Vec<TypedAttribute>) {
-        let (mut headers, mut typed) = (Vec::new(), Vec::new());
+        let mut headers = Vec::new();
+        let mut typed = Vec::new();
         let mut room = HEADER_BYTES_MAX;
         for (name, Attribute { data_type, value }) in self.0 {
             match value {
@@ -216,6 +218,7 @@ fn check_name(name: &str) -> Result<(), &'static str> {
             "must have a name of 1 to 256 letters, digits, hyphens, underscores and periods",
         );
     }
+
     if name.split('.').any(str::is_empty) {
         return Err("must not begin or end with a period, or have two periods in a row");
     }

@@ -55,7 +55,8 @@ fn collection(name: &str) -> Option<(&'static str, Shape)> {
 
 /// The action and the parameters of a request, from the query of its URL and from its body.
 pub(super) fn read(query: &str, body: &[u8]) -> Result<(String, Bytes), Error> {
-    let (mut names, mut values) = (Vec::new(), Vec::new());
+    let mut names = Vec::new();
+    let mut values = Vec::new();
     for field in [query.as_bytes(), body]
         .into_iter()
         .flat_map(|form| form.split(|byte| *byte == b'&'))
@@ -73,6 +74,7 @@ pub(super) fn read(query: &str, body: &[u8]) -> Result<(String, Bytes), Error> {
         names.push(decode(name)?);
         values.push(decode(parts.next().unwrap_or_default())?);
     }
+
     let mut parameters = object(names.iter().map(String::as_str).zip(values).collect());
     let Some(Value::String(action)) = parameters.remove("Action") else {
         return Err(Kind::MissingAction

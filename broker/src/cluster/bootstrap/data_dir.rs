@@ -115,14 +115,17 @@ pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), DataDirEr
         remove(&incoming)?;
         return sync(data_dir).map_err(on(data_dir, "syncing it"));
     }
+
     if incoming.join(COMPLETE).exists() {
-        let (new, store, journal) =
-            (incoming.join("store"), data_dir.join("store"), data_dir.join("journal"));
+        let new = incoming.join("store");
+        let store = data_dir.join("store");
+        let journal = data_dir.join("journal");
         if new.exists() {
             remove(&store)?;
             fs::rename(&new, &store).map_err(on(&new, "moving it into place"))?;
             sync(data_dir).map_err(on(data_dir, "syncing it"))?;
         }
+
         remove(&journal)?;
         let store = Store::open(&store, StoreOptions::default())?;
         let applied = store.applied()?;
@@ -139,6 +142,7 @@ pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), DataDirEr
             Ok(None) | Err(HardStateError::Damaged { .. }) => {}
             Err(error) => return Err(error.into()),
         }
+
         sync(data_dir).map_err(on(data_dir, "syncing it"))?;
         // The marker goes first, and durably. If a power loss brought it back, the next start would
         // delete later writes.

@@ -184,6 +184,7 @@ async fn ask(
             let identity = Arc::clone(identity);
             asked.spawn(async move { (id, probe(&identity, None, id, &address).await) });
         }
+
         while let Some(asked) = asked.join_next().await {
             match asked {
                 Ok((id, Ok(welcome))) => drop(answers.insert(id, welcome)),
@@ -192,6 +193,7 @@ async fn ask(
                 Err(_) => {}
             }
         }
+
         let waits = match check(identity.node_id, peers, &answers) {
             Ok(beginning) => return beginning,
             Err(waits) => waits,
@@ -200,6 +202,7 @@ async fn ask(
             tracing::info!(?reasons, "{}", waits.text());
             shows(waits.clone());
         }
+
         if let BootstrapWait::For(silent) = &waits
             && !advised
             && begun.elapsed() >= SOON
@@ -300,12 +303,14 @@ mod tests {
             checked(4, &[says(2, None, false), says(3, None, true)]),
             Err(BootstrapWait::ForTheFirst(3))
         );
+
         let silent = checked(1, &[says(2, None, false)]).unwrap_err();
         assert_eq!(
             silent.text(),
             "waiting for node 3 at c:1 to answer before bootstrapping a \
             cluster"
         );
+
         let joins = BootstrapDecision::Joins { node: 3, cluster: "x".to_owned() };
         assert_eq!(
             checked(1, &[says(3, Some("x"), false)]),

@@ -129,6 +129,7 @@ impl Recovery {
         if !data_dir::holds_data(data_dir) {
             return Err(nobody());
         }
+
         let place = data_dir.join("store");
         let files = DiskFiles::open(cluster_dir)
             .map_err(|source| RecoveryError::Io { path: cluster_dir.to_owned(), source })?;
@@ -139,11 +140,13 @@ impl Recovery {
         {
             return Err(error.into());
         }
+
         data_dir::settle(data_dir, &files)?;
         // Opening a missing store would create an empty one.
         if !place.exists() {
             return Err(nobody());
         }
+
         let votes = match HardState::load(&files) {
             Err(HardStateError::Damaged { .. }) => None,
             votes => votes?,
@@ -154,6 +157,7 @@ impl Recovery {
         else {
             return Err(votes.map_or_else(nobody, |votes| RecoveryError::Empty(votes.node_id)));
         };
+
         let has_votes = votes.is_some();
         let known = || {
             let known = KnownMembers::of(data_dir).map(|known| (known.node_id, known.cluster_id));
@@ -203,6 +207,7 @@ impl Recovery {
                 cluster: hard_state.cluster_id.unwrap_or_default(),
             });
         }
+
         Ok(Recovery {
             data_dir: data_dir.to_owned(),
             files,
@@ -274,6 +279,7 @@ impl Recovery {
         if self.journal.last().index < before {
             self.journal.restart_after(Applied { index: before, ..Applied::default() })?;
         }
+
         let mut batch = Batch::new();
         record::append(
             &mut batch,

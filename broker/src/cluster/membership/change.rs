@@ -122,6 +122,7 @@ impl MembershipManager {
             );
             return Err(refused(text));
         }
+
         if let Some(member) = known.filter(|member| member.voter) {
             return match id == status.node_id || member.answers() {
                 true => Ok(()),
@@ -131,6 +132,7 @@ impl MembershipManager {
                 ))),
             };
         }
+
         let cluster = Some(status.cluster_id.clone());
         let welcome = probe(&self.identity, cluster, id, raft_address).await.map_err(|error| {
             refused(format!(
@@ -145,6 +147,7 @@ impl MembershipManager {
                  {needed}); update that node, and add it again"
             )));
         }
+
         let address = Address { raft: raft_address.to_owned(), ..welcome.address };
         self.raft
             .add_learner(id, address, false)
@@ -191,6 +194,7 @@ impl MembershipManager {
                 "node {id} is the leader; transfer leadership first: `qwer-q cluster transfer ID`"
             )));
         }
+
         if member.voter {
             let left: BTreeSet<u64> = status
                 .members
@@ -200,6 +204,7 @@ impl MembershipManager {
                 .collect();
             self.ask_again(status, &left).await.check_majority(&left)?;
         }
+
         voters::remove(&self.raft, id)
             .await
             .map_err(|error| self.failed("the node may still be a member", &error))?;
@@ -211,7 +216,8 @@ impl MembershipManager {
     /// Probes the nodes `ids`, and returns the status in which the dead ones have no last contact.
     async fn ask_again(&self, status: &ClusterStatus, ids: &BTreeSet<u64>) -> ClusterStatus {
         let mut status = status.clone();
-        let (own, cluster) = (status.node_id, Some(status.cluster_id.clone()));
+        let own = status.node_id;
+        let cluster = Some(status.cluster_id.clone());
         for member in status
             .members
             .iter_mut()
@@ -235,6 +241,7 @@ impl MembershipManager {
         let Some(member) = status.members.iter().find(|member| member.id == id) else {
             return Err(refused(format!("node {id} is not a member")));
         };
+
         if !member.voter {
             return Err(refused(format!("node {id} does not vote yet, so it cannot lead")));
         }
@@ -243,17 +250,20 @@ impl MembershipManager {
                 "node {id} does not answer, so it cannot lead; is it running?"
             )));
         }
+
         if member.lag.is_none_or(|lag| lag > LAG_MAX) {
             return Err(refused(format!(
                 "node {id} is too far behind to lead; try again when it has caught up"
             )));
         }
+
         if self.lease.is_low(id) && !self.flags.low.load(Ordering::Acquire) {
             return Err(refused(format!(
                 "the disk of node {id} is almost full, so the cluster would refuse publishes if \
                  it led; free some space there first"
             )));
         }
+
         if let Some(file) = status.details.disks.get(&id).and_then(|disk| disk.lost_file.as_ref()) {
             return Err(refused(format!("node {id} has lost its file {file}; restart it first")));
         }
@@ -359,7 +369,8 @@ impl MembershipManager {
         let now = KnownMembers { node_id: hard_state.node_id, cluster_id, voters, formats };
         let mut known = self.known.lock().await;
         if known.as_ref() != Some(&now) {
-            let (data_dir, saved) = (self.data_dir.clone(), now.clone());
+            let data_dir = self.data_dir.clone();
+            let saved = now.clone();
             tokio::task::spawn_blocking(move || saved.save(&data_dir))
                 .await
                 .map_err(io::Error::other)??;
@@ -408,6 +419,7 @@ impl MembershipManager {
         else {
             return;
         };
+
         let mut claimed = self.identity.addresses.recently_claimed();
         claimed.retain(|id, address| {
             *id != leader.id
@@ -420,6 +432,7 @@ impl MembershipManager {
         if left.invited.is_empty() && left.claimed.is_empty() {
             return;
         }
+
         let cluster = Some(status.cluster_id.clone());
         if let Err(error) =
             delegate(&self.identity, cluster, leader.id, &leader.raft_address, &left).await
@@ -430,6 +443,7 @@ impl MembershipManager {
                 "could not pass the list of pending nodes to the leader"
             );
         }
+
         for (id, _) in left.invited {
             self.forget_invited(id).await;
         }

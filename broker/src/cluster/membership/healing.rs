@@ -49,6 +49,7 @@ pub(crate) async fn look<F: Files>(log: &Log<F>) -> Result<(), LogError> {
     else {
         return Ok(());
     };
+
     let last = log.at_most_synced(log.last());
     if last.is_some_and(|last| last.index >= until) && last >= others_had {
         log.change_hard_state(|hard_state| hard_state.healing = None).await?;

@@ -52,7 +52,9 @@ where
         led.voters.iter().flatten().copied().filter(|id| *id != own).collect();
     let asked =
         others.iter().filter_map(|id| Some((*id, asked(*id, led.members.get(id)?.clone()))));
-    let (mut answered, mut term, mut last) = (BTreeSet::new(), 0, None::<LogId>);
+    let mut answered = BTreeSet::new();
+    let mut term = 0;
+    let mut last = None::<LogId>;
     let knows = until_enough(asked, ELECTION_MAX, |id, response: VoteResponse<u64>| {
         // A node that has never voted is empty too, and its answer does not count.
         if response.vote.leader_id.term > 0 {
@@ -67,11 +69,13 @@ where
             silent: others.difference(&answered).copied().collect(),
         });
     }
+
     let promise = Vote { leader_id: LeaderId { term, voted_for: None }, committed: false };
     let taken = raft.vote(VoteRequest::new(promise, log.last())).await?;
     if taken.vote < promise {
         return Err(RpcError::TermUnknown { silent: Vec::new() });
     }
+
     tracing::info!(term, "this node has no data; learned the minimum leader term from its peers");
     log.change_hard_state(move |hard_state| {
         if let Some(healing) = &mut hard_state.healing {

@@ -76,7 +76,8 @@ mod tests {
 
     #[test]
     fn a_change_of_voters_shows_when_it_is_complete() {
-        let (two, three) = (BTreeSet::from([1, 2]), BTreeSet::from([1, 2, 3]));
+        let two = BTreeSet::from([1, 2]);
+        let three = BTreeSet::from([1, 2, 3]);
         let shown = |configurations: &[&BTreeSet<u64>]| {
             shown(&Membership::new(configurations.iter().copied().cloned().collect(), ()))
         };

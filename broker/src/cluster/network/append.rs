@@ -25,6 +25,7 @@ pub(crate) fn encode(request: &AppendEntriesRequest<Raft>) -> Vec<Bytes> {
             put_log_id(log_id, out);
         }
     }
+
     out.put_u32_le(
         u32::try_from(request.entries.len()).expect("openraft bounds the entries of a request"),
     );
@@ -61,6 +62,7 @@ pub(crate) fn decode(mut body: Bytes) -> io::Result<AppendEntriesRequest<Raft>> 
         let entry = record::decode(log_id, kind, from.split_to(length));
         entries.push(entry.map_err(|error| broken(error.to_string()))?);
     }
+
     match from.is_empty() {
         true => Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit }),
         false => Err(broken("trailing bytes after the entries of an append request")),
@@ -127,6 +129,7 @@ mod tests {
             Some(turn.bytes.as_ptr()),
             "a turn is not copied"
         );
+
         let mut bytes = parts.concat();
         let decoded = decode(Bytes::copy_from_slice(&bytes)).unwrap();
         assert_eq!(

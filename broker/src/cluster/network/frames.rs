@@ -207,6 +207,7 @@ impl Wire {
                     return Ok(Some((kind, frame)));
                 }
             }
+
             if self.received.capacity() < whole {
                 let begun = std::mem::replace(
                     &mut self.received,
@@ -214,6 +215,7 @@ impl Wire {
                 );
                 self.received.extend_from_slice(&begun);
             }
+
             if self.stream.read_buf(&mut self.received).await? == 0 {
                 return if self.received.is_empty() {
                     Ok(None)
@@ -276,6 +278,7 @@ mod tests {
         receiver.frame_bytes_max = NODE_FRAME_BYTES_MAX;
         let part =
             |bytes: usize| (0..bytes).map(|at| (at % 251).to_le_bytes()[0]).collect::<Bytes>();
+
         // More parts than one system call takes, empty ones, and frames that end around the end of
         // the receiver's buffer.
         let mut bodies = vec![

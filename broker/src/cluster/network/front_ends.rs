@@ -114,6 +114,7 @@ impl Hops {
             {
                 return Err(unsupported("it does not have TLS"));
             }
+
             let host = address.client.rsplit_once(':').map_or(&*address.client, |(host, _)| host);
             let address = format!("{host}:{port}");
             let socket = TcpStream::connect(&address).await?;

@@ -110,6 +110,7 @@ impl Identity {
                  --auth-token-file"
                 .to_owned());
         }
+
         if hello.version != VERSION {
             let versions = format!(
                 "node {} uses peer protocol version {}, but node {node_id} uses {VERSION}",
@@ -117,6 +118,7 @@ impl Identity {
             );
             return Err(format!("{versions}; update the older one"));
         }
+
         if hello.to != node_id {
             return Err(format!(
                 "this is node {node_id}, not {}; check --cluster-peers and the addresses in \
@@ -124,6 +126,7 @@ impl Identity {
                 hello.to
             ));
         }
+
         if hello.from == node_id {
             return Err(format!(
                 "two nodes have the id {node_id}; start one of them with another --cluster-node-id"
@@ -144,7 +147,8 @@ impl Identity {
             self.formats.note(*node, *format);
         }
         self.formats.note(hello.from, hello.format);
-        let (address, front_ends) = (self.address.clone(), self.front_ends.offer());
+        let address = self.address.clone();
+        let front_ends = self.front_ends.offer();
         let welcome = Welcome {
             node_id: self.node_id,
             cluster: own,

@@ -40,7 +40,8 @@ mod tests {
 
     #[test]
     fn the_same_is_said_once_a_minute() {
-        let (throttle, now) = (LogThrottle::default(), Instant::now());
+        let throttle = LogThrottle::default();
+        let now = Instant::now();
         assert!(throttle.allows_at("a", now));
         assert!(!throttle.allows_at("a", now));
         assert!(throttle.allows_at("b", now));

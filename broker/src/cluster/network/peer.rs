@@ -173,6 +173,7 @@ pub(super) async fn dial(
                 identity.recovered_as.send_replace(refused.recovered_as.clone());
             }
         }
+
         let welcome: Welcome = json(&answer?)?;
         identity.formats.note(to, welcome.format);
         if to != identity.node_id {
@@ -297,9 +298,12 @@ pub(crate) async fn ask_vote(
 impl<F: Files> Peer<F> {
     /// Takes the replication connection. The caller puts it back after a complete answer.
     fn replication_wire(&mut self) -> impl Future<Output = io::Result<Wire>> + use<F> {
-        let (identity, lease) = (Arc::clone(&self.identity), Arc::clone(&self.lease));
-        let (target, address) = (self.target, self.address.clone());
-        let (open, log) = (self.wire.take(), self.log.clone());
+        let identity = Arc::clone(&self.identity);
+        let lease = Arc::clone(&self.lease);
+        let target = self.target;
+        let address = self.address.clone();
+        let open = self.wire.take();
+        let log = self.log.clone();
         async move {
             match open {
                 Some(wire) => Ok(wire),
@@ -362,7 +366,8 @@ impl<F: Files> Peer<F> {
         loop {
             if let Some(in_flight) = &mut self.in_flight {
                 let ended = (&mut in_flight.task).await;
-                let (is_same, sent) = (in_flight.request == request, in_flight.sent);
+                let is_same = in_flight.request == request;
+                let sent = in_flight.sent;
                 self.in_flight = None;
                 match ended.map_err(io::Error::other)? {
                     Ok((wire, answer)) => {
@@ -377,7 +382,9 @@ impl<F: Files> Peer<F> {
                 }
             }
 
-            let (wire, log, parts) = (self.replication_wire(), self.log.clone(), parts.clone());
+            let wire = self.replication_wire();
+            let log = self.log.clone();
+            let parts = parts.clone();
             let sent = Moment::now();
             let task = tokio::spawn(async move {
                 let mut wire = wire.await?;
@@ -421,6 +428,7 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
                 &broken("not sending log entries that were read incompletely"),
             ));
         }
+
         request.leader_commit = rpc::committed(&self.log, request.leader_commit);
         let last = request.entries.last().map(|entry| entry.log_id);
         let key = (request.vote, request.prev_log_id, last);
@@ -436,6 +444,7 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
         if response == AppendEntriesResponse::Success {
             self.matched = Some((request.vote, last.or(request.prev_log_id)));
         }
+
         self.lease.note_shortage(self.target, shortage, missing_bytes);
         if self.lease.notes_disk(self.target, is_low, sent) {
             tracing::warn!(
@@ -519,6 +528,7 @@ impl<F: Files> Peer<F> {
         if !answer.wanted {
             return Ok(answer.vote);
         }
+
         let mut ending = SnapshotEnd { chunks: 0, crc: 0 };
         let mut chunks = snapshot::read(*snapshot.snapshot);
         while let Some(chunk) = chunks.recv().await {
@@ -537,6 +547,7 @@ impl<F: Files> Peer<F> {
                 .await
                 .map_err(|_| slow())??;
         }
+
         wire.send_json(kind::SNAPSHOT_END, &ending).await?;
         timeout(SNAPSHOT_CHUNK_TIMEOUT, wire.expect(kind::SNAPSHOT_TAKEN))
             .await

@@ -112,6 +112,7 @@ impl<F: Files> Server<F> {
             self.identity.refuse(&hello, peer, &refused, wire).await?;
             return Ok(None);
         }
+
         if own.is_none() && !hello.probe && hello.cluster.is_some() {
             let cluster = hello.cluster.clone();
             tracing::info!(node = hello.from, cluster, "this node was added to a cluster");
@@ -120,6 +121,7 @@ impl<F: Files> Server<F> {
                 .await
                 .map_err(io::Error::other)?;
         }
+
         if let Some(address) =
             hello.address.clone().filter(|_| own.is_some() && own == hello.cluster)
         {
@@ -156,6 +158,7 @@ impl<F: Files> Server<F> {
         if self.identity.check_node(hello).is_err() || !is_alone || !is_listed || counts {
             return Ok(());
         }
+
         let successor = Successor::Elected(theirs.clone());
         superseded::supersede(&self.log, &self.flags, &self.queue, successor)
             .await
@@ -171,8 +174,8 @@ impl<F: Files> Server<F> {
     ) -> io::Result<()> {
         if matches!(kind, kind::APPEND | kind::SNAPSHOT) {
             let asked = |id, address: String| {
-                let (identity, cluster) =
-                    (Arc::clone(&self.identity), self.log.hard_state().cluster_id);
+                let identity = Arc::clone(&self.identity);
+                let cluster = self.log.hard_state().cluster_id;
                 // The leader may have moved since it was added.
                 let claimed = hello
                     .address
@@ -195,6 +198,7 @@ impl<F: Files> Server<F> {
             }
             learnt.map_err(io::Error::other)?;
         }
+
         if kind == kind::SNAPSHOT {
             return self.receive_snapshot(wire, &json(&body)?, hello.from).await;
         }
@@ -202,10 +206,11 @@ impl<F: Files> Server<F> {
         if *ended {
             return Err(io::Error::other("this node is restarting from a snapshot"));
         }
+
         match kind {
             kind::APPEND => {
-                let (bytes, shortage) =
-                    (body.len() as u64, Shortage(self.flags.shortage.load(Ordering::Acquire)));
+                let bytes = body.len() as u64;
+                let shortage = Shortage(self.flags.shortage.load(Ordering::Acquire));
                 let request = append::decode(body)?;
                 let has_entries = !request.entries.is_empty();
                 if has_entries
@@ -214,6 +219,7 @@ impl<F: Files> Server<F> {
                 {
                     return Err(io::Error::other(self.lacks(SEGMENT_BYTES.into())));
                 }
+
                 if has_entries {
                     // A node that catches up must not receive faster than its memory allows.
                     self.queue.until_below(self.identity.metrics.headroom.share()).await;
@@ -228,6 +234,7 @@ impl<F: Files> Server<F> {
                 if has_entries && response == AppendEntriesResponse::Success {
                     self.flags.missing_bytes.store(0, Ordering::Release);
                 }
+
                 match hello.leads {
                     Some(_) => {
                         let is_low = self.flags.low.load(Ordering::Acquire);
@@ -328,6 +335,7 @@ impl<F: Files> Server<F> {
                 .send_json(kind::REFUSED, &Refused::because("another snapshot is being received"))
                 .await;
         };
+
         let vote = self.raft.metrics().borrow().vote;
         let Some(last) = head.meta.last_log_id else {
             return Err(broken("the snapshot has no last log id"));
@@ -346,6 +354,7 @@ impl<F: Files> Server<F> {
         } else if wanted {
             return Err(io::Error::other("this node is restarting"));
         }
+
         wire.send_json(kind::SNAPSHOT_WANTED, &SnapshotWanted { wanted, vote }).await?;
         if !wanted {
             return Ok(());
@@ -407,6 +416,7 @@ impl<F: Files> Server<F> {
                             received.chunks
                         )));
                     }
+
                     received.chunks += 1;
                     received.crc = crc32c::crc32c_append(received.crc, chunk);
                     let chunk = body.slice(4..);
@@ -430,6 +440,7 @@ impl<F: Files> Server<F> {
                 }
             }
         }
+
         let applied =
             Applied { term: last.leader_id.term, index: record::journal_index(last.index), crc: 0 };
         blocking(move || incoming.finish(applied).map_err(io::Error::other)).await?;
@@ -439,6 +450,7 @@ impl<F: Files> Server<F> {
         if !self.wants(head.vote, last).await? {
             return Err(io::Error::other("the snapshot became obsolete during the transfer"));
         }
+
         let data_dir = self.data_dir.clone();
         blocking(move || data_dir::complete_incoming(&data_dir)).await?;
         *ended = true;

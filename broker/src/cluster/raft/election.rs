@@ -114,11 +114,13 @@ pub(crate) async fn watch<F: Files, A>(
             lease.pause_renewal(hangs);
             hung = hangs;
         }
+
         let state = State::of(log, flags, lease);
         if matches!(state, State::Leading | State::Following) {
             leaderless_since = None;
             backoff = Backoff::default();
         }
+
         let Some(rank) = rank(raft).filter(|_| !hangs && state.rights().campaigns) else {
             let until_expiry = flags.promise.silence().and_then(|it| ELECTION_MAX.checked_sub(it));
             let pause = until_expiry.unwrap_or(LEADER_HEARTBEAT);
@@ -136,6 +138,7 @@ pub(crate) async fn watch<F: Files, A>(
         };
         let is_due = waited >= STAGGER * rank && backoff.is_over();
         let is_free = || may_campaign(log, flags, lease, waited);
+
         // A leader or a rival may appear during the pre-vote, so the check is repeated.
         if is_due && is_free() && wins_pre_vote(raft, log, timeout, &asked).await && is_free() {
             backoff.extend();
@@ -226,11 +229,13 @@ where
 {
     let membership = Arc::clone(&raft.metrics().borrow().membership_config);
     let membership = membership.membership();
-    let (own, last) = (log.hard_state().node_id, log.last());
+    let own = log.hard_state().node_id;
+    let last = log.last();
     let others = membership.nodes().filter(|(id, _)| {
         **id != own && membership.get_joint_config().iter().any(|voters| voters.contains(id))
     });
     let mut willing = BTreeSet::from([own]);
+
     // A lone voter has nobody to ask.
     if is_quorum(membership, &willing) {
         return true;

@@ -30,6 +30,7 @@ where
             }
         });
     }
+
     drop(says);
     while let Some((id, answer)) = answers.recv().await {
         if is_enough(id, answer) {

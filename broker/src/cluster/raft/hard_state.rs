@@ -158,6 +158,7 @@ impl HardState {
         if !files.list().map_err(io("listing the directory"))?.iter().any(|name| name == NAME) {
             return Ok(None);
         }
+
         let file = files.open(NAME).map_err(io("opening it"))?;
         let length = file.len().map_err(io("reading it"))?;
         let damaged = || HardStateError::Damaged { file: files.display(NAME) };
@@ -167,6 +168,7 @@ impl HardState {
         if *crc != checksum(json) {
             return Err(damaged());
         }
+
         let found: Version = serde_json::from_slice(json).map_err(|_| damaged())?;
         if found.version > VERSION {
             return Err(HardStateError::Newer { file: files.display(NAME), found: found.version });

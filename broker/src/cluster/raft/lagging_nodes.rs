@@ -59,6 +59,7 @@ impl LaggingNodes {
             nodes.clear();
             return until;
         };
+
         nodes.retain(|node, behind| {
             let Some(since) = behind.since else { return true };
             if let Some(has) = matched(*node)
@@ -67,6 +68,7 @@ impl LaggingNodes {
                 *behind = LaggingNode { through: has, since: Some(now) };
                 return has < until;
             }
+
             let waits = now.saturating_duration_since(since) < CATCH_UP_TIMEOUT;
             if !waits {
                 tracing::warn!(
@@ -91,7 +93,8 @@ mod tests {
 
     #[test]
     fn the_log_is_kept_from_the_snapshot_on_until_the_node_has_caught_up() {
-        let (lagging_nodes, now) = (LaggingNodes::default(), Instant::now());
+        let lagging_nodes = LaggingNodes::default();
+        let now = Instant::now();
         assert_eq!(lagging_nodes.purge_limit(500, Some(&nobody), now), 500);
         lagging_nodes.snapshot_started(2, 100);
         assert_eq!(
@@ -99,6 +102,7 @@ mod tests {
             100,
             "a transfer takes as long as it takes"
         );
+
         lagging_nodes.snapshot_ended(2, true, now);
         assert_eq!(lagging_nodes.purge_limit(600, Some(&nobody), now), 100);
         assert_eq!(
@@ -119,7 +123,8 @@ mod tests {
 
     #[test]
     fn a_node_that_stands_still_or_fails_is_not_waited_for() {
-        let (lagging_nodes, now) = (LaggingNodes::default(), Instant::now());
+        let lagging_nodes = LaggingNodes::default();
+        let now = Instant::now();
         lagging_nodes.snapshot_started(2, 100);
         lagging_nodes.snapshot_ended(2, true, now);
         assert_eq!(
@@ -137,7 +142,8 @@ mod tests {
 
     #[test]
     fn who_does_not_lead_keeps_nothing_for_others() {
-        let (lagging_nodes, now) = (LaggingNodes::default(), Instant::now());
+        let lagging_nodes = LaggingNodes::default();
+        let now = Instant::now();
         lagging_nodes.snapshot_started(2, 100);
         assert_eq!(lagging_nodes.purge_limit(500, None, now), 500);
         assert_eq!(

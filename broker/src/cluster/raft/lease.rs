@@ -335,6 +335,7 @@ mod tests {
             !lease.lacks_room(Write::Publish, false, start),
             "that they are silent does not mean that they are low"
         );
+
         lease.answered(7, 2, start);
         lease.answered(7, 3, start);
         assert!(!lease.lacks_room(Write::Publish, true, start), "the others are a quorum");
@@ -348,6 +349,7 @@ mod tests {
             lease.lacks_room(Write::Publish, false, start + NODE_ALIVE),
             "node 3 is silent, so node 2 is needed"
         );
+
         lease.notes_disk(3, true, start);
         assert!(lease.lacks_room(Write::Publish, false, start));
         lease.notes_disk(3, false, start);

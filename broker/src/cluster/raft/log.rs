@@ -444,11 +444,13 @@ impl<F: Files> Log<F> {
             }
             first
         };
-        let (reader, until) = (self.reader.clone(), end.min(cached_from));
+        let reader = self.reader.clone();
+        let until = end.min(cached_from);
         let read = blocking(move || read_journal(&reader, start, until, bytes_max)).await;
         let mut entries =
             read.ok_or_else(|| on_read(&LogError::Stopped))?.map_err(|error| on_read(&error))?;
         let so_far: usize = entries.iter().map(bytes_of).sum();
+
         // The cache may have evicted entries during the read.
         if so_far < bytes_max && cached_from < end {
             entries.extend(Box::pin(self.read(cached_from, end, bytes_max - so_far)).await?);
@@ -698,11 +700,13 @@ impl<F: Files> Writer<F> {
                 other => behind = Some(other),
             }
         }
+
         let outcome = outcome.and_then(|()| self.write(batch, &mut places));
         if let Err(error) = &outcome {
             tracing::error!(error = %chain(error), "cannot write the Raft log");
             self.fail();
         }
+
         for callback in callbacks {
             callback.log_io_completed(
                 outcome.as_ref().map(|_| ()).map_err(|error| io::Error::other(error.to_string())),
@@ -725,6 +729,7 @@ impl<F: Files> Writer<F> {
         {
             self.write(std::mem::take(batch), places)?;
         }
+
         if batch.is_empty() && index > self.journal.last().index + 1 {
             // A log may begin anywhere, as after a snapshot.
             self.journal.restart_after(Applied { index: index - 1, ..Applied::default() })?;
@@ -749,11 +754,13 @@ impl<F: Files> Writer<F> {
         if self.failed {
             return Err(LogError::Stopped);
         }
+
         let appended = self.journal.append(batch)?;
         let last = places.last().map(|(log_id, ..)| *log_id);
         for (_, at, turn) in places.drain(..) {
             turn.position.get_or_init(|| appended.position(at));
         }
+
         self.shared.synced.send_replace(Synced::Through(last));
         self.shared.cache().trim(next(last));
         let buffer = Vec::from(appended.buffer);
@@ -817,6 +824,7 @@ impl<F: Files> Writer<F> {
             drop(cache);
             self.shared.synced.send_replace(Synced::Through(Some(through)));
         }
+
         self.change(Box::new(move |hard_state| hard_state.purged = Some(through)))?;
         let mut cache = self.shared.cache();
         while let Some(entry) =
@@ -824,6 +832,7 @@ impl<F: Files> Writer<F> {
         {
             cache.bytes -= bytes_of(&entry);
         }
+
         drop(cache);
         self.reuse();
         Ok(())

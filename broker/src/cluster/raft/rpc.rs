@@ -99,7 +99,9 @@ pub(crate) async fn append<F: Files>(
     if !is_whole(&request) {
         return Err(RpcError::Gap);
     }
-    let (vote, commit) = (request.vote, request.leader_commit);
+    let vote = request.vote;
+    let commit = request.leader_commit;
+
     // openraft handles nothing during a sync, so a slow disk would let the lease expire.
     if is_heartbeat(&request) && flags.promise.renew(vote) {
         return Ok(AppendEntriesResponse::Success);
@@ -158,6 +160,7 @@ pub(crate) async fn vote<F: Files>(
             Ok(not_granted(raft, log))
         };
     }
+
     let is_current = request.last_log_id >= log.last()
         && log.hard_state().vote.is_none_or(|own| request.vote >= own);
     if !is_current || !State::of(log, flags, lease).rights().votes {

@@ -196,7 +196,8 @@ impl<F: Files, T: Transport> Transfer<'_, F, T> {
         receive(self.log, self.flags, self.notice(true));
 
         // Saving the vote must not delay the transfer, whose cause may be this node's slow disk.
-        let (raft, ballot) = (self.raft.clone(), self.flags.promise.begin_ballot());
+        let raft = self.raft.clone();
+        let ballot = self.flags.promise.begin_ballot();
         let vote = Vote::new(self.term + 1, self.successor);
         Runtime::spawn(async move {
             // A Raft that has stopped reports that in its metrics.

@@ -40,6 +40,7 @@ impl<F: Files> Watch<F> {
                 if self.flags.led.swap(led, Ordering::AcqRel) != led {
                     self.queue.nudge();
                 }
+
                 if members != Some(*now.membership_config.log_id()) {
                     members = Some(*now.membership_config.log_id());
                     self.lease.set_members(now.membership_config.membership());
@@ -53,6 +54,7 @@ impl<F: Files> Watch<F> {
                         None => tracing::info!(term = now.current_term, "no node leads"),
                     }
                 }
+
                 // The last entry that a new checkpoint covers.
                 let covered = (now.snapshot > snapshot).then_some(now.snapshot).flatten();
                 // On a low disk a purge of messages must give their room back.
@@ -81,6 +83,7 @@ impl<F: Files> Watch<F> {
                 self.flags.failed.store(true, Ordering::Release);
                 return self.queue.nudge();
             }
+
             if let Some(purge) = purge {
                 // A Raft that has stopped says so in its metrics.
                 let _ = raft.trigger().purge_log(purge).await;

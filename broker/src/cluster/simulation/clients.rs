@@ -131,6 +131,7 @@ impl Clients {
         if answer.results[0].duplicate {
             self.net.ledger.count(|covered| &mut covered.duplicates);
         }
+
         let error = answer.results[0].error.as_ref();
         if error.is_some_and(|error| error.name == "storage-full") {
             self.net.ledger.count(|covered| &mut covered.refused);
@@ -187,6 +188,7 @@ impl Clients {
                 // It forgets the message; the lease runs out.
                 continue;
             }
+
             self.net.ledger.limits(|limits| limits.lets_go(number));
             let settle = |confirm| wire::Settle {
                 lease_ids: vec![message.lease_id.clone()],
@@ -198,6 +200,7 @@ impl Clients {
                     .tell(|requester| Command::Settle(requester, Opcode::Nack, settle(false)));
                 continue;
             }
+
             if self.goes_wrong(2) {
                 return;
             }
@@ -208,6 +211,7 @@ impl Clients {
             else {
                 return;
             };
+
             // One whose lease has run out comes again.
             if wire::Settled::decode(answer.payload).expect("a SETTLED").settled == 1 {
                 self.net.ledger.settles(number, &message.lease_id);

@@ -337,6 +337,7 @@ impl Ledger {
             inner.not_before.get(&number).is_none_or(|earliest| now() >= *earliest),
             "node {node} delivers message {number} before its delay is over"
         );
+
         let key = inner.keys[&number];
         let earlier = inner
             .keys

@@ -213,7 +213,9 @@ impl Net {
             false => 1 + usize::from(dice(|rng| rng.percent(faults.repeats))),
         };
         for _ in 0..times {
-            let (net, sender, request) = (self.clone(), Arc::clone(&sender), request.clone());
+            let net = self.clone();
+            let sender = Arc::clone(&sender);
+            let request = request.clone();
             self.carry(from, to, move |end| {
                 let reply = answer(end, request);
                 Some(Box::pin(async move {
@@ -224,6 +226,7 @@ impl Net {
                 }))
             });
         }
+
         drop(sender);
         match receiver.await {
             Ok(answer) => Ok(answer),
@@ -247,7 +250,8 @@ impl Net {
                 continue;
             };
             for target in end.lease.members().into_keys().filter(|id| *id != node) {
-                let (log, lease) = (end.log.clone(), Arc::clone(&end.lease));
+                let log = end.log.clone();
+                let lease = Arc::clone(&end.lease);
                 let time = Arc::clone(&end.time);
                 let mut peer = Peer { node, target, net: self.clone(), log, lease, time };
                 spawn_on(node, async move {
@@ -409,6 +413,7 @@ fn answer_snapshot(end: End, request: FromLeader<SentSnapshot>) -> Reply<Vote> {
         if !wanted || end.flags.replaced.load(Ordering::Acquire) {
             return Some(vote);
         }
+
         if end.incoming.exists() {
             std::fs::remove_dir_all(&end.incoming).unwrap();
         }
@@ -417,6 +422,7 @@ fn answer_snapshot(end: End, request: FromLeader<SentSnapshot>) -> Reply<Vote> {
         for chunk in parcel.chunks.iter() {
             incoming.add(chunk).unwrap();
         }
+
         let applied =
             Applied { term: last.leader_id.term, index: record::journal_index(last.index), crc: 0 };
         incoming.finish(applied).unwrap();

@@ -148,6 +148,7 @@ impl Node {
         if store.exists() {
             std::fs::remove_dir_all(&store).unwrap();
         }
+
         std::fs::rename(&incoming, &store).unwrap();
         let store = Store::open(&store, store_options()).unwrap();
         let applied = store.applied().unwrap();
@@ -174,6 +175,7 @@ impl Node {
         options.segment_bytes = SEGMENT_BYTES;
         options.keep_from = hard_state.kept_from();
         options.kept = store.kept_segments().unwrap();
+
         // A directory that was written to says itself what it begins after.
         let written = !self.journal.list().unwrap().is_empty();
         options.begins_after = self.begins_after.filter(|_| !written);
@@ -213,6 +215,7 @@ impl Node {
         if !store.kept_segments().unwrap().is_empty() {
             self.net.ledger.count(|covered| &mut covered.starts_with_kept);
         }
+
         let store = Arc::new(store);
         let applied_state = AppliedState::of(&store).unwrap().unwrap_or_default();
         let last = last.or_else(|| applied_state.last.max(hard_state.purged));
@@ -258,7 +261,9 @@ impl Node {
             store: Arc::clone(&store),
             healing,
         };
-        let (id, net, incoming) = (self.id, self.net.clone(), self.dir.join("incoming"));
+        let id = self.id;
+        let net = self.net.clone();
+        let incoming = self.dir.join("incoming");
         spawn_on(id, async move {
             let settings = Arc::new(config("simulated"));
             let raft = match openraft::Raft::new(id, settings, dialler, log.clone(), machine).await
@@ -298,8 +303,11 @@ impl Node {
                 async move { watch.follow(&raft).await }
             });
             spawn_on(id, {
-                let (net, raft, log) = (net.clone(), raft.clone(), log.clone());
-                let (flags, lease) = (Arc::clone(&flags), Arc::clone(&lease));
+                let net = net.clone();
+                let raft = raft.clone();
+                let log = log.clone();
+                let flags = Arc::clone(&flags);
+                let lease = Arc::clone(&lease);
                 async move {
                     election::watch(&raft, &log, &flags, &lease, |to, _, last| {
                         net.clone().pre_vote(id, to, last)
@@ -308,8 +316,9 @@ impl Node {
                 }
             });
             spawn_on(id, {
-                let (mut synced, flags, queue) =
-                    (log.synced(), Arc::clone(&flags), Arc::clone(&queue));
+                let mut synced = log.synced();
+                let flags = Arc::clone(&flags);
+                let queue = Arc::clone(&queue);
                 async move {
                     if synced.wait_for(|synced| *synced == Synced::Failed).await.is_ok() {
                         flags.failed.store(true, std::sync::atomic::Ordering::Release);
@@ -387,17 +396,20 @@ impl Node {
         if self.net.ledger.is_large() {
             return false;
         }
+
         let names: Vec<String> = self.journal.list().unwrap();
         let Some(name) = names.iter().max_by_key(|name| {
             self.journal.contents(name).iter().filter(|byte| **byte != 0).count()
         }) else {
             return false;
         };
+
         let end = self.journal.contents(name).iter().rposition(|byte| *byte != 0).unwrap_or(0);
         // Not in the last batch, which would be taken for a torn tail.
         if end < 2_000 {
             return false;
         }
+
         let at = dice(|rng| 200 + rng.below(end / 2));
         self.journal.damage(name, |bytes| bytes[at] ^= 0x5a);
         true
@@ -410,8 +422,10 @@ impl Node {
         if self.hangs || *busy || !up.writer.lock().unwrap().has_work() {
             return;
         }
+
         *busy = true;
-        let (writer, busy) = (Arc::clone(&up.writer), Arc::clone(&up.busy));
+        let writer = Arc::clone(&up.writer);
+        let busy = Arc::clone(&up.busy);
         let stalls = dice(|rng| rng.percent(2));
         let takes = match self.slow {
             true => up_to(50, 700),

@@ -56,7 +56,8 @@ pub(super) struct Watched {
 
 /// What the shard of a node is started with.
 pub(super) fn parts(node: u64, dir: &Path, back: Sender<Command>, has_limits: bool) -> Parts {
-    let (metrics, registry) = (Arc::new(Metrics::new()), Arc::new(Registry::new()));
+    let metrics = Arc::new(Metrics::new());
+    let registry = Arc::new(Registry::new());
     let policies = Arc::new(Policies::new(SchemaMode::Permissive));
     let queue_defaults = QueueOptions {
         on_failure: OnFailure::RetryForever,
@@ -117,7 +118,8 @@ impl Watched {
     /// Runs a shard until its node ends. Whenever it waits, its connections' writers send what it
     /// has let out by then.
     pub(super) async fn run(self, member: Member, parts: Parts, commands: Receiver<Command>) {
-        let (flags, shown) = (Arc::clone(&self.flags), Arc::clone(&self.shown));
+        let flags = Arc::clone(&self.flags);
+        let shown = Arc::clone(&self.shown);
         let metrics = Arc::clone(&parts.metrics);
         let ended: Arc<Mutex<Option<Fault>>> = Arc::default();
         let mut thread = {
@@ -132,8 +134,11 @@ impl Watched {
                 *ended.lock().unwrap() = member.run(parts, commands, watch).err();
             })
         };
+
         // A shard may wait between the start of a lease and its frame.
-        let (mut serving, mut leased, mut unsent_since) = (None, 0, None);
+        let mut serving = None;
+        let mut leased = 0;
+        let mut unsent_since = None;
         poll_fn(|context| {
             let polled = Pin::new(&mut thread).poll(context);
             if std::mem::replace(&mut leased, metrics.consumed.get()) < leased {
@@ -172,6 +177,7 @@ impl Watched {
             *serving = now;
             self.shown.lock().unwrap().serving = now;
         }
+
         let since = unsent_since.unwrap_or_default();
         self.door.write(|session, frame| {
             if is_from_the_state(frame) {

@@ -35,10 +35,12 @@ fn a_cluster_keeps_its_promises_through_anything() {
         println!("seed {seed} holds: {covered:?}");
         return;
     }
+
     let seeds = variable("QWERQ_SIM_SEEDS").unwrap_or(SEEDS);
     let first = variable("QWERQ_SIM_FIRST_SEED").unwrap_or(0);
-    let (next, failed, total) =
-        (AtomicU64::new(first), Mutex::new(None::<(u64, String)>), Mutex::new(Covered::default()));
+    let next = AtomicU64::new(first);
+    let failed = Mutex::new(None::<(u64, String)>);
+    let total = Mutex::new(Covered::default());
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from).min(4) {
             scope.spawn(|| {
@@ -68,6 +70,7 @@ fn a_cluster_keeps_its_promises_through_anything() {
              --cluster --seed {seed}"
         );
     }
+
     let total = total.into_inner().unwrap();
     println!("{seeds} seeds from {first} on hold: {total:?}");
     if seeds >= SEEDS_FOR_ALL {

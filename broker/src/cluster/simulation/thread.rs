@@ -131,6 +131,7 @@ fn block_on<F: Future>(future: F) -> Option<F::Output> {
         if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
             return Some(output);
         }
+
         let ends = SEAT.with_borrow_mut(|seat| {
             let seat = seat.as_mut().expect("as above");
             seat.pauses

@@ -153,10 +153,13 @@ fn a_purged_segment_is_reused_only_when_neither_the_store_nor_a_snapshot_has_mes
         else {
             panic!("no turn")
         };
+
         let position = turn.position.get().unwrap();
         let location =
             Location { segment: position.segment, offset: position.offset, len: 8, crc: 0 };
-        let (mut end, mut read) = (1, Vec::new());
+        let mut end = 1;
+        let mut read = Vec::new();
+
         // Fills more than a segment, purges it, and says whether the first turn can still be read.
         let mut is_there = async |log: &mut TestLog, kept: Option<&[u32]>| {
             end += 3_000;
@@ -169,11 +172,13 @@ fn a_purged_segment_is_reused_only_when_neither_the_store_nor_a_snapshot_has_mes
         };
         assert!(is_there(&mut log, None).await, "no checkpoint has said what it needs");
         assert!(is_there(&mut log, Some(&[location.segment])).await, "the store needs it");
+
         let snapshot = log.hold();
         assert!(
             is_there(&mut log, Some(&[])).await && is_there(&mut log, Some(&[])).await,
             "the snapshot needs it"
         );
+
         drop(snapshot);
         assert!(!is_there(&mut log, Some(&[])).await);
         log.stop();

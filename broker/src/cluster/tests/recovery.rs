@@ -53,6 +53,7 @@ fn a_node_that_has_lost_its_votes_is_recovered_by_the_names_that_its_user_knows(
     assert!(matches!(open(None, Some("lost")), Err(RecoveryError::Nameless(_))));
     assert!(matches!(open(Some(4), Some("lost")), Err(RecoveryError::OtherNumber { node: 4, .. })));
     assert!(!home.path().join("cluster.json").exists(), "a node that starts now must not vote");
+
     let recovery = open(Some(2), Some("lost")).unwrap();
     assert_eq!(recovery.survivor().others.len(), 2);
     recovery.finish().unwrap();
@@ -78,12 +79,14 @@ fn a_recovery_that_was_cut_short_goes_on_and_forgets_nothing() {
         ("lost", 2),
         "its user knows no other name"
     );
+
     let name = again.finish().unwrap();
     let hard_state = HardState::load(&DiskFiles::open(home.path()).unwrap()).unwrap().unwrap();
     assert_eq!(
         (hard_state.cluster_id, hard_state.recovered_from),
         (Some(name.clone()), vec!["lost".to_owned()])
     );
+
     let Err(RecoveryError::Alone { node: 2, cluster }) = open() else {
         panic!("it needs nobody any more")
     };

@@ -122,6 +122,7 @@ fn assert_new(path: &Path) {
         Some(log_id(NEW.term, NEW.index)),
         "the log begins behind the snapshot"
     );
+
     let store = Store::open(&path.join("store"), StoreOptions::default()).unwrap();
     assert_eq!((store.applied().unwrap(), rows(&store)), (NEW, 5_000));
     let reader = store.reader();
@@ -131,6 +132,7 @@ fn assert_new(path: &Path) {
             assert_eq!(reader.read(key).unwrap(), Some(text(location)), "{key}");
         }
     }
+
     let files = DiskFiles::open(&path.join("journal")).unwrap();
     let options = journal::Options::new(u128::from_be_bytes(store.store_id()));
     let journal = Journal::open(files, options, NEW, &mut |record| panic!("{record:?}")).unwrap();

@@ -109,6 +109,7 @@ impl RaftStateMachine<Raft> for Played {
         while let Some(chunk) = chunks.recv().await {
             incoming.add(&chunk.unwrap()).unwrap();
         }
+
         let last = meta.last_log_id.unwrap();
         incoming
             .finish(Applied { term: last.leader_id.term, index: journal_index(last.index), crc: 0 })
@@ -129,7 +130,8 @@ impl RaftStateMachine<Raft> for Played {
 
 impl StoreBuilder<Raft, Log<DiskFiles>, Played, TempDir> for Adapters {
     async fn build(&self) -> Result<(TempDir, Log<DiskFiles>, Played), StorageError> {
-        let (log_home, store_home) = (home(), home());
+        let log_home = home();
+        let store_home = home();
         let log = open_log(log_home.path());
         let store = store_home.path().join("store");
         let store = Arc::new(Store::open(&store, StoreOptions::default()).unwrap());

@@ -9,7 +9,8 @@ pub(in crate::metrics) fn field_of(path: &str) -> Cow<'_, str> {
     if !path.contains('[') {
         return Cow::Borrowed(path);
     }
-    let (mut field, mut rest) = (String::new(), path);
+    let mut field = String::new();
+    let mut rest = path;
     while let Some((name, key)) = rest.split_once('[') {
         field.push_str(name);
         let ends_step = |at: &usize| matches!(key.as_bytes().get(*at), None | Some(b'.' | b'['));

@@ -196,6 +196,7 @@ impl Table {
                 .map(|(queue, _)| queue.clone());
             self.remove(&oldest.expect("there are many queues"));
         }
+
         while self.rows > limits.rows {
             self.queues
                 .values_mut()

@@ -42,7 +42,8 @@ impl<'a> Kind<'a> {
         let short = |text: Cow<'a, str>| {
             if text.len() > 256 { Cow::Owned(excerpt(&text).into()) } else { text }
         };
-        let (field, rule) = (short(field_of(detail("path"))), short(detail("rule").into()));
+        let field = short(field_of(detail("path")));
+        let rule = short(detail("rule").into());
         Kind { outcome: refusal.outcome, code: Cow::Borrowed(&error.name), field, rule }
     }
 
@@ -123,7 +124,8 @@ impl OfQueue {
     }
 
     pub(super) fn add(&mut self, sender: Sender<'_>, batch: &Batch<'_>) {
-        let (at_ms, client) = (batch.at_ms, excerpt(sender.client));
+        let at_ms = batch.at_ms;
+        let client = excerpt(sender.client);
         self.count(at_ms / MINUTE_MS, batch.refused);
         for (kind, refusal) in &batch.kinds {
             let last = Last {

@@ -92,11 +92,13 @@ fn queues_and_rows_are_bounded_and_names_of_no_queue_push_out_no_queue() {
     for n in 0..2_000 {
         note(&refusals, (&format!("typo{}", n / 10), false), "shop", &format!("field{n}"), 2 + n);
     }
+
     assert_eq!(refusals.of("early")[0].count, 2);
     for n in 0..5_005 {
         note(&refusals, (&format!("q{}", n / 5), true), "shop", &format!("field{n}"), 3_000 + n);
     }
     assert!(refusals.of("early").is_empty() && !refusals.of("q1000").is_empty());
+
     let tables = refusals.lock();
     for (table, limits) in [(&tables.existing, EXISTING), (&tables.other_names, OTHER_NAMES)] {
         assert_eq!(
@@ -125,7 +127,8 @@ fn a_queue_that_another_leader_has_deleted_is_forgotten() {
 #[test]
 fn a_payload_is_shown_as_text_or_with_escapes() {
     let shown = |payload: &[u8]| {
-        let (refusals, error) = (Refusals::default(), ErrorCode::QueueFull.with("full"));
+        let refusals = Refusals::default();
+        let error = ErrorCode::QueueFull.with("full");
         refusals.note(
             0,
             Sent { queue: "orders", exists: true, sender: Sender::default() },

@@ -46,6 +46,7 @@ pub(super) fn take_header(raw: &mut BytesMut) -> Result<Option<Header>, &'static
     if second & MASKED == 0 {
         return Err("a WebSocket frame from the client is not masked");
     }
+
     let short = second & !MASKED;
     let extended = match short {
         126 => 2,
@@ -68,6 +69,7 @@ pub(super) fn take_header(raw: &mut BytesMut) -> Result<Option<Header>, &'static
     if length < least || length > i64::MAX.cast_unsigned() {
         return Err("the length of a WebSocket frame is not written in the shortest form");
     }
+
     match header.opcode {
         CONTINUATION | TEXT | BINARY => {}
         CLOSE | PING | PONG if !header.fin || short > 125 => {

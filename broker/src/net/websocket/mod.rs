@@ -121,6 +121,7 @@ impl<R: AsyncRead + Unpin + Send> Source for WebSocketSource<R> {
                 self.failed = passed.err();
                 return Ok(());
             }
+
             passed?;
             self.raw.reserve(READ_BYTES[usize::from(self.sends_much)]);
             let room = self.raw.capacity() - self.raw.len();
@@ -147,13 +148,15 @@ impl<R> WebSocketSource<R> {
                 self.begin(header)?;
                 continue;
             };
+
             let left = payload.header.length - payload.at;
             if payload.header.is_control() {
                 let length = usize::try_from(left).expect("a control frame is small");
                 if self.raw.len() < length {
                     return Ok(());
                 }
-                let (mask, opcode) = (payload.header.mask, payload.header.opcode);
+                let mask = payload.header.mask;
+                let opcode = payload.header.opcode;
                 let mut bytes = self.raw.split_to(length);
                 unmask(mask, 0, &mut bytes);
                 self.payload = None;
@@ -164,6 +167,7 @@ impl<R> WebSocketSource<R> {
                 }
                 continue;
             }
+
             let here = usize::try_from(left).unwrap_or(usize::MAX).min(self.raw.len());
             let bytes = &mut self.raw[..here];
             unmask(payload.header.mask, payload.at, bytes);
@@ -174,6 +178,7 @@ impl<R> WebSocketSource<R> {
             if payload.at < payload.header.length {
                 return Ok(());
             }
+
             let fin = payload.header.fin;
             self.payload = None;
             if fin {
@@ -291,6 +296,7 @@ impl<W: AsyncWrite + Unpin + Send + 'static> Sink for WebSocketSink<W> {
         let mut payload = code.to_be_bytes().to_vec();
         payload.extend_from_slice(reason.as_bytes());
         payload.truncate(CONTROL_BYTES_MAX);
+
         // The peer may be gone already.
         if self.message(CLOSE, &payload, &|_| ()).await.is_ok() {
             let _ = self.write.shutdown().await;

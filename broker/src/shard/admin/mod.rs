@@ -58,10 +58,8 @@ impl Admin<'_> {
         message: &NewMessage<'_>,
         id: MessageId,
     ) -> Result<(), wire::Error> {
-        let (queue, now) = (
-            self.view.state.queue(to).expect("the caller has just found it"),
-            self.view.clock.now(),
-        );
+        let queue = self.view.state.queue(to).expect("the caller has just found it");
+        let now = self.view.clock.now();
         queue
             .admit(self.pending, now, message)
             .map_err(|rejection| self.view.refused(queue, now, &rejection))?;

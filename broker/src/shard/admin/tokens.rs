@@ -77,17 +77,20 @@ impl Planner<'_> {
             );
             return Err(ErrorCode::TokenExists.with(text).detail("token", &create.name));
         }
+
         if self.view.state.tokens().len() >= TOKENS_MAX {
             return Err(ErrorCode::InvalidArgument.with(format!(
                 "there are {TOKENS_MAX} tokens already, which is the limit; revoke some"
             )));
         }
+
         if self.view.parts.tokens.are_none() && !record.is_admins() {
             return Err(ErrorCode::InvalidArgument.with(
                 "the first token must be an admin token, because from then on the broker refuses \
                  everybody without one; or start the broker with --auth-token",
             ));
         }
+
         if record.format() > Format::TOKENS {
             self.formats.check(record.format(), "a token for one group")?;
         } else if let Some(cluster) = &self.view.parts.cluster {

@@ -100,7 +100,8 @@ fn bounded(mut record: wire::AuditRecord) -> Vec<wire::AuditRecord> {
     [who, from, by, client, action, queue, subject, outcome].into_iter().for_each(cut);
     *reason = Excerpt::<512>::from(reason.as_str()).into();
     let values = std::mem::take(values);
-    let (mut full, mut last) = (Vec::new(), record.clone());
+    let mut full = Vec::new();
+    let mut last = record.clone();
     for mut value in values {
         [&mut value.name, &mut value.before, &mut value.after].into_iter().for_each(cut);
         if last.encoded_len() + value.encoded_len() + VALUE_TAGS_BYTES > RECORD_BYTES_MAX {
@@ -321,6 +322,7 @@ impl AuditLog<'_> {
         else {
             return self.log.push(self.view.clock.now(), body);
         };
+
         let queue = self.view.state.queue(queue).expect("it has an effect");
         let (queue, group) = (&*queue.name, &*queue.groups()[&group].name);
         tracing::info!(

@@ -63,6 +63,7 @@ impl Shard {
         else {
             return;
         };
+
         let mut holders = std::mem::take(&mut self.leader.holders);
         holders.names.insert(session, name);
         if holders.names.len() > 2 * holders.used + UNUSED_KEPT {

@@ -258,6 +258,7 @@ impl Clients {
                 clients.insert((what.clone(), who.clone()), (false, *seen));
             }
         }
+
         for client in self.connected.values() {
             for (what, last) in client.uses.iter().filter(|(what, _)| what.queue == queue.id) {
                 let seen = if what.role == Role::Publish { *last } else { now };
@@ -265,11 +266,13 @@ impl Clients {
                 *entry = (true, seen.max(entry.1));
             }
         }
+
         for (session, call) in calls {
             if let Some(client) = self.connected.get(session) {
                 clients.insert((Use::of_call(queue.id, *call), client.who.clone()), (true, now));
             }
         }
+
         let seen =
             |((what, client), (connected, last_ms)): ((Use, ClientName), (bool, Millis))| Seen {
                 version: what
@@ -430,6 +433,7 @@ mod tests {
             told(&clients, 5_000),
             ["billing consume 0 true 5000", "shop publish 32 true 1000"]
         );
+
         clients.closed(SessionId(1), [].into_iter(), 6_000);
         clients.closed(SessionId(2), [].into_iter(), 6_000);
         assert_eq!(
@@ -463,6 +467,7 @@ mod tests {
             "shop (calls, no known version, connected)",
         ];
         assert_eq!(told(&clients, &live), connected);
+
         clients.closed(SessionId(1), [Use::of_call(queue.id, call)].into_iter(), 5_000);
         clients.closed(SessionId(2), [Use::of_call(queue.id, serve)].into_iter(), 6_000);
         let gone = [

@@ -206,6 +206,7 @@ impl Shard {
         if !is_due || !self.log.has_room(ROWS_AT_ONCE * ROW_BYTES_MAX) {
             return;
         }
+
         let mut noted = std::mem::take(&mut self.leader.clients.noted);
         if !noted.has_more {
             let calls = self
@@ -217,6 +218,7 @@ impl Shard {
                 .filter_map(|(session, what)| Some((what, self.leader.clients.who(session)?)))
                 .for_each(|(what, who)| noted.saw(&what, who, now));
         }
+
         if is_new_day {
             noted
                 .days
@@ -226,6 +228,7 @@ impl Shard {
             self.leader.clients.all(now).for_each(|(what, who, last)| noted.saw(what, who, last));
             noted.looked = now;
         }
+
         let mut written = 0;
         while (written < ROWS_AT_ONCE || is_last)
             && self.log.has_room(ROW_BYTES_MAX)
@@ -239,6 +242,7 @@ impl Shard {
             );
             written += 1;
         }
+
         if std::mem::take(&mut noted.forgot) {
             let facts = ClientRow { last: noted.forgotten.unwrap_or(now), ..ClientRow::default() };
             self.log.push(
@@ -246,6 +250,7 @@ impl Shard {
                 Body::ClientSeen { client: FORGOTTEN, facts: facts.encode_to_vec() },
             );
         }
+
         noted.has_more = !noted.news.is_empty();
         noted.since = None;
         self.leader.clients.noted = noted;
@@ -311,6 +316,7 @@ mod tests {
         for number in 0..=REMEMBERED_MAX {
             noted.saw(&what, &who(number), 5 * DAY_MS);
         }
+
         assert_eq!((noted.news.len(), noted.forgotten), (REMEMBERED_MAX, Some(5 * DAY_MS)));
         noted.news.clear();
         noted.days.values_mut().for_each(|day| *day = 5);
@@ -327,8 +333,8 @@ mod tests {
         stepped.publish(1, "orders", wire::PublishItem::default());
         stepped.turn();
         let shard = &mut stepped.shard;
-        let (queue, now) =
-            (shard.state.queue_named("orders").expect("it was made").id, shard.clock.now());
+        let queue = shard.state.queue_named("orders").expect("it was made").id;
+        let now = shard.clock.now();
         let reads = Some(["total".to_owned()].as_slice().into());
         let what = Use {
             queue,
@@ -336,11 +342,13 @@ mod tests {
             contract: Some([7; 32]),
             reads,
         };
+
         // More than one turn writes.
         for number in 0..=ROWS_AT_ONCE {
             let who = ClientName { name: format!("client {number}").into(), version: "1.4".into() };
             shard.leader.clients.remember(what.clone(), who, now);
         }
+
         shard.leader.clients.noted.looked = 0;
         stepped.turn();
         assert!(stepped.shard.leader.clients.noted.has_more);
@@ -355,12 +363,14 @@ mod tests {
             .filter(|(known, who, last)| (*known, &*who.version, *last) == (&what, "1.4", now))
             .count();
         assert_eq!(known, ROWS_AT_ONCE + 1);
+
         let because = |shard: &mut Shard, at| shard.view().why_unknown(at).unwrap_or_default();
         assert!(
             because(&mut shard, now).contains("less than a minute, and relies on them after 30d"),
             "{}",
             because(&mut shard, now)
         );
+
         let later = shard.clock.now() + REMEMBERED_MS;
         assert_eq!(because(&mut shard, later), "");
         shard.leader.clients.noted.forgot(later);

@@ -373,10 +373,8 @@ impl Log {
             ),
         };
         let settle_bytes = |group| {
-            let (settled, ended) = (
-                self.settles.get(group).map_or(0, Vec::len),
-                self.ended.get(group).map_or(0, Vec::len),
-            );
+            let settled = self.settles.get(group).map_or(0, Vec::len);
+            let ended = self.ended.get(group).map_or(0, Vec::len);
             SETTLE_ENTRY_BYTES + settled * SETTLEMENT_BYTES + ended * ENDED_BYTES
         };
         self.dead_letters.is_empty()
@@ -481,6 +479,7 @@ impl Log {
                     }),
                 );
             }
+
             let ended = self.ended.get_mut(&group).map(std::mem::take).unwrap_or_default();
             for ended in ended.chunks(MESSAGES_PER_ENTRY_MAX) {
                 self.push(
@@ -551,7 +550,8 @@ mod tests {
     #[test]
     fn what_a_group_has_settled_stands_before_its_seek() {
         let mut log = Log::proposing(1 << 20);
-        let (queue, group) = (QueueId(0), GroupId(0));
+        let queue = QueueId(0);
+        let group = GroupId(0);
         log.propose(
             5,
             Proposal::Settle { group: GroupKey { queue, group }, seq: 7, ending: Ending::Acked },

@@ -169,11 +169,12 @@ impl Shard {
                 self.activities.of(publish.queue).published += count;
                 self.cache_ids(publish, &appended.buffer[logged.payload_at..]);
             }
+
             if let Body::Finished(finished) = &logged.body {
                 self.checkpoints.published(finished.records.len() as u64);
             }
-            let (start, record) =
-                (appended.position(logged.payload_at), &appended.buffer[logged.payload_at..]);
+            let start = appended.position(logged.payload_at);
+            let record = &appended.buffer[logged.payload_at..];
             let locate = |range: &_| Location::within(start, record, range);
             let applied = apply_entry(
                 &mut self.state,
@@ -221,6 +222,7 @@ impl Shard {
             self.leader.failed_attempts.applied(&self.state, &applied);
             self.leader.filters.groups.applied(&self.state, &applied);
         }
+
         self.leader.unique.keys.tidy(&self.state);
         self.leader.set_retries.tidy(now);
         if let Some(buffer) = self.payloads.keep(appended) {

@@ -89,6 +89,7 @@ impl Shard {
             number: self.leader.large_replies.count,
         };
         self.leader.large_replies.count += 1;
+
         // Usually there is room for the largest possible reply, and its size need not be estimated.
         if !self.leader.large_replies.are_enough() && self.has_room(&request) {
             return self.make(request);
@@ -117,6 +118,7 @@ impl Shard {
             let mut blocked = std::mem::take(&mut self.leader.large_replies.blocked);
             blocked.retain(|request| !request.taken.is_closed());
             blocked.sort_by_key(|request| request.number);
+
             // Search from both ends alternately, because the oldest requests may belong to clients
             // that do not read.
             let found = match self.leader.large_replies.from_the_end {

@@ -117,6 +117,7 @@ impl Shard {
                 }
             }
         }
+
         if duplicates > 0 {
             self.parts.metrics.duplicates.add(duplicates);
         }
@@ -126,6 +127,7 @@ impl Shard {
             Durability::Interval(_) => wire::Durability::Interval,
             Durability::None => wire::Durability::None,
         };
+
         // Free the place before the reply leaves, because the client may publish again at once.
         drop(reply.place);
         self.send(reply.requester.session, |out| {
@@ -157,6 +159,7 @@ impl Shard {
         if !graceful {
             self.mark_lost_consumers(session);
         }
+
         self.leader.filters.tails.closed(session);
         for proposal in self.leader.dispatch.disconnect(&self.state, now, session, graceful) {
             self.note_failure(&proposal, "");

@@ -143,6 +143,7 @@ pub(in crate::shard) fn frame(
                 .detail("limit", MAX_FRAME_BYTES),
         );
     }
+
     let mut bytes = Vec::with_capacity(16 + length);
     encode_frame(&mut bytes, opcode, requester.request_id, message);
     Reply::Frames { session: requester.session, bytes }
@@ -203,6 +204,7 @@ pub(super) fn put_stored_result(
     if let Some(seq) = seq {
         field_varint(out, 2, seq);
     }
+
     if schema_version != 0 {
         field_varint(out, 3, u64::from(schema_version));
     }

@@ -53,6 +53,7 @@ impl Shard {
                 self.skip_damaged_record(queue, number, &damage, has_replicas);
                 continue;
             }
+
             if has_replicas {
                 let name = self
                     .state
@@ -60,6 +61,7 @@ impl Shard {
                     .map_or_else(String::new, |queue| queue.name.to_string());
                 return Err(Fault::Damaged { queue: name, seq: number, damage: damage.what });
             }
+
             if space == Space::Delayed {
                 // The position that it gets must be known.
                 self.write()?;
@@ -102,6 +104,7 @@ impl Shard {
         else {
             return;
         };
+
         let steps = replacing_entries(&self.state, self.clock.wall(), id, lost, damage);
         let Some(queue) = self.state.queue(id).filter(|_| !steps.is_empty()) else { return };
         tracing::error!(
@@ -115,6 +118,7 @@ impl Shard {
         if space == Space::Live {
             self.count_missed_record(id, number);
         }
+
         for step in steps {
             match step {
                 DamageEntry::Move(origin, dead_letter) => {

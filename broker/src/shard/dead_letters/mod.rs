@@ -37,6 +37,7 @@ impl Shard {
                 .or_default()
                 .push(dead_letter);
         }
+
         for ((queue, group, needs_outcome), dead_letters) in by_group {
             let mut dead_letters = dead_letters.into_iter().peekable();
             while dead_letters.peek().is_some() {
@@ -54,7 +55,9 @@ impl Shard {
         dead_letters: &mut impl Iterator<Item = DeadLetter>,
     ) -> Result<(), Fault> {
         let now = self.clock.now();
-        let (mut seqs, mut messages, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut seqs = Vec::new();
+        let mut messages = Vec::new();
+        let mut bytes = 0;
         let mut records = self.begin_drafts(queue);
         while seqs.len() < MESSAGES_PER_ENTRY_MAX && bytes + records.bytes() < MOVED_BYTES {
             let Some(dead_letter) = dead_letters.next() else { break };
@@ -66,6 +69,7 @@ impl Shard {
                 self.draft_record(now, &Finishing::of_dead_letter(&dead_letter), &mut records);
             }
         }
+
         if seqs.is_empty() {
             return Ok(());
         }
@@ -96,6 +100,7 @@ impl Shard {
         else {
             return Ok(None);
         };
+
         let cause = Cause {
             reason: dead_letter.reason.word(),
             error: &dead_letter.error,

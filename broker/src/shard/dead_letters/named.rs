@@ -64,7 +64,8 @@ pub(in crate::shard) fn contract_queue<'a>(
 /// The number that a version of the contract of `from` has in that of `queue`; the active one's if
 /// `queue` lacks it. 0: there is none.
 pub(in crate::shard) fn version_in(queue: &Queue, from: &Queue, version: u32) -> u32 {
-    let (schemas, version) = (queue.schemas(), from.schemas().version(version));
+    let schemas = queue.schemas();
+    let version = from.schemas().version(version);
     version
         .and_then(|version| schemas.by_fingerprint(&version.fingerprint).or(schemas.active()))
         .map_or(0, |found| found.version)
@@ -78,6 +79,7 @@ pub(super) fn prepare(stored: &mut Vec<u8>, source: &Queue, target: Option<&Queu
     if attempts.is_none() && target.is_none() {
         return Earlier::default();
     }
+
     let message =
         wire::Delivered::decode(stored.as_slice()).expect("what is stored was encoded by us");
     let schema_version = target.map_or(message.schema_version, |target| {

@@ -115,6 +115,7 @@ impl Shard {
                 number: key.number,
             })));
         }
+
         if consume.role() == Role::Tail {
             return self.open_tail(key, consume);
         }
@@ -128,6 +129,7 @@ impl Shard {
                 Err(error) => Ok(Err(error)),
             };
         }
+
         if let Err(error) = self.check_result_type(consume) {
             return Ok(Err(error));
         }
@@ -167,6 +169,7 @@ impl Shard {
         if opened.is_ok() && consume.adaptive {
             self.leader.dispatch.adapt(key);
         }
+
         if opened.is_ok() && consume.follows_controls {
             self.leader.dispatch.follow_controls(&self.state, self.clock.now(), key);
             let shared = SharedLimit { id: consume.shared_limit_id, slots: consume.shared_limit };
@@ -207,6 +210,7 @@ impl Shard {
         if let Some(group) = queue.group(name) {
             return Ok(GroupKey { queue: id, group: group.id });
         }
+
         if given.is_empty() && !queue.groups().is_empty() {
             let groups =
                 self.groups_in_words(session, queue).unwrap_or_else(|| "other groups".to_owned());
@@ -217,6 +221,7 @@ impl Shard {
             );
             return Err(ErrorCode::GroupRequired.with(text).detail("queue", &queue.name));
         }
+
         if queue.options.groups == Groups::Declared {
             return Err(not_declared(&queue.name, name, self.groups_in_words(session, queue)));
         }
@@ -226,10 +231,9 @@ impl Shard {
     /// The first groups of a queue, for an error. A token that is limited to groups sees only its
     /// own. `None`: there is none to name.
     fn groups_in_words(&self, session: SessionId, queue: &Queue) -> Option<String> {
-        let (all, limited) = (
-            queue.groups(),
-            self.limited_token(session).filter(|who| !who.may(Right::Consume, &queue.name)),
-        );
+        let all = queue.groups();
+        let limited =
+            self.limited_token(session).filter(|who| !who.may(Right::Consume, &queue.name));
         let first = all.values().take(GROUPS_NAMED_MAX);
         let seen = first.filter(|group| {
             limited.is_none_or(|who| who.may_consume(&queue.name, Some(&group.name)))
@@ -293,13 +297,16 @@ impl Shard {
         if let (Opcode::Ack, Some(result)) = (opcode, &settle.result) {
             return self.ack_with_result(now, requester, settle, result);
         }
+
         // Each dead letter gets a copy.
         let reason =
             &settle.reason[..settle.reason.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)];
         let stack = &settle.stack[..settle.stack.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)];
         let is_snooze = opcode == Opcode::Nack && settle.snooze;
-        let (mut refused, mut refused_bytes) = (Vec::new(), 0);
-        let (mut settled, is_limited) = (0, self.limited_token(requester.session).is_some());
+        let mut refused = Vec::new();
+        let mut refused_bytes = 0;
+        let mut settled = 0;
+        let is_limited = self.limited_token(requester.session).is_some();
         for (index, bytes) in settle.lease_ids.iter().enumerate() {
             let outcome = reply::lease_id(bytes).and_then(|id| {
                 if is_limited {
@@ -319,6 +326,7 @@ impl Shard {
                         .map(|proposal| self.log.propose(now, proposal))
                         .map_err(|rejection| reply::refusal(&rejection));
                 }
+
                 let outcome = match opcode {
                     Opcode::Ack => self
                         .leader
@@ -357,6 +365,7 @@ impl Shard {
                 else {
                     return Ok(());
                 };
+
                 if let Proposal::DeadLetter(dead_letter) = &mut proposal {
                     stack.clone_into(&mut dead_letter.stack);
                 }
@@ -383,6 +392,7 @@ impl Shard {
                 }
             }
         }
+
         match opcode {
             Opcode::Ack => self.parts.metrics.acked.add(u64::from(settled)),
             Opcode::Nack if !is_snooze => self.parts.metrics.nacked.add(u64::from(settled)),
@@ -391,6 +401,7 @@ impl Shard {
             }
             _ => {}
         }
+
         if settle.confirm {
             let opcode = if opcode == Opcode::ExtendVisibility {
                 Opcode::ExtendVisibilityAck

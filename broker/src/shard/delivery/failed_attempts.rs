@@ -232,7 +232,8 @@ mod tests {
 
     #[test]
     fn nothing_stays_of_a_group_that_is_moved_or_a_queue_that_is_gone() {
-        let (mut state, mut failed) = (State::default(), FailedAttempts::default());
+        let mut state = State::default();
+        let mut failed = FailedAttempts::default();
         state.apply(Entry { now: 1, body: state.create_queue("q", QueueOptions::default()) });
         state.apply(Entry { now: 1, body: state.create_group(QueueId(0), "g", 0) });
         (0..2).for_each(|queue| failed.add(key(queue), 0, attempt(1)));

@@ -220,6 +220,7 @@ impl Shard {
             );
             return Err(ErrorCode::GroupRequired.with(text).detail("queue", &fetch.queue));
         }
+
         let group = self.consumer_group(requester.session, queue, &fetch.group)?;
         let found = self.state.queue(queue).expect("just found or created");
         let made_for = MadeFor { contract: &fetch.contract, reads: fetch.reads.as_ref() };
@@ -268,11 +269,13 @@ impl Shard {
             self.leader.fetches.postponed.push(fetch);
             return Ok(());
         }
+
         let outbox = self.sessions.get(fetch.requester.session).map(|session| &session.outbox);
         let is_behind = outbox.is_some_and(|outbox| outbox.falls_behind());
         if outbox.is_some_and(|outbox| outbox.is_memory_short()) {
             fetch.subscribe.bounds.bytes = fetch.subscribe.bounds.bytes.min(ALLOWANCE_BYTES);
         }
+
         let end = *fetch.end.get_or_insert_with(|| {
             self.state.queue(fetch.subscribe.group.queue).map_or(0, qwerq_core::Queue::next_seq)
         });
@@ -284,6 +287,7 @@ impl Shard {
             self.send(requester.session, |out| encode_frame(out, Opcode::Error, None, &error));
             return Ok(());
         }
+
         let key = self.leader.fetches.begin(requester.session);
         if self
             .state
@@ -296,6 +300,7 @@ impl Shard {
             });
             return Ok(());
         }
+
         match fetch.receipts {
             None => self.leader.dispatch.open_pull(key, subscribe, *detached),
             Some(with) => self.leader.dispatch.open_pull_with_receipts(key, subscribe, with.runs),
@@ -307,6 +312,7 @@ impl Shard {
             self.leader.fetches.wait(key, &fetch, until.unwrap_or(now + BEHIND_WAIT_MS));
             return Ok(());
         }
+
         self.run_group_filters()?;
         while self.leader.dispatch.is_sorting(&self.state, now, key) {
             if can_wait {
@@ -318,6 +324,7 @@ impl Shard {
             // is left.
             self.leader.dispatch.next_step();
         }
+
         let mut fetched = Deliveries::default();
         let mut messages = 0;
         while let Some(delivery) = self.leader.dispatch.pull(&self.state, now, key) {
@@ -331,6 +338,7 @@ impl Shard {
                     .is_some()
             });
         }
+
         if messages == 0 && self.leader.dispatch.is_filtering(&self.state, now, key, end) {
             self.leader.dispatch.close_pull(key);
             if can_wait {
@@ -343,6 +351,7 @@ impl Shard {
             }
             return Ok(());
         }
+
         self.parts.metrics.consumed.add(messages);
         self.leader.large_replies.made(fetched.bytes.len());
         match until {
@@ -428,6 +437,7 @@ impl Shard {
                 return;
             }
         }
+
         if let Some(at) =
             self.leader.fetches.postponed.iter().position(|fetch| is_match(&fetch.requester))
         {
@@ -435,6 +445,7 @@ impl Shard {
             self.leader.replies.push(reply::error(fetch.requester, &cancelled));
             return;
         }
+
         let meant = self
             .leader
             .fetches
@@ -492,6 +503,7 @@ mod tests {
         for _ in 0..5 {
             stepped.turn();
         }
+
         assert!(stepped.is_silent(), "the group is not sorted yet");
         for _ in 0..200 {
             stepped.turn();

@@ -110,8 +110,11 @@ impl Shard {
                     .extend(self.leader.dispatch.queue_of_subscription(key));
             }
         }
+
         let subscribed = std::mem::take(&mut self.leader.frames.subscribed);
-        let (mut delivered, mut delivered_bytes, mut scattered) = (0, 0, Vec::new());
+        let mut delivered = 0;
+        let mut delivered_bytes = 0;
+        let mut scattered = Vec::new();
         let bytes_max = if self.memory.holds_deliveries() { 0 } else { BYTES_PER_TURN };
         while delivered < DELIVERIES_PER_TURN && delivered_bytes < bytes_max {
             let is_ready =
@@ -120,6 +123,7 @@ impl Shard {
             else {
                 break;
             };
+
             delivered += 1;
             self.latencies.delivered(&delivery, now);
             self.activities.of(delivery.queue).delivered += 1;
@@ -127,6 +131,7 @@ impl Shard {
                 delivered_bytes += self.put_delivery(now, &delivery)?;
                 continue;
             }
+
             scattered.push(delivery);
             let facts = self
                 .state
@@ -138,11 +143,13 @@ impl Shard {
                 delivered_bytes += self.put_scattered(now, &mut scattered)?;
             }
         }
+
         if !scattered.is_empty() {
             delivered_bytes += self.put_scattered(now, &mut scattered)?;
         }
         self.answer_fetches(now)?;
-        let (mut read, mut read_bytes) = (0, 0);
+        let mut read = 0;
+        let mut read_bytes = 0;
         while read < READINGS_PER_TURN && read_bytes < bytes_max && !self.tails_have_enough() {
             let is_ready =
                 &mut |queue, seq| subscribed.contains(&queue) || self.payloads.is_ready(queue, seq);
@@ -158,6 +165,7 @@ impl Shard {
             read_bytes +=
                 self.put_message(now, reading.subscription, reading.queue, reading.seq, None, put)?;
         }
+
         self.parts.metrics.consumed.add((delivered + read) as u64);
         let order = std::mem::take(&mut self.leader.frames.order);
         for key in &order {
@@ -165,6 +173,7 @@ impl Shard {
                 self.send_frame(now, *key, frame);
             }
         }
+
         self.leader.frames.order = order;
         self.leader.frames.order.clear();
         // These may name messages of this turn.
@@ -200,13 +209,15 @@ impl Shard {
     /// Returns the message's bytes; none for a fetch, whose answer is made whole.
     fn put_delivery(&mut self, now: Millis, delivery: &Delivery) -> Result<usize, Fault> {
         if self.traces.are_on() {
-            let (traces, state) = (&mut self.traces, &self.state);
+            let traces = &mut self.traces;
+            let state = &self.state;
             let queue =
                 || state.queue(delivery.queue).expect("a delivery comes from a queue").name.clone();
             self.payloads.with(delivery.queue, delivery.seq, |stored| {
                 traces.delivering(queue, delivery, stored)
             })?;
         }
+
         if delivery.subscription.is_pull() {
             let fetches = &mut self.leader.fetches;
             if !fetches.keep_for_receipt(delivery) {
@@ -215,6 +226,7 @@ impl Shard {
             }
             return Ok(0);
         }
+
         let put = |frame: &mut Vec<u8>, stored: &[u8]| {
             put_delivered(frame, DELIVER_MESSAGES, delivery, stored)
         };
@@ -307,6 +319,7 @@ impl Shard {
         for seq in seqs {
             self.payloads.with(id, seq, |stored| put_peeked(&mut fetched, seq, stored))?;
         }
+
         let mut bytes = Vec::with_capacity(fetched.len() + 16);
         encode_payload_frame(&mut bytes, Opcode::Fetched, requester.request_id, &fetched);
         self.leader.replies.push(reply::Reply::Frames { session: requester.session, bytes });
@@ -343,6 +356,7 @@ pub(super) fn put_delivered(frame: &mut Vec<u8>, field: u8, delivery: &Delivery,
     if delivery.skipped != 0 {
         field_varint(frame, 4, delivery.skipped);
     }
+
     field_varint(frame, 5, delivery.lease_ms);
     frame.extend_from_slice(stored);
     frame.extend_from_slice(last_attempt);
@@ -406,7 +420,8 @@ mod tests {
             delay_key: "d",
             payload: b"payload",
         };
-        let (mut stored, mut frame) = (Vec::new(), Vec::new());
+        let mut stored = Vec::new();
+        let mut frame = Vec::new();
         content.encode(&mut stored);
         begin_frame(&mut frame, key);
         put_delivered(&mut frame, DELIVER_MESSAGES, &delivery, &stored);

@@ -113,11 +113,14 @@ impl Shard {
         }) {
             return Ok(0);
         }
+
         // A group that starts at the end starts behind what was published before it.
         self.commit()?;
-        let (mut prepared, mut made) = (0, 0);
-        let (mut queues, mut groups, mut subscriptions) =
-            (FxHashSet::default(), FxHashSet::default(), FxHashSet::default());
+        let mut prepared = 0;
+        let mut made = 0;
+        let mut queues = FxHashSet::default();
+        let mut groups = FxHashSet::default();
+        let mut subscriptions = FxHashSet::default();
         for Queued { command, context, .. } in commands {
             let command = &*command;
             let Some(session) = command.session() else { break };
@@ -125,6 +128,7 @@ impl Shard {
             if is_repeated || self.leader.waiting.ahead_of(command).is_some() {
                 break;
             }
+
             let Some(Named { queue: queue_name, group: given, .. }) = named(command) else {
                 if !matches!(
                     command,
@@ -135,6 +139,7 @@ impl Shard {
                 prepared += 1;
                 continue;
             };
+
             let Some(Missing::Group(queue, name, start_at)) = self.missing(command) else {
                 let name = if given.is_empty() { DEFAULT_GROUP } else { given };
                 if self
@@ -147,18 +152,21 @@ impl Shard {
                 prepared += 1;
                 continue;
             };
+
             // Only the first group of a queue can be created without a name.
             if !queues.insert(queue.id) && given.is_empty()
                 || !groups.insert((queue.id, name.to_owned()))
             {
                 break;
             }
+
             let mut body =
                 self.state.create_group(queue.id, name, start_of(queue, &self.clock, start_at));
             // Each entry names its group's id, as that of a new queue does.
             if let Body::GroupCreated { group, .. } = &mut body {
                 group.0 += made;
             }
+
             made += 1;
             self.audit_log(*context).push_change(body);
             context.created_group = true;

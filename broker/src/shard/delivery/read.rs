@@ -26,13 +26,15 @@ impl Shard {
                     for either, or look back with peek",
             )));
         }
+
         // The tail begins after everything that was published before this request.
         self.commit()?;
         let queue = match queue_of(&self.state, &consume.queue) {
             Ok(queue) => queue,
             Err(error) => return Ok(Err(error)),
         };
-        let (id, end) = (queue.id, queue.next_seq());
+        let id = queue.id;
+        let end = queue.next_seq();
         Ok(self.filter_tail(key, consume).and_then(|()| self.begin_reading(key, id, end, consume)))
     }
 

@@ -85,13 +85,15 @@ impl Shard {
             return Ok(());
         }
         let mut written = std::mem::take(&mut self.leader.fetches.leased.in_batch);
-        let (now, runs_alone) = (self.clock.now(), self.in_cluster.is_none());
+        let now = self.clock.now();
+        let runs_alone = self.in_cluster.is_none();
         let mut may_defer = runs_alone
             && self.log.is_empty()
             && self.leader.pipeline.is_empty()
             && self.leader.first_seqs.is_empty();
         for (answer, receipts) in std::mem::take(&mut self.leader.fetches.leased.new) {
-            let (mut is_stored, mut has_ended) = (false, false);
+            let mut is_stored = false;
+            let mut has_ended = false;
             for proposal in self.leader.dispatch.store_leases(&self.state, now, &receipts) {
                 if matches!(proposal, Proposal::Leased(_)) {
                     is_stored = self.propose_leases(now, proposal, answer.session);
@@ -101,6 +103,7 @@ impl Shard {
                     self.propose(now, proposal);
                 }
             }
+
             may_defer &= !has_ended;
             if has_ended || (is_stored && !runs_alone) {
                 self.leader
@@ -112,6 +115,7 @@ impl Shard {
                 written.push(answer);
             }
         }
+
         if may_defer && !self.log.is_empty() {
             self.write_deferred()?;
             written.append(&mut self.leader.fetches.leased.in_batch);
@@ -181,7 +185,8 @@ impl Shard {
             .attempts()
             .get(&delivery.seq)
             .map_or(now, |tried| tried.first_at);
-        let (own, receipt) = (&mut self.scratch, Receipt::of(group, delivery));
+        let own = &mut self.scratch;
+        let receipt = Receipt::of(group, delivery);
         own.clear();
         field_bytes(own, 1, &signed(&key, &receipt));
         field_varint(own, 2, delivery.seq);
@@ -221,7 +226,8 @@ impl Shard {
                 return Ok(());
             }
         };
-        let (mut outcomes, mut is_alone) = (Vec::with_capacity(receipts.len()), false);
+        let mut outcomes = Vec::with_capacity(receipts.len());
+        let mut is_alone = false;
         for (receipt, redemption) in receipts {
             let outcome = match receipt {
                 Some(receipt) => {
@@ -262,10 +268,8 @@ impl Shard {
             }
             settle @ Redemption::Settle => settle,
         };
-        let (now, was_leased) = (
-            self.clock.now(),
-            self.leader.dispatch.standing(&self.state, receipt) == Standing::Leased,
-        );
+        let now = self.clock.now();
+        let was_leased = self.leader.dispatch.standing(&self.state, receipt) == Standing::Leased;
         let (outcome, proposal) =
             self.leader.dispatch.redeem(&self.state, now, receipt, redemption, refuse_late);
         match (proposal, redemption) {
@@ -297,7 +301,8 @@ fn signature(key: &[u8; 16], content: &[u8]) -> impl AsRef<[u8]> + use<> {
 
 fn signed(key: &[u8; 16], receipt: &Receipt) -> [u8; CONTENT_BYTES + SIGNATURE_BYTES] {
     let Receipt { group, seq, arrived_at, attempt, lease: (epoch, lease) } = *receipt;
-    let (mut bytes, mut at) = ([0; CONTENT_BYTES + SIGNATURE_BYTES], 0);
+    let mut bytes = [0; CONTENT_BYTES + SIGNATURE_BYTES];
+    let mut at = 0;
     for (part, length) in [group.group.0.into(), seq, arrived_at, attempt.into(), epoch, lease]
         .into_iter()
         .zip(PART_BYTES)
@@ -348,7 +353,8 @@ mod tests {
             attempt: 7,
             lease: (5, u64::MAX - 1),
         };
-        let (key, bytes) = ([1; 16], signed(&[1; 16], &receipt));
+        let key = [1; 16];
+        let bytes = signed(&[1; 16], &receipt);
         assert_eq!(
             (verified(&key, group.queue, &bytes), verified(&[2; 16], group.queue, &bytes)),
             (Some(receipt), None)

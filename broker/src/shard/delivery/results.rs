@@ -86,11 +86,13 @@ impl Shard {
             self.leader.replies.extend(settle.confirm.then(|| reply::error(requester, &error)));
             return;
         };
+
         let outcome = self.end_with_result(now, requester, lease_id, settle, result);
         match &outcome {
             Ok(()) => self.parts.metrics.acked.add(1),
             Err(error) => self.parts.metrics.refused(error),
         }
+
         if settle.confirm {
             self.leader.replies.push(reply::frame(
                 requester,
@@ -152,6 +154,7 @@ impl Shard {
                  `{advice}`"
             );
         }
+
         let proposal = self
             .leader
             .dispatch
@@ -215,14 +218,16 @@ impl Shard {
                 .detail("bytes", result.len())
                 .detail("limit", RESULT_BYTES_MAX));
         }
-        let (contract, unknown) =
-            (self.parts.registry.get(name), self.parts.policies.unknown(name));
+
+        let contract = self.parts.registry.get(name);
+        let unknown = self.parts.policies.unknown(name);
         let chosen = contract
             .as_deref()
             .and_then(|contract| Some((contract, result_version(contract, declared)?)));
         let Some((contract, version)) = chosen else {
             return if unknown == Unknown::Refuse { Err(no_result_type(name)) } else { Ok(0) };
         };
+
         // A worker may be deployed before its contract. Its work is done by now, so a field that it
         // added must not cause a dead letter.
         let unknown = if contract.is_unknown(declared) { Unknown::Accept } else { unknown };

@@ -30,6 +30,7 @@ impl Shard {
             self.leader.replies.push(reply::error(requester, &error));
             return Ok(());
         }
+
         let bounds = Bounds {
             messages: or_default(consume.prefetch, PREFETCH_DEFAULT),
             bytes: or_default(consume.prefetch_bytes, PREFETCH_BYTES_DEFAULT),
@@ -37,6 +38,7 @@ impl Shard {
         let ack =
             wire::ConsumeAck { subscription: consume.subscription, ..wire::ConsumeAck::default() };
         self.ack_consume(requester, consume, ack);
+
         // CONSUME_ACK must leave before the first call does.
         self.commit()?;
         self.parts.calls.serve(key, bounds, consume);

@@ -68,7 +68,8 @@ impl Transit {
     /// Renews the leases that the connection has come closer to. Returns whether it must be checked
     /// again.
     fn check(&mut self, dispatch: &mut Dispatch, now: Millis, received: u64) -> bool {
-        let (before, has_advanced) = (self.received, std::mem::take(&mut self.has_advanced));
+        let before = self.received;
+        let has_advanced = std::mem::take(&mut self.has_advanced);
         self.received = before.max(received);
         self.frames.retain_mut(|frame| {
             frame.leases.retain(|counter| dispatch.is_running(*counter));
@@ -106,15 +107,18 @@ impl Frame {
 impl Shard {
     /// Records a frame that was just appended to an outbox.
     pub(super) fn track(&mut self, now: Millis, id: SessionId, deliveries: &Deliveries) {
-        let (bytes, leases) = (deliveries.bytes.len(), &deliveries.leases);
+        let bytes = deliveries.bytes.len();
+        let leases = &deliveries.leases;
         let (Some(&last), Some(session)) = (leases.last(), self.sessions.get_mut(id)) else {
             return;
         };
+
         let transit = &mut session.transit;
         if transit.frames.is_empty() && transit.untracked_bytes + bytes <= UNTRACKED_BYTES_MAX {
             transit.untracked_bytes += bytes;
             return;
         }
+
         transit.untracked_bytes = 0;
         transit.frames.push_back(Frame {
             end: session.outbox.appended(),
@@ -136,6 +140,7 @@ impl Shard {
         else {
             return;
         };
+
         let Some(newest) = lease_ids
             .iter()
             .filter_map(|bytes| LeaseId::from_bytes(bytes))
@@ -143,6 +148,7 @@ impl Shard {
         else {
             return;
         };
+
         // A lease of an earlier run of the broker says nothing about this connection.
         if self.leader.dispatch.queue_of(newest).is_some() {
             transit.arrived(&mut self.leader.dispatch, now, newest.counter);

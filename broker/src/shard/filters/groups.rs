@@ -89,6 +89,7 @@ impl GroupFilters {
             {
                 return None;
             }
+
             let matcher = Matcher::new(&parts.registry, &queue.name, &group.filter()?.expression);
             if let Err(error) = &matcher {
                 tracing::warn!(
@@ -99,6 +100,7 @@ impl GroupFilters {
                      correct it with `qwer-q group update --where`"
                 );
             }
+
             let (unevaluated, _) = self.trouble(key);
             self.0
                 .insert(key, Compiled { fingerprint, matcher, unevaluated, cost: Cost::default() });
@@ -116,7 +118,8 @@ impl Shard {
     }
 
     fn judge_for_groups(&mut self) -> Result<(), Fault> {
-        let (now, mut meter) = (self.clock.now(), self.leader.filters.of_groups.meter());
+        let now = self.clock.now();
+        let mut meter = self.leader.filters.of_groups.meter();
         self.leader.dispatch.allow_rerouting(
             self.formats(RequestContext::BROKER).check(Format::V0_1_1, "a handover").is_ok(),
         );
@@ -132,8 +135,11 @@ impl Shard {
             ) else {
                 break;
             };
-            let (payloads, mut fault, mut unevaluated, mut is_first) =
-                (&mut self.payloads, None, 0, true);
+
+            let payloads = &mut self.payloads;
+            let mut fault = None;
+            let mut unevaluated = 0;
+            let mut is_first = true;
             self.leader.dispatch.filter(&self.state, now, key, &mut |seq| {
                 if !std::mem::take(&mut is_first) && meter.is_spent() {
                     return Verdict::Later;
@@ -143,6 +149,7 @@ impl Shard {
                     unevaluated += 1;
                     return Verdict::Deliver;
                 };
+
                 if !payloads.is_ready(key.queue, seq) {
                     return Verdict::NotReady;
                 }

@@ -86,8 +86,8 @@ impl<'a> Groups<'a> {
         stored: &[u8],
     ) -> (Vec<&'a Group>, bool) {
         let queue = self.queue;
-        let (mut losers, mut has_group) =
-            (Vec::new(), queue.options.mode == Mode::Stream || state.is_handled(queue.id, seq));
+        let mut losers = Vec::new();
+        let mut has_group = queue.options.mode == Mode::Stream || state.is_handled(queue.id, seq);
         for group in queue.groups().values().filter(|group| !group.is_settled(seq)) {
             match self
                 .changed
@@ -99,15 +99,14 @@ impl<'a> Groups<'a> {
                 false => losers.push(group),
             }
         }
+
         for at in 0..self.new.len() {
             has_group =
                 has_group || (self.new[at].0 <= seq && self.lets_pass(self.new[at].1, stored));
         }
         for group in queue.groups().values().filter(|group| group.is_settled(seq)) {
-            let (changed, now) = (
-                self.changed.get(group.name.as_str()).copied(),
-                group.filter().map(|filter| &*filter.expression),
-            );
+            let changed = self.changed.get(group.name.as_str()).copied();
+            let now = group.filter().map(|filter| &*filter.expression);
             let judges = dispatch.would_judge_again(
                 state,
                 GroupKey { queue: queue.id, group: group.id },
@@ -149,6 +148,7 @@ impl Shard {
                 }
             }
         }
+
         let has_filters =
             !groups.changed.is_empty() || groups.new.iter().any(|(_, filter)| !filter.is_empty());
         let mut effect = wire::ChangeEffect {
@@ -156,7 +156,8 @@ impl Shard {
             ..Default::default()
         };
         let mut losses = BTreeMap::<&str, wire::GroupLoss>::new();
-        let (now, mut meter) = (self.clock.now(), self.leader.jobs.budget.meter());
+        let now = self.clock.now();
+        let mut meter = self.leader.jobs.budget.meter();
         while let Some(seq) = queue.messages().next_at(cursor.next).filter(|seq| *seq < cursor.end)
         {
             let facts = queue.messages().get(seq).expect("a stored message has facts");
@@ -181,6 +182,7 @@ impl Shard {
             } else {
                 break;
             }
+
             cursor.held.lose(facts);
             cursor.next = seq + 1;
             if meter.is_spent() {
@@ -188,6 +190,7 @@ impl Shard {
                 break;
             }
         }
+
         self.leader.jobs.budget.charge(&meter);
         effect.losses = losses
             .into_iter()

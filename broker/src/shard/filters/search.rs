@@ -91,12 +91,15 @@ impl Shard {
             }
         };
         let queue = self.state.queue(id).expect("just found");
-        let (messages, max) = (queue.messages(), (peek.max as usize).clamp(1, LISTED_MAX));
+        let messages = queue.messages();
+        let max = (peek.max as usize).clamp(1, LISTED_MAX);
         let from = peek
             .start_at
             .as_ref()
             .map_or(peek.from_seq, |start| start_of(queue, &self.clock, Some(start)));
-        let (mut next, mut found, mut fetched) = (messages.next_at(from), 0, Vec::new());
+        let mut next = messages.next_at(from);
+        let mut found = 0;
+        let mut fetched = Vec::new();
         let size = |seq: Seq| messages.get(seq).map_or(0, |facts| facts.size as usize);
         while let Some(seq) = next
             && found < max
@@ -114,6 +117,7 @@ impl Shard {
             }
             next = messages.next_at(seq + 1);
         }
+
         let left = next.map_or(0, |next| queue.next_seq() - next);
         let searched = Some(search.end(&mut self.leader.jobs.budget, left));
         fetched.extend(

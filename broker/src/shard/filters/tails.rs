@@ -60,6 +60,7 @@ impl Shard {
             );
             return Err(ErrorCode::InvalidArgument.with(text).detail("limit", OF_SESSION_MAX));
         }
+
         self.leader
             .filters
             .tails

@@ -82,8 +82,10 @@ impl Worker {
         stored: &[u8],
     ) -> Option<Arc<OnceLock<Outcome>>> {
         let outcome = Arc::new(OnceLock::new());
-        let (matcher, stored, back, cell) =
-            (matcher.clone(), stored.to_vec(), back.clone(), Arc::clone(&outcome));
+        let matcher = matcher.clone();
+        let stored = stored.to_vec();
+        let back = back.clone();
+        let cell = Arc::clone(&outcome);
         let task = move || {
             cell.get_or_init(|| matcher.matches_counting(&stored, NOW_MS));
             drop(back.send(Command::Judged(queue)));

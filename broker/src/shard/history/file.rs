@@ -85,6 +85,7 @@ pub(super) fn write(history: &History, file: impl Write) -> io::Result<()> {
         file.write_all(&out)?;
         out.clear();
     }
+
     put_count(&mut out, history.marks.0.len());
     history.marks.0.iter().for_each(|mark| put_mark(&mut out, mark));
     file.write_all(&out)?;
@@ -100,6 +101,7 @@ pub(super) fn write(history: &History, file: impl Write) -> io::Result<()> {
             .for_each(|step| out.put_u32_le(step.handler_ms));
         file.write_all(&out)?;
     }
+
     let checksum = file.crc32c();
     file.write_all(&checksum.to_le_bytes())?;
     file.flush()
@@ -140,11 +142,13 @@ pub(super) fn read(file: impl Read) -> io::Result<History> {
     if input.u32()? != VERSION {
         return Err(io::Error::other("a newer version of the broker has written it"));
     }
-    let (mut history, mut queues) =
-        (History { broker: input.series()?, ..History::default() }, Vec::new());
+
+    let mut history = History { broker: input.series()?, ..History::default() };
+    let mut queues = Vec::new();
     for _ in 0..input.count(QUEUES_MAX)? {
         queues.push((QueueId(input.u32()?), input.series()?));
     }
+
     for _ in 0..input.count(MARKS_MAX)? {
         history.marks.0.push(input.mark()?);
     }
@@ -212,7 +216,8 @@ impl<R: Read> Input<R> {
     }
 
     fn ring(&mut self, scale: Scale) -> io::Result<Ring> {
-        let (first, count) = (self.u64()?, self.count(scale.places())?);
+        let first = self.u64()?;
+        let count = self.count(scale.places())?;
         let step = |mut bytes: &[u8]| {
             let [backlog, wait, published, acked, failed] =
                 std::array::from_fn(|_| bytes.get_u32_le());
@@ -225,9 +230,11 @@ impl<R: Read> Input<R> {
     }
 
     fn mark(&mut self) -> io::Result<Mark> {
-        let (at, kind) = (self.u64()?, Kind::ALL[self.count(Kind::ALL.len() - 1)?]);
-        let (queue, client, more) =
-            (u32::try_from(self.u64()?).ok().map(QueueId), self.u32()?, self.u32()?);
+        let at = self.u64()?;
+        let kind = Kind::ALL[self.count(Kind::ALL.len() - 1)?];
+        let queue = u32::try_from(self.u64()?).ok().map(QueueId);
+        let client = self.u32()?;
+        let more = self.u32()?;
         let length = self.count(TEXT_BYTES_MAX)?;
         let text = String::from_utf8(self.bytes(length)?).map_err(|_| damaged())?;
         Ok(Mark { at, kind, queue, client, more, text: text.into() })

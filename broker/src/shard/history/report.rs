@@ -45,6 +45,7 @@ impl Shard {
             );
             return Err(ErrorCode::InvalidArgument.with(text));
         };
+
         let named = (!request.queue.is_empty())
             .then(|| queue_of(&self.state, &request.queue))
             .transpose()?;
@@ -65,6 +66,7 @@ impl Shard {
                 .map(|(_, of)| of)
                 .collect(),
         };
+
         // All times get the present offset of the wall clock, so that they stay in order.
         let wall_now = self.clock.wall_at(now);
         let wall = |at: Millis| wall_now.saturating_sub(now.saturating_sub(at));

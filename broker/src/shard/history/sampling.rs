@@ -115,7 +115,9 @@ impl Shard {
     /// The node begins to serve. `what` is the text of the mark. Meanwhile another leader, an older
     /// version or a repair may have deleted queues.
     pub(in crate::shard) fn begin_history(&mut self, what: &str) {
-        let (now, state, recorder) = (self.clock.now(), &self.state, &mut self.history);
+        let now = self.clock.now();
+        let state = &self.state;
+        let recorder = &mut self.history;
         let created_at = |queue: &QueueId| state.queue(*queue).map(|queue| queue.created_at);
         let History { broker, queues, marks } = &mut recorder.history;
         queues.retain(|queue, series| created_at(queue) == Some(series.created_at));
@@ -201,11 +203,12 @@ impl Shard {
         else {
             return;
         };
-        let (now, after, before) =
-            (self.clock.now(), Arc::clone(&pass.after), pass.candidates.len());
+        let now = self.clock.now();
+        let after = Arc::clone(&pass.after);
+        let before = pass.candidates.len();
         for queue in self.state.queues_after(&after).take(QUEUES_PER_TURN) {
-            let (figures, wait_ms) =
-                (self.view().queue_stats(queue, false), self.view().oldest_wait_ms(queue, now));
+            let figures = self.view().queue_stats(queue, false);
+            let wait_ms = self.view().oldest_wait_ms(queue, now);
             let severity = pass.surroundings.as_ref().map_or(Severity::None, |surroundings| {
                 self.severity(queue, &figures, surroundings)
             });
@@ -232,6 +235,7 @@ impl Shard {
             }
             pass.after = figures.name;
         }
+
         match pass.candidates.len() - before {
             QUEUES_PER_TURN => self.history.phase = Phase::Sampling(pass),
             _ => self.end_pass(*pass),

@@ -143,6 +143,7 @@ impl Ring {
         if self.steps.is_empty() {
             self.first = number;
         }
+
         let Some(at) = number.checked_sub(self.first).and_then(|at| usize::try_from(at).ok())
         else {
             return;
@@ -150,6 +151,7 @@ impl Ring {
         if at >= self.steps.capacity() {
             self.steps.reserve_exact((2 * at + 1).min(scale.places()) - self.steps.len());
         }
+
         self.steps.resize(self.steps.len().max(at + 1), Step::GAP);
         let known = &mut self.steps[at];
         *known = if *known == Step::GAP { step } else { known.then(step) };
@@ -195,8 +197,8 @@ impl Series {
         for number in (sampled + 1).max(until.saturating_sub(HOUR.steps as u64))..=until {
             self.hour.put(HOUR, number, at(number));
         }
-        let (first, newest) =
-            ((sampled + 1).div_ceil(STEPS_IN_LONG_STEP), until.div_ceil(STEPS_IN_LONG_STEP));
+        let first = (sampled + 1).div_ceil(STEPS_IN_LONG_STEP);
+        let newest = until.div_ceil(STEPS_IN_LONG_STEP);
         for number in first.max(newest.saturating_sub(WEEK.steps as u64))..=newest {
             self.week.put(WEEK, number, at(until.min(number * STEPS_IN_LONG_STEP)));
         }

@@ -70,6 +70,7 @@ async fn an_idle_shard_sets_no_timer_and_still_has_every_step_of_a_week() {
     );
     skip(&mut stepped, 1);
     assert_eq!(stepped.shard.until_history_due(), None);
+
     skip(&mut stepped, 2);
     let steps = history(&mut stepped, "orders", 0).await.steps;
     assert!(
@@ -89,6 +90,7 @@ async fn an_idle_shard_sets_no_timer_and_still_has_every_step_of_a_week() {
         (hour.len(), hour[358].backlog, hour[359].backlog, hour[359].published),
         (360, 3, 5, 2)
     );
+
     skip(&mut stepped, 60);
     let week = history(&mut stepped, "orders", WEEK.span_ms()).await;
     assert_eq!(
@@ -116,6 +118,7 @@ async fn of_many_queues_the_troubled_and_the_busiest_have_a_history() {
             wire::QueueCreate { name: format!("s{number}"), options: Some(options.clone()) };
         stepped.send(Command::operation(CLIENT, Operation::QueueCreate(create)));
     }
+
     assert_eq!(skip(&mut stepped, 1), 3, "a turn samples only some queues");
     let has = |stepped: &Stepped, name| {
         stepped
@@ -131,6 +134,7 @@ async fn of_many_queues_the_troubled_and_the_busiest_have_a_history() {
             stepped.publish(id, &format!("s{number}"), wire::PublishItem::default())
         });
     }
+
     publish(&mut stepped, "s500", 3);
     publish(&mut stepped, "s501", 5);
     publish(&mut stepped, "never-consumed", 1);
@@ -154,6 +158,7 @@ async fn a_clock_that_is_set_leaves_no_gap_and_a_start_in_the_past_no_future() {
     publish(&mut stepped, "orders", 1);
     skip(&mut stepped, 1);
     skip(&mut stepped, 500);
+
     // Each skip has set the wall clock back.
     let steps = history(&mut stepped, "orders", 0).await.steps;
     assert!(
@@ -186,6 +191,7 @@ fn a_flapping_consumer_pushes_out_no_other_mark() {
             "everywhere",
         ));
     }
+
     assert_eq!((marks.0.len(), marks.0[1].queue), (2 + 2 * ALIKE_MAX, Some(QueueId(0))));
     assert_eq!(marks.0[2].words(), "lost, and 59 more within a minute");
     (20_000..22_000).for_each(|queue| marks.add(lost(20_000_000, queue, "")));
@@ -210,7 +216,8 @@ fn history_of(queues: usize, steps: u64) -> History {
 
 #[test]
 fn the_largest_history_fits_its_bound_and_its_file() {
-    let (history, mut bytes) = (history_of(QUEUES_MAX, 100_000), Vec::new());
+    let history = history_of(QUEUES_MAX, 100_000);
+    let mut bytes = Vec::new();
     assert_eq!(
         [&history.broker.hour, &history.broker.week].map(|ring| ring.steps.capacity()),
         [HOUR.places(), WEEK.places()]

@@ -24,11 +24,14 @@ impl<'a> View<'a> {
             (request.queue.is_empty() || record.queue == request.queue)
                 && request.since_ms.is_none_or(|since| record.at_ms.max(record.until_ms) >= since)
         };
+
         // What is still being summed up is newer than all records.
         let mut records =
             if request.before.is_none() { self.parts.metrics.denials.so_far() } else { Vec::new() };
         records.retain(is_wanted);
-        let (mut last, mut bytes, mut is_more) = (0, 0, false);
+        let mut last = 0;
+        let mut bytes = 0;
+        let mut is_more = false;
         for (looked_at, (number, _, record)) in
             self.state.audited_before(request.before.unwrap_or(u64::MAX)).enumerate()
         {

@@ -69,8 +69,8 @@ impl View<'_> {
         lane: Option<&str>,
         pause: Pause,
     ) -> Option<String> {
-        let (queue, until) =
-            (&queue.name, timestamp::until(self.pause_on_wire(group, pause)?.until_ms));
+        let queue = &queue.name;
+        let until = timestamp::until(self.pause_on_wire(group, pause)?.until_ms);
         let command = match (group, lane) {
             ("", None) => format!("`qwer-q queue resume {queue}`"),
             (_, None) => format!("`qwer-q group resume {group} -q {queue}`"),

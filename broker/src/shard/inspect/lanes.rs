@@ -122,6 +122,7 @@ impl Reader<'_> {
             return Err(ErrorCode::Overloaded
                 .with(format!("{WAITING_MAX} lists of lanes are being counted; try again later")));
         }
+
         let limit = if request.limit == 0 {
             LISTED_DEFAULT
         } else {
@@ -160,7 +161,8 @@ impl Reader<'_> {
         if let Err(error) = self.view.count_lanes(listing) {
             return Ok(Some(reply::error(listing.requester, &error)));
         }
-        let (requester, scope) = (listing.requester, listing.scope);
+        let requester = listing.requester;
+        let scope = listing.scope;
         let Stage::Naming(counts, lanes) = &mut listing.stage else { return Ok(None) };
         for count in counts {
             match self.name_of_lane(scope, &count, meter)? {
@@ -189,6 +191,7 @@ impl Reader<'_> {
                 exception.map_or_else(String::new, |exception| exception.name.clone()),
             ));
         }
+
         let is_there = |seq: &u64| {
             queue.messages().get(*seq).is_some_and(|facts| facts.properties.lane == count.lane)
         };
@@ -223,7 +226,8 @@ impl View<'_> {
     }
 
     fn count_lanes(&self, listing: &mut Listing) -> Result<(), wire::Error> {
-        let ((queue, group), now) = (self.listed_scope(listing.scope)?, self.clock.now());
+        let (queue, group) = self.listed_scope(listing.scope)?;
+        let now = self.clock.now();
         if matches!(listing.stage, Stage::Queued) {
             let exceptions = scopes(queue, group).flat_map(|(_, controls)| &controls.lanes);
             let wanted = exceptions
@@ -232,14 +236,13 @@ impl View<'_> {
             listing.stage =
                 Stage::Counting(Box::new(LaneCensus::new(queue, listing.limit, wanted.collect())));
         }
+
         let Stage::Counting(census) = &mut listing.stage else { return Ok(()) };
         let groups = group.map_or_else(|| queue.groups().values().collect(), |group| vec![group]);
         if let Some((counts, total)) = census.step(queue, &groups, self.dispatch, LOOK_UPS_PER_TURN)
         {
-            let (notes, group) = (
-                self.notes_on_lanes(queue, group),
-                group.map_or_else(String::new, |group| group.name.clone()),
-            );
+            let notes = self.notes_on_lanes(queue, group);
+            let group = group.map_or_else(String::new, |group| group.name.clone());
             listing.stage = Stage::Naming(
                 counts.into_iter(),
                 wire::Lanes { lanes: Vec::new(), total, group, notes },
@@ -264,7 +267,8 @@ impl View<'_> {
             .values()
             .filter(|other| group.is_none() && queue.controls(Some(other.id)).is_some_and(differs));
         if let Some(first) = others.next() {
-            let (name, more) = (&first.name, others.count());
+            let name = &first.name;
+            let more = others.count();
             let who = if more == 0 {
                 format!("group {name} has")
             } else {
@@ -275,7 +279,9 @@ impl View<'_> {
                 queue.name
             ));
         }
-        let (name, delayed) = (&queue.name, queue.delayed().count());
+
+        let name = &queue.name;
+        let delayed = queue.delayed().count();
         if delayed > 0 && queue.options.lane_max_messages != 0 {
             notes.push(format!(
                 "delayed messages ({delayed}) are not in this list, but count toward \

@@ -85,7 +85,8 @@ impl Reader<'_> {
     ) -> Handled<wire::MessageStates> {
         let max = if list.max == 0 { LISTED_DEFAULT } else { (list.max as usize).min(LISTED_MAX) };
         let begun = self.view.begun(list, max + 1)?;
-        let (mut page, mut bytes) = (wire::MessageStates::default(), 0);
+        let mut page = wire::MessageStates::default();
+        let mut bytes = 0;
         for (key, seq) in begun {
             let mut state = self.view.message_state(key, seq, 1);
             if page.states.len() == max || bytes >= LISTED_BYTES_MAX {
@@ -111,8 +112,8 @@ impl Reader<'_> {
     ) -> Handled<wire::MessageInfo> {
         check_id(name)?;
         let (queue, groups) = groups_of(self.view.state, &name.queue, &name.group)?;
-        let (queue, groups) =
-            (queue.id, groups.iter().take(LISTED_MAX).map(|group| group.id).collect::<Vec<_>>());
+        let queue = queue.id;
+        let groups = groups.iter().take(LISTED_MAX).map(|group| group.id).collect::<Vec<_>>();
         let seq = match name.seq {
             Some(seq) => seq,
             None if name.id.is_empty() => {
@@ -137,6 +138,7 @@ impl Reader<'_> {
         let Some(message) = self.read_named(queue, seq, name, decode)? else {
             return Err(not_found(name).into());
         };
+
         let state = |group| wire::MessageState {
             id: message.id.clone(),
             ordering_key: message.ordering_key.clone(),
@@ -175,7 +177,8 @@ impl Reader<'_> {
     /// One step of the search for an id. A redrive gives an id a second position, so it skips what
     /// the request's group has settled.
     fn search_id(&mut self, id: QueueId, name: &wire::MessageName) -> Result<Search, Fault> {
-        let (mut from, mut bytes) = (name.from_seq, 0);
+        let mut from = name.from_seq;
+        let mut bytes = 0;
         for _ in 0..LISTED_MAX {
             let queue = self.view.state.queue(id).expect("the caller has found it");
             // What a group has not settled is stored.
@@ -213,6 +216,7 @@ impl View<'_> {
             );
             return Err(ErrorCode::InvalidArgument.with(text));
         }
+
         let place = list
             .after
             .split_once(':')
@@ -224,10 +228,13 @@ impl View<'_> {
                     first page",
             ));
         };
-        let (mut begun, now) = (Vec::new(), self.clock.now());
+
+        let mut begun = Vec::new();
+        let now = self.clock.now();
         let is_wanted = |state: &str| list.state.is_empty() || list.state == state;
         for group in groups.into_iter().filter(|group| group.name.as_str() >= first_group) {
-            let (key, room) = (GroupKey { queue: queue.id, group: group.id }, max - begun.len());
+            let key = GroupKey { queue: queue.id, group: group.id };
+            let room = max - begun.len();
             let from = if group.name == first_group { first_seq } else { 0 };
             let mut seqs = Vec::new();
             if is_wanted(IN_FLIGHT) {
@@ -238,6 +245,7 @@ impl View<'_> {
                         .filter(|seq| *seq >= from),
                 );
             }
+
             if list.state != IN_FLIGHT {
                 let tried = group
                     .attempts()
@@ -248,6 +256,7 @@ impl View<'_> {
                     tried.filter(|seq| self.dispatch.holding(key, *seq).is_none()).take(room),
                 );
             }
+
             if seqs.len() > room {
                 seqs.select_nth_unstable(room);
                 seqs.truncate(room);

@@ -54,8 +54,10 @@ impl View<'_> {
                     && mode.is_none_or(|mode| queue.options.mode == mode)
             })
             .filter(|queue| who.may(Right::Look, &queue.name));
-        let (mut queues, mut controls, mut labels, mut bytes) =
-            (Vec::new(), Vec::new(), Vec::new(), 0);
+        let mut queues = Vec::new();
+        let mut controls = Vec::new();
+        let mut labels = Vec::new();
+        let mut bytes = 0;
         let config = &self.parts.config;
         let defaults =
             list.with_setup.then(|| options_on_wire(&config.queue_defaults, config.schema_mode));
@@ -64,6 +66,7 @@ impl View<'_> {
         } else {
             LISTED_BYTES_MAX
         };
+
         // The answer ends before it outgrows a frame. The first queue fits whatever it has.
         while queues.len() < limit
             && let Some(queue) = found.next()
@@ -83,10 +86,12 @@ impl View<'_> {
                     .map_or_else(String::new, |queue: &wire::QueueInfo| queue.name.clone());
                 return Ok(wire::QueueListResponse { queues, next, controls, labels, defaults });
             }
+
             queues.push(info);
             controls.extend(set);
             labels.extend(own_labels);
         }
+
         let is_more = found.next().is_some();
         let next =
             queues.last().filter(|_| is_more).map_or_else(String::new, |queue| queue.name.clone());
@@ -151,7 +156,8 @@ impl View<'_> {
 
     /// The next names, whoever may see them. Empty: there are no more.
     pub(in crate::shard) fn names(&self, wanted: &QueueNames) -> Vec<Arc<str>> {
-        let (state, QueueNames { prefix, after, .. }) = (self.state, wanted);
+        let state = self.state;
+        let QueueNames { prefix, after, .. } = wanted;
         let has_prefix = |queue: &&Queue| queue.name.starts_with(prefix);
         let queues: Box<dyn Iterator<Item = &Queue>> = match &wanted.dead_letter_queue {
             Some(target) => Box::new(state.dead_letter_sources(target).filter(has_prefix)),

@@ -30,7 +30,8 @@ fn word(ended: Outcome) -> &'static str {
 
 /// The record with this number and this stored form. `None`: the bytes are no record.
 pub(in crate::shard) fn tracked(number: Seq, stored: &[u8]) -> Option<wire::Tracked> {
-    let (record, message) = (Record::decode(stored).ok()?, wire::Delivered::decode(stored).ok()?);
+    let record = Record::decode(stored).ok()?;
+    let message = wire::Delivered::decode(stored).ok()?;
     let failures = record.failures.iter().map(|failure| wire::FailedAttempt {
         attempt: failure.attempt,
         at_ms: failure.at,
@@ -113,6 +114,7 @@ impl Reader<'_> {
             );
             return Err(ErrorCode::MessageNotFound.with(text).detail("queue", &name.queue).into());
         };
+
         Ok(wire::Records {
             records: vec![record],
             info: self.view.records_info(queue),
@@ -139,7 +141,8 @@ impl Reader<'_> {
         let mut end =
             list.until_ms.map_or(stream.next_seq(), since).min(list.before.unwrap_or(Seq::MAX));
         let max = if list.max == 0 { LISTED_DEFAULT } else { (list.max as usize).min(LISTED_MAX) };
-        let (mut meter, mut bytes) = (self.budget.meter(), 0);
+        let mut meter = self.budget.meter();
+        let mut bytes = 0;
         while end > first {
             end -= 1;
             let read = |stored: &[u8]| {
@@ -159,11 +162,13 @@ impl Reader<'_> {
                 page.records.push(record);
                 bytes += size;
             }
+
             meter.count(size.unwrap_or(0));
             if page.records.len() == max || bytes >= PAGE_BYTES || meter.is_spent() {
                 break;
             }
         }
+
         self.budget.charge(&meter);
         page.next = (end > first).then_some(end);
         page.searched = search.map(|search| self.end_search(search, end.saturating_sub(first)));

@@ -39,7 +39,8 @@ impl<'a> View<'a> {
         requester: Requester,
         list: &wire::ScheduleList,
     ) -> Handled<wire::ScheduleListResponse> {
-        let (state, who) = (self.state, self.who(requester)?);
+        let state = self.state;
+        let who = self.who(requester)?;
         let (last_queue, last_name) = list.after.split_once('/').unwrap_or_default();
         let queues: Box<dyn Iterator<Item = &Queue>> = match list.queue.as_str() {
             "" => Box::new(
@@ -83,14 +84,15 @@ impl<'a> View<'a> {
     fn described(&self, key: &Key, schedule: &Schedule, next_times: usize) -> wire::ScheduleInfo {
         let Schedule { definition, progress, .. } = schedule;
         let queue = &*self.state.queue(key.0).expect("a schedule has its queue").name;
-        let (wall, zone) =
-            (self.clock.wall(), zone::find(&definition.zone).unwrap_or(TimeZone::UTC));
+        let wall = self.clock.wall();
+        let zone = zone::find(&definition.zone).unwrap_or(TimeZone::UTC);
         let time = |at_ms: Millis| wire::ScheduleTime { at_ms, local: zone::local(&zone, at_ms) };
         let calendar = Calendar::of(definition, schedule.start);
         let times = calendar.as_ref().ok().filter(|_| !schedule.is_paused);
         let next = |after: &Millis| times?.next(*after, 0);
         let update = || format!("`qwer-q schedule update {} -q {queue}`", key.1);
-        let (jitter, due_through) = (definition.jitter, definition.jitter.due_through(wall));
+        let jitter = definition.jitter;
+        let due_through = definition.jitter.due_through(wall);
         let waiting = times.map_or(0, |times| times.count(progress.through, due_through));
         let (cause, cause_text) = match (
             &calendar,

@@ -35,7 +35,8 @@ impl View<'_> {
 
     /// What a queue holds; with `groups`, each group too.
     pub(in crate::shard) fn queue_stats(&self, queue: &Queue, groups: bool) -> QueueStats {
-        let (is_stream, now) = (queue.options.mode == Mode::Stream, self.clock.now());
+        let is_stream = queue.options.mode == Mode::Stream;
+        let now = self.clock.now();
         let (schedules, schedules_waiting) = self.agenda.count(queue.id);
         let service = queue.options.labels.get(router::LABEL);
         let mut figures = QueueStats {
@@ -93,6 +94,7 @@ impl View<'_> {
             let busy = of_group.in_flight
                 + of_group.backing_off
                 + self.dispatch.waiting_for_keys(queue, group);
+
             // With several groups: what the one has that is furthest behind.
             figures.ready = figures.ready.max(of_group.lag.saturating_sub(busy));
             largest_lag = largest_lag.max(of_group.lag);
@@ -100,6 +102,7 @@ impl View<'_> {
                 figures.groups.push(GroupFigures { name: group.name.clone(), ..of_group });
             }
         }
+
         figures.groups.sort_by(|a, b| a.name.cmp(&b.name));
         if queue.groups().is_empty() {
             // The first group will find all messages ready. A stream keeps messages by design, so
@@ -107,22 +110,26 @@ impl View<'_> {
             figures.ready = queue.messages().count();
             figures.unclaimed = if is_stream || figures.is_paused { 0 } else { figures.ready };
         }
+
         figures.backlog = if is_stream { largest_lag } else { figures.depth };
         if figures.holds_dead_letters() {
             let first = queue.messages().first_since(now.saturating_sub(LATELY_MS));
             figures.arrived_lately =
                 first.map_or(0, |first| queue.next_seq() - first).min(figures.depth);
         }
+
         if figures.schema_version != 0 && figures.has_no_messages() {
             let left = self.clients.last_responder(queue.id);
             figures.awaits_responder =
                 left.is_some_and(|(_, at)| now < at.max(self.dispatch.began_at()) + GRACE_MS);
         }
+
         if schedules_waiting > 0 {
             let due = overdue_schedule(self.state, self.agenda, queue.id);
             figures.schedule_overdue_ms =
                 due.map_or(0, |(due, ..)| self.clock.wall_at(now).saturating_sub(due));
         }
+
         for (ahead_ms, key) in schedules_ahead(self.state, queue.id, self.clock.wall_at(now)) {
             figures.schedule_ahead_ms = figures.schedule_ahead_ms.max(ahead_ms);
             figures.schedules_waiting += u64::from(self.agenda.waiting(key).is_none());

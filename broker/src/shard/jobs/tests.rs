@@ -58,6 +58,7 @@ fn explain_then_redrive(stepped: &mut Stepped) {
     ] {
         stepped.shard.handle(command).expect("no fault");
     }
+
     assert!(
         stepped.shard.leader.replies.is_empty(),
         "the page waits for the next turn, and the next request behind it"
@@ -131,6 +132,7 @@ async fn a_list_of_lanes_does_not_wait_for_the_searches_of_another_session() {
         );
         stepped.shard.handle(command).expect("no fault");
     }
+
     for session in [SessionId(2), CLIENT.session] {
         let list = wire::LaneList { queue: "orders".to_owned(), ..wire::LaneList::default() };
         let command = Command::operation(
@@ -139,6 +141,7 @@ async fn a_list_of_lanes_does_not_wait_for_the_searches_of_another_session() {
         );
         stepped.shard.handle(command).expect("no fault");
     }
+
     let mut turns = 0;
     while stepped.is_silent() {
         turns += 1;

@@ -142,6 +142,7 @@ impl Shard {
         if may_matter || self.memory.survey.reserve(account) > 0 {
             self.survey_queues();
         }
+
         if used >= tight_bytes && self.release_memory() {
             used = memory::anonymous_bytes().unwrap_or(used);
         }

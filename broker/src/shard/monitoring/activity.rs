@@ -51,7 +51,8 @@ mod tests {
 
     #[test]
     fn each_queue_has_counts_of_its_own() {
-        let (a, b) = (QueueId(1), QueueId(2));
+        let a = QueueId(1);
+        let b = QueueId(2);
         let mut activities = Activities::default();
         activities.of(a).published += 2;
         activities.of(b).acked += 1;

@@ -154,6 +154,7 @@ impl Traces {
         if self.handed.len() >= UNACKED_MAX {
             self.handed.clear();
         }
+
         let handed = TracedDelivery {
             parent: span.context(),
             queue: Arc::clone(&span.queue),
@@ -180,6 +181,7 @@ impl Traces {
         else {
             return;
         };
+
         let now = runtime::now();
         let span = Span {
             work: Work::Ack,

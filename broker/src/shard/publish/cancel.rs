@@ -105,6 +105,7 @@ impl Shard {
         {
             return Ok(false);
         }
+
         if let Err(error) = self.formats(search.requester.into()).check_flow_control("a cancel") {
             self.leader.replies.push(reply::error(search.requester, &error));
             return Ok(true);

@@ -27,6 +27,7 @@ impl Shard {
         if self.state.next_due().is_none_or(|at| at > now) || !self.has_room_for(Write::Move) {
             return Ok(());
         }
+
         let due: Vec<(QueueId, Vec<_>)> = self
             .state
             .due_queues(now)
@@ -61,7 +62,8 @@ impl Shard {
         messages: &[(DelayedKey, DelayedMessage)],
     ) -> Result<(), Fault> {
         let mut moved = Vec::with_capacity(messages.len());
-        let (mut keys, mut bytes) = (Vec::with_capacity(messages.len()), 0);
+        let mut keys = Vec::with_capacity(messages.len());
+        let mut bytes = 0;
         let mut dead_letters = Vec::new();
         for (key, message) in messages {
             if bytes >= MOVED_BYTES {
@@ -73,6 +75,7 @@ impl Shard {
             else {
                 continue;
             };
+
             let owner = self.state.queue(queue).expect("it has due messages");
             let (mut message, tally) =
                 owner.fall_due(&mut self.leader.pending, now, *key, *message);
@@ -84,6 +87,7 @@ impl Shard {
                 dead_letters.push((*key, dead_letter));
                 continue;
             }
+
             let dedup = self.key_of(queue, &stored);
             bytes += stored.len() + dedup.as_ref().map_or(0, |(key, _)| key.len());
             let head =
@@ -91,6 +95,7 @@ impl Shard {
             moved.push(MovedMessage { head, stored });
             keys.push(*key);
         }
+
         if !keys.is_empty() {
             self.log.push_moved(now, Origin::Due { queue, keys }, moved);
         }

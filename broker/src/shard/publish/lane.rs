@@ -55,7 +55,8 @@ fn read_lanes(
     queue: &Queue,
     read: impl FnOnce(&QueueContract, &str) -> Option<Vec<String>>,
 ) -> Result<Vec<String>, wire::Error> {
-    let (name, path) = (&queue.name, &queue.options.lane_by);
+    let name = &queue.name;
+    let path = &queue.options.lane_by;
     parts.registry.get(name).and_then(|contract| read(&contract, path)).ok_or_else(|| {
         let text = format!(
             "queue `{name}` takes its lanes from the field `{path}`, and has no contract \

@@ -71,6 +71,7 @@ impl Shard {
             self.refuse_publish(&mut command, &error);
             return Ok(());
         }
+
         command
             .violations
             .iter()
@@ -83,11 +84,13 @@ impl Shard {
             self.commit()?;
             is_long = !self.log.has_room(bytes);
         }
+
         let has_ties = command.publish.items.iter().any(ties::are_used);
         if has_ties {
             self.review_parts(queue, &mut command)?;
         }
         let mut items = Vec::with_capacity(command.publish.items.len());
+
         // An atomic publish is checked and stored at one time. Otherwise a message that it replaces
         // could fall due in between.
         let checked_at = command.publish.atomic.then(|| self.clock.now());
@@ -95,6 +98,7 @@ impl Shard {
             self.reply_publish(&mut command, items);
             return Ok(());
         }
+
         items.clear();
         let mut violations = std::mem::take(&mut command.violations).into_iter().peekable();
         let mut invalid = Vec::new();
@@ -170,7 +174,9 @@ impl Shard {
                             head.properties.find =
                                 field.hashes(id, version, &item.payload, &item.ordering_key);
                         }
-                        let (due, attachment) = (head.due, &item.attachment);
+
+                        let due = head.due;
+                        let attachment = &item.attachment;
                         head.size += added
                             + u32::try_from(attachment.len()).expect("an attachment is bounded");
                         let content = content(item, id, self.clock.wall_at(now), version);
@@ -196,6 +202,7 @@ impl Shard {
             self.log.end_publish(now, queue, writer, payload_at);
             self.log.note_unique_keys(unique);
         }
+
         if is_long && command.publish.atomic && !self.log.has_room(0) {
             // There is nothing else in the batch.
             let error = too_long(&command.publish, self.log.bytes());
@@ -204,6 +211,7 @@ impl Shard {
             self.refuse_publish(&mut command, &error);
             return Ok(());
         }
+
         self.dead_letter_invalid(queue, &command, invalid)?;
         if has_ties {
             self.upgrade_originals(context, queue, &command.publish.items, &mut items)?;
@@ -214,7 +222,8 @@ impl Shard {
 
     /// Records the contract versions that the publisher uses.
     fn note_publisher(&mut self, queue: QueueId, command: &PublishCommand) {
-        let (session, now) = (command.requester.session, self.clock.now());
+        let session = command.requester.session;
+        let now = self.clock.now();
         if command.item_versions.is_empty() {
             return self.leader.clients.published(session, queue, &command.publish.contract, now);
         }
@@ -254,7 +263,8 @@ impl Shard {
         let mut invalid = invalid.into_iter().peekable();
         while invalid.peek().is_some() {
             let now = self.clock.now();
-            let (mut messages, mut bytes) = (Vec::new(), 0);
+            let mut messages = Vec::new();
+            let mut bytes = 0;
             while messages.len() < MESSAGES_PER_ENTRY_MAX && bytes < MOVED_BYTES {
                 let Some((position, id, error)) = invalid.next() else { break };
                 let mut message =
@@ -287,6 +297,7 @@ impl Shard {
                 ))
                 .detail("queue", queue));
         }
+
         self.check_disk_for_publish()?;
         if let Some(queue) = self.state.queue_named(queue) {
             return Ok(Some(queue.id));
@@ -312,6 +323,7 @@ impl Shard {
             }
             return Ok(());
         };
+
         let Some(active) = contract.active() else { return Ok(()) };
         command.schema_version = active.version;
         let unknown = self.parts.policies.unknown(&queue.name);
@@ -354,6 +366,7 @@ impl Shard {
             refused += usize::from(verdict.is_err());
             verdicts.push(verdict.err());
         }
+
         if refused == 0 {
             return true;
         }
@@ -387,6 +400,7 @@ impl Shard {
         if !item.delay_key.is_empty() {
             self.formats(context).check_flow_control("a delay key")?;
         }
+
         let replaced = queue.holder_of(pending, now, &item.delay_key);
         let plain = match queue.admit_in_place_of(pending, now, &message, replaced) {
             Ok(Admission::New) if replaced.is_none() || adds_to_replaced(item) => {
@@ -424,12 +438,14 @@ impl Shard {
         {
             self.note_unknown_contract(command, &items);
         }
+
         if items
             .iter()
             .any(|item| matches!(item, ItemReply::Refused(_) | ItemReply::DeadLettered { .. }))
         {
             self.note_refusals(command, &items);
         }
+
         if !command.rules.warnings.is_empty() {
             self.note_broken_rules(command, &items);
         }
@@ -465,8 +481,8 @@ fn accept(
     let deliver_at =
         tied.map(|tied| tied.due).or_else(|| item.deliver_at_ms.map(|wall| clock.when(wall)));
     let (due, expires_at) = times(&queue.options, item, now, deliver_at);
-    let (size, properties) =
-        (u32::try_from(size).expect("admission checked the size"), properties(item, expires_at));
+    let size = u32::try_from(size).expect("admission checked the size");
+    let properties = properties(item, expires_at);
     let replaced = queue.holder_of(pending, now, &item.delay_key);
     if !item.delay_key.is_empty() {
         pending.pass_delay_key(
@@ -476,6 +492,7 @@ fn accept(
             (due != 0).then_some((due, DelayedMessage { size, properties })),
         );
     }
+
     if let Some(tied) = tied {
         tied.note(pending, queue.id, item, id, properties);
     }
@@ -637,6 +654,7 @@ fn check_item(item: &PublishItem) -> Result<(), wire::Error> {
                 .with(format!("{what} has {} bytes, at most {max} are allowed", text.len())));
         }
     }
+
     if item.attachment.len() > ATTACHMENT_BYTES_MAX {
         let text = format!(
             "the attachment has {} bytes, at most {ATTACHMENT_BYTES_MAX} are allowed",
@@ -644,11 +662,13 @@ fn check_item(item: &PublishItem) -> Result<(), wire::Error> {
         );
         return Err(ErrorCode::MessageTooLarge.with(text));
     }
+
     if let Some(number) = item.priority.filter(|number| Priority::new(*number).is_none()) {
         return Err(ErrorCode::InvalidArgument.with(format!(
             "the priority is {number}; use 0 to {PRIORITY_MAX}, where {PRIORITY_MAX} goes first"
         )));
     }
+
     if item.delay_ms.is_some() && item.deliver_at_ms.is_some() {
         return Err(
             ErrorCode::InvalidArgument.with("a message has a delay or a deliver_at, not both")

@@ -29,6 +29,7 @@ impl Shard {
                 .with(format!("there is no queue `{queue}`; it appears with the first dead letter"))
                 .detail("queue", queue));
         }
+
         if !self.parts.config.auto_create {
             return Err(ErrorCode::QueueNotFound
                 .with(format!(
@@ -37,6 +38,7 @@ impl Shard {
                 ))
                 .detail("queue", queue));
         }
+
         self.formats(context).check_options(&self.parts.config.queue_defaults)?;
         // Strict mode wants a contract first, and registering it makes the queue.
         match self.parts.policies.mode(queue) {

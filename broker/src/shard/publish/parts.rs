@@ -44,11 +44,13 @@ impl Shard {
         else {
             return Ok(None);
         };
+
         if holder.repeated_by(parts.count, &parts.group).is_some()
             && set.requires_success == parts.require_success
         {
             return Ok(Some(set.id));
         }
+
         if by_key.is_none() && !queue.has_known_parts(pending, now, &item.delay_key) {
             return Ok(None);
         }
@@ -81,6 +83,7 @@ impl Shard {
                 self.admit_late_part(queue, item, part, plain)
             };
         };
+
         if by_key.is_some() && (!set.has_roster || RetryKey::parse(&item.idempotency_key).is_some())
         {
             return plain;
@@ -99,6 +102,7 @@ impl Shard {
                 PartVerdict::Store | PartVerdict::Changed => {}
             }
         }
+
         let Some(id) = by_key else { return plain };
         let text = format!(
             "part {} has the idempotency key of message {id}, which cannot count for the set \
@@ -127,6 +131,7 @@ impl Shard {
             );
             return Err(ErrorCode::MessageNotFound.with(text).detail("queue", waits_in));
         };
+
         let closed = |waits_in: &Queue| {
             self.leader.set_retries.closed_part(waits_in.id, &part.delay_key, set, part.index)
         };

@@ -61,6 +61,7 @@ pub(super) fn enforce_rules(
     if command.rules.enforced_by.as_ref().is_some_and(|seen| Arc::ptr_eq(seen, active)) {
         return Ok(());
     }
+
     let now_ms = arrival_ms(command.received);
     let mut violations: BTreeMap<usize, wire::Error> =
         std::mem::take(&mut command.violations).into_iter().collect();

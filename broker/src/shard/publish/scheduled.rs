@@ -65,6 +65,7 @@ pub(in crate::shard) fn template_of(item: PublishItem) -> Result<Template, wire:
             item.headers.len()
         )));
     }
+
     let bytes = message_size(&item);
     if bytes > SCHEDULE_MESSAGE_BYTES_MAX as u64 {
         let text = format!(
@@ -77,6 +78,7 @@ pub(in crate::shard) fn template_of(item: PublishItem) -> Result<Template, wire:
             .detail("bytes", bytes)
             .detail("limit", SCHEDULE_MESSAGE_BYTES_MAX));
     }
+
     Ok(Template {
         payload: item.payload[..].into(),
         headers: item.headers.into_iter().map(|header| (header.name, header.value)).collect(),
@@ -100,7 +102,8 @@ pub(in crate::shard) fn check_message(
     message: &Template,
 ) -> Result<(), wire::Error> {
     let Accepted { item, .. } = accepted(parts, formats, queue, message)?;
-    let (size, max) = (size_of_run(&item), queue.options.max_message_bytes);
+    let size = size_of_run(&item);
+    let max = queue.options.max_message_bytes;
     match size > u64::from(max) {
         true => Err(reply::refusal(&Rejection::MessageTooLarge {
             queue: queue.name.to_string(),
@@ -167,7 +170,8 @@ impl Shard {
         let header = |name: &str, value| wire::Header { name: name.to_owned(), value };
         item.headers.push(header(SCHEDULED_FOR, timestamp::format_ms(run.time)));
         item.headers.extend((run.missed > 0).then(|| header(MISSED, run.missed.to_string())));
-        let (now, message) = (self.clock.now(), new_message(&item, message_size(&item)));
+        let now = self.clock.now();
+        let message = new_message(&item, message_size(&item));
         queue
             .admit(&self.leader.pending, now, &message)
             .map_err(|rejection| self.view().refused(queue, now, &rejection))?;
@@ -181,7 +185,8 @@ impl Shard {
             self.note_run(&run.key, Outcome::Accepted, warning);
         }
         let queue = self.state.queue(run.key.0).expect("a schedule has its queue");
-        let (now, size) = (self.clock.now(), message_size(&item));
+        let now = self.clock.now();
+        let size = message_size(&item);
         let id = self.ids.next(now, queue.id);
         self.leader.pending.add(queue, &new_message(&item, size), id);
         let expires_at = match item.ttl_ms.unwrap_or(queue.options.message_ttl_ms) {

@@ -61,6 +61,7 @@ impl Shard {
                 command.violations.push((position, refusal(part, conflict)));
             }
         }
+
         command.violations.sort_by_key(|(position, _)| *position);
         command.violations.dedup_by_key(|(position, _)| *position);
         Ok(())
@@ -166,6 +167,7 @@ impl Shard {
             }
             None => None,
         };
+
         // A row that has failed or is lost may run under another index once this part replaces it.
         // An idempotency key could prevent the replacement.
         let is_replaced = known.is_replaceable() && conflict.is_none() && !has_own_key(item);

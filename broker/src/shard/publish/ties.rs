@@ -178,6 +178,7 @@ impl Shard {
         if let Some(id) = self.repeated_set(pending, queue, item, now, duplicate_id(&plain))? {
             return Ok(Admission::Duplicate { id, seq: None });
         }
+
         if is_duplicate && item.part.is_none() {
             return plain;
         }
@@ -192,6 +193,7 @@ impl Shard {
             );
             return Err(invalid(text));
         }
+
         // A duplicate needs no room, so it comes before the limits of the queue.
         if let Some(key) = self.leader.unique.key_of(item) {
             if self.wanted_due(queue, item, now) > now {
@@ -209,6 +211,7 @@ impl Shard {
                 (None, None) => plain,
             };
         }
+
         self.formats(context).check(
             Format::V0_1_1,
             if item.max_delay_ms.is_some() { "a max_delay" } else { "a set of parts" },
@@ -216,6 +219,7 @@ impl Shard {
         if item.parts.as_ref().is_some_and(|parts| parts.require_success) {
             self.formats(context).check(Format::V0_1_2, "a set that requires success")?;
         }
+
         match &item.part {
             Some(part) => self.admit_part(pending, queue, item, part, now, plain),
             None => plain,
@@ -272,13 +276,15 @@ impl Shard {
 
 /// Checks the rules that do not depend on the queue.
 fn check(item: &PublishItem) -> Result<(), wire::Error> {
-    let (has_delay_key, is_unique) = (!item.delay_key.is_empty(), !item.unique_key.is_empty());
+    let has_delay_key = !item.delay_key.is_empty();
+    let is_unique = !item.unique_key.is_empty();
     if item.unique_key.len() > UNIQUE_KEY_BYTES_MAX {
         return Err(invalid(format!(
             "unique_key has {} bytes, at most {UNIQUE_KEY_BYTES_MAX} are allowed",
             item.unique_key.len()
         )));
     }
+
     let pairs = [
         (
             is_unique && has_delay_key,
@@ -306,6 +312,7 @@ fn check(item: &PublishItem) -> Result<(), wire::Error> {
     if let Some((_, text)) = pairs.into_iter().find(|(is_so, _)| *is_so) {
         return Err(invalid(text));
     }
+
     if let Some(parts) = &item.parts {
         check_parts(item, parts)?;
     }
@@ -315,6 +322,7 @@ fn check(item: &PublishItem) -> Result<(), wire::Error> {
             "a part names its waiting message by a delay key of 1 to {DELAY_KEY_BYTES_MAX} bytes"
         )));
     }
+
     if part.delay_key == item.delay_key {
         return Err(invalid(
             "a part cannot have the delay key of its waiting message; give it another one, or none",
@@ -330,18 +338,21 @@ fn check_parts(item: &PublishItem, parts: &wire::Parts) -> Result<(), wire::Erro
             parts.count
         )));
     }
+
     if !parts.group.is_empty() && !name::is_valid(&parts.group) {
         return Err(invalid(format!(
             "`{}` cannot be the name of a group; name the group that consumes the parts",
             excerpt(&parts.group)
         )));
     }
+
     if Set::new(MessageId([0; 16]), parts.count, "", &parts.ended).is_none() {
         return Err(invalid(format!(
             "`ended` does not fit {} parts; leave it empty unless you restore a dump",
             parts.count
         )));
     }
+
     let has_deadline = item.deliver_at_ms.is_some() || item.delay_ms.is_some_and(|ms| ms > 0);
     match (has_deadline, item.delay_key.is_empty()) {
         (false, _) if parts.ended.is_empty() => {

@@ -65,6 +65,7 @@ impl Shard {
             else {
                 continue;
             };
+
             let Some(key) = self.leader.unique.key_of(item) else { continue };
             let pending = self.leader.pending.unique(queue, key);
             let original = pending
@@ -92,6 +93,7 @@ impl Shard {
                 };
             }
         }
+
         if upgrades.is_empty() {
             return Ok(());
         }
@@ -103,6 +105,7 @@ impl Shard {
         if is_exclusive {
             self.apply_pending()?;
         }
+
         for (key, wanted) in upgrades {
             self.upgrade(now, queue, key, wanted, in_place)?;
         }
@@ -133,6 +136,7 @@ impl Shard {
         if !keeps_priority {
             stored::priority(&mut stored, properties.priority);
         }
+
         self.make_room(stored.len() + BATCH_ITEM_BYTES)?;
         let head = ItemHead { size: facts.size, properties, due: 0, dedup: None };
         let origin = Origin::Redriven { from: queue, seqs: vec![seq], to: queue, only: None };

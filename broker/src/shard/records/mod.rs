@@ -170,8 +170,9 @@ impl Shard {
             let (queue, group, outcome) = alike[0].key();
             let mut rest = alike.iter().peekable();
             while rest.peek().is_some() {
-                let (now, mut drafts, mut seqs) =
-                    (self.clock.now(), self.begin_drafts(queue), Vec::new());
+                let now = self.clock.now();
+                let mut drafts = self.begin_drafts(queue);
+                let mut seqs = Vec::new();
                 while seqs.len() < MESSAGES_PER_ENTRY_MAX
                     && drafts.bytes() < MOVED_BYTES
                     && let Some(finishing) = rest.next()
@@ -179,6 +180,7 @@ impl Shard {
                     self.draft_record(now, finishing, &mut drafts);
                     seqs.push(finishing.seq);
                 }
+
                 self.make_room(drafts.bytes())?;
                 self.log.push_finished(
                     now,

@@ -62,6 +62,7 @@ impl Bootstrap {
                 }
             }
         }
+
         observers.close();
         // This frees the cluster port for the node.
         drop(asking);

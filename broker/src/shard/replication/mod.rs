@@ -124,6 +124,7 @@ impl Shard {
                 None => self.apply_foreign(&entry)?,
             }
         }
+
         self.interruption()?;
         if let Some((_, since)) = self.leader.pipeline.oldest_proposal() {
             self.wait_on(since)?;
@@ -142,6 +143,7 @@ impl Shard {
         if let Some(first) = self.receive(may_wait) {
             self.handle(first)?;
         }
+
         for _ in 1..AT_ONCE {
             let Ok(command) = self.commands.try_recv() else { break };
             self.handle(command)?;
@@ -158,6 +160,7 @@ impl Shard {
                 taken = AT_ONCE;
             }
         }
+
         self.interruption()?;
         self.note_format();
         // These replies are for connections that were closed when the leadership ended.
@@ -214,6 +217,7 @@ impl Shard {
             }
             return !follows && !*any_node;
         }
+
         // A connection that got `not-leader` is not served, even if this node leads a moment later.
         !observers.answer(session, command, || not_leader(cluster))
             && !follows
@@ -262,6 +266,7 @@ impl Shard {
             );
             return Ok(());
         }
+
         let appended = CommittedAt { index: entry.index, position: *position }.of(bytes.clone());
         let mut tokens = Vec::new();
         while let Some(next) = turn.next_entry() {
@@ -272,6 +277,7 @@ impl Shard {
                 // The proposer may not have known the last one.
                 *epoch = self.state.epoch() + 1;
             }
+
             if let Body::Token { name, .. } = &body {
                 tokens.push(name.clone());
             }
@@ -282,10 +288,12 @@ impl Shard {
                 self.parts.metrics.forget_queue(&queue.name);
                 self.activities.forget(queue.id);
             }
+
             let base = appended.position(at);
             let locate = |range: &_| Location::within(base, &payload, range);
             apply_entry(&mut self.state, &mut self.payloads.locations, now, body, locate);
         }
+
         if !tokens.is_empty() {
             self.admin(RequestContext::BROKER).follow_tokens(&tokens);
         }
@@ -338,6 +346,7 @@ impl Shard {
             session.outbox.forget_held();
             redirect(&session.outbox, &error);
         }
+
         self.leader = Leader::empty(self.parts.config.commits);
         // These three outlive a leadership, but hold something of it.
         self.log.discard();

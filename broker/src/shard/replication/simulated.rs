@@ -44,7 +44,8 @@ impl Member {
         mut watch: impl FnMut(&State),
     ) -> Result<Ended, Fault> {
         let Member { store, journal, batch_bytes_max, link, generation, checkpoint } = self;
-        let (target, payloads) = (Arc::clone(&store), JournalPayloads(journal.clone()));
+        let target = Arc::clone(&store);
+        let payloads = JournalPayloads(journal.clone());
         let checkpointer =
             Checkpointer::at_once(move |changes| checkpoint(&target, changes, &payloads));
         let mut checkpoints = Checkpoints::new(checkpointer, 0, GENERATION_BYTES);

@@ -48,8 +48,10 @@ impl Shard {
         // An idle broker gets no command that would make it look at the wall clock.
         self.follow_wall_clock();
         let now = self.clock.now();
-        let (wall, began, bytes_max) =
-            (self.clock.wall_at(now), runtime::now(), self.log.bytes() + MOVED_BYTES);
+        let wall = self.clock.wall_at(now);
+        let began = runtime::now();
+        let bytes_max = self.log.bytes() + MOVED_BYTES;
+
         // Only a schedule whose queue has room again needs its calendar.
         for key in self.leader.agenda.retries(now) {
             // Value rules can make each try slow. The loop below keeps to the time of a turn.
@@ -62,6 +64,7 @@ impl Shard {
                 Err(error) => self.refuse_run(&key, &error),
             }
         }
+
         let mut left = RUNS_PER_TURN;
         while left > 0
             && let Some(key) = self.leader.agenda.take_due(wall)
@@ -81,6 +84,7 @@ impl Shard {
                     break;
                 }
             }
+
             if runtime::since(began) >= TURN_TIME {
                 return;
             }
@@ -91,10 +95,8 @@ impl Shard {
         let Some(schedule) = self.state.schedules().get(key) else { return Vec::new() };
         match Calendar::of(&schedule.definition, schedule.start) {
             Ok(calendar) => {
-                let (queue, payload) = (
-                    self.state.queue(key.0).expect("a schedule has its queue"),
-                    &schedule.definition.message.payload,
-                );
+                let queue = self.state.queue(key.0).expect("a schedule has its queue");
+                let payload = &schedule.definition.message.payload;
                 let takes = |group: &_| {
                     self.leader.filters.groups.takes(
                         &self.parts,

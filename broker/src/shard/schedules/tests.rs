@@ -23,7 +23,8 @@ const HOUR: Millis = 3_600_000;
 const DAY: Millis = 24 * HOUR;
 
 fn definition(timing: Timing, zone: &str) -> Definition {
-    let (ordering_key, lane) = (String::new(), String::new());
+    let ordering_key = String::new();
+    let lane = String::new();
     let message = Template {
         payload: [].into(),
         headers: Vec::new(),
@@ -48,7 +49,8 @@ fn calendar(expression: &str, zone: &str) -> Calendar {
 
 /// The next times after a time, as `DAY HH:MM+OFFSET`.
 fn next(expression: &str, zone: &str, after: &str, count: usize) -> String {
-    let (calendar, zone) = (calendar(expression, zone), zone::find(zone).unwrap());
+    let calendar = calendar(expression, zone);
+    let zone = zone::find(zone).unwrap();
     let times = std::iter::successors(calendar.next(parse_ms(after).unwrap(), 0), |time| {
         calendar.next(*time, 0)
     });
@@ -58,7 +60,9 @@ fn next(expression: &str, zone: &str, after: &str, count: usize) -> String {
 
 #[test]
 fn a_fixed_time_in_a_gap_runs_right_after_it_and_one_that_occurs_twice_runs_once() {
-    let (berlin, york, howe) = ("Europe/Berlin", "America/New_York", "Australia/Lord_Howe");
+    let berlin = "Europe/Berlin";
+    let york = "America/New_York";
+    let howe = "Australia/Lord_Howe";
     for (expression, zone, after, expected) in [
         (
             "30 2 * * *",
@@ -129,7 +133,9 @@ fn a_fixed_time_in_a_gap_runs_right_after_it_and_one_that_occurs_twice_runs_once
 
 #[test]
 fn a_rhythm_goes_on_through_both_changes_of_the_clock() {
-    let (berlin, york, howe) = ("Europe/Berlin", "America/New_York", "Australia/Lord_Howe");
+    let berlin = "Europe/Berlin";
+    let york = "America/New_York";
+    let howe = "Australia/Lord_Howe";
     for (expression, zone, after, expected) in [
         (
             "*/15 * * * *",
@@ -188,7 +194,8 @@ fn the_times_are_those_that_croner_finds_one_by_one() {
         "America/Santiago",
         "Asia/Kolkata",
     ] {
-        let (zone, from) = (zone::find(name).unwrap(), parse_ms("2026-01-01T00:00:00Z").unwrap());
+        let zone = zone::find(name).unwrap();
+        let from = parse_ms("2026-01-01T00:00:00Z").unwrap();
         for expression in [
             "30 2 * * *",
             "0,45 1-3 * * SUN",
@@ -208,7 +215,8 @@ fn the_times_are_those_that_croner_finds_one_by_one() {
                 .iter_after(start)
                 .map(|time| time.timestamp().as_millisecond().cast_unsigned());
             let expected: Vec<_> = found.take_while(|time| *time < from + 365 * DAY).collect();
-            let (calendar, mut after) = (calendar(expression, name), from);
+            let calendar = calendar(expression, name);
+            let mut after = from;
             for (passed, time) in (0..).zip(&expected) {
                 assert_eq!(
                     (calendar.next(after, 0), calendar.next(time - 1, 0)),
@@ -225,6 +233,7 @@ fn the_times_are_those_that_croner_finds_one_by_one() {
                 }
                 after = *time;
             }
+
             assert_eq!(
                 calendar.count(from, after),
                 expected.len() as u64,
@@ -265,6 +274,7 @@ fn expressions_are_read_as_people_type_them() {
         let times = |expression| next(expression, "utc", "2026-01-01T00:00:00Z", 30);
         assert_eq!(times(typed), times(plain), "{typed:?}");
     }
+
     assert_eq!(
         next("0 0 13 * FRI", "UTC", "2026-01-01T00:00:00Z", 3),
         "02 00:00+00:00, 09 00:00+00:00, 13 00:00+00:00"
@@ -436,6 +446,7 @@ async fn the_messages_of_all_schedules_have_a_limit() {
         with_schedules(data.path(), SCHEDULES_BYTES_MAX / SCHEDULE_MESSAGE_BYTES_MAX, &large, DAY);
     stepped.turn();
     assert!((1..=8).contains(&depth(&stepped)), "a turn takes few large messages");
+
     let refusal =
         ask(&mut stepped, Operation::ScheduleCreate(hourly("one-more"))).await.unwrap_err();
     assert!(refusal.contains("32MiB"), "{refusal}");
@@ -468,6 +479,7 @@ async fn a_schedule_with_a_zone_that_this_version_does_not_know_loads_and_says_s
         info.cause == "unknown-times" && info.cause_text.contains("Mars/Olympus") && info.runs == 0,
         "{info:?}"
     );
+
     let update = wire::ScheduleSet { every_ms: None, tz: Some("UTC".to_owned()), ..hourly("0") };
     let info = ask(&mut stepped, Operation::ScheduleUpdate(update)).await.unwrap();
     assert!(info.cause.is_empty() && info.next.len() == 5, "{info:?}");

@@ -228,6 +228,7 @@ impl Shard {
             JournalPayloads(journal.reader()),
             journal.background(),
         )?;
+
         // A cluster needs short generations, because a snapshot replaces the entries that its log
         // no longer has.
         let bytes_max =
@@ -264,7 +265,8 @@ impl Shard {
         let Data { store, state, payloads, checkpoints, log } = data;
         state.check_invariants();
         parts.tokens.load(state.tokens());
-        let (latencies, room) = (Latencies::new(&parts.metrics), store.room()?);
+        let latencies = Latencies::new(&parts.metrics);
+        let room = store.room()?;
         let coming = checkpoints.coming();
         Ok(Shard {
             clock: Clock::after(&state),
@@ -307,6 +309,7 @@ fn open(parts: &Parts, opening: OpenAs<'_>) -> Result<Recovered, StartError> {
              and may be damaged. Use a local disk"
         );
     }
+
     check_store_exists(&config.data_dir)?;
     let store_options = StoreOptions { sync_delay: config.sync_delay, ..StoreOptions::default() };
     let store =
@@ -354,6 +357,7 @@ fn open(parts: &Parts, opening: OpenAs<'_>) -> Result<Recovered, StartError> {
     if !store.has_journal()? {
         store.note_journal()?;
     }
+
     last_run::report(journal.found());
     let store = Arc::new(compact_if_mostly_empty(parts, store, store_options, &journal)?);
     parts.reserve.refill();

@@ -237,6 +237,7 @@ impl Shard {
         if self.space.is_low() && !matches!(running.stage, Stage::Sent) {
             return self.fail_backup(disk_is_low());
         }
+
         let Some(requester) = running.requester else {
             if waited >= STALL_TIMEOUT {
                 let text = format!(
@@ -247,6 +248,7 @@ impl Shard {
             }
             return;
         };
+
         let Stage::Reading(Reading { parts: Some(parts), .. }) = &running.stage else { return };
         if waited < running.pause {
             return;
@@ -272,6 +274,7 @@ impl Shard {
         if last {
             running.stage = Stage::Sent;
         }
+
         self.leader.replies.push(reply::frame(
             requester,
             Opcode::BackupPart,
@@ -400,6 +403,7 @@ mod tests {
             stepped.shard.leader.backups.kept().count() > 0,
             "the messages stay in the journal"
         );
+
         stepped.send(Command::operation(
             CLIENT,
             Operation::QueuePurge(wire::QueueName { name: "orders".to_owned() }),
@@ -414,6 +418,7 @@ mod tests {
                 break;
             }
         }
+
         let mut sound = 0;
         let read = Backup::open(&file[..]).unwrap().read(|piece| {
             sound += u32::from(matches!(piece, crate::store::Piece::Message(_, stored) if stored.ends_with(&[1; 100])));

@@ -300,6 +300,7 @@ impl Shard {
             {
                 journal.give_back_spares();
             }
+
             let room = self.store.room()?;
             let is_stuck = self.checkpoints.checkpointer.waits_for_room();
             let own = if is_stuck {
@@ -307,6 +308,7 @@ impl Shard {
             } else {
                 room.shortage(self.checkpoints.coming())
             };
+
             // In a cluster others must have room, too.
             let shortage =
                 self.in_cluster.as_ref().map_or(own, |in_cluster| in_cluster.link.shortage(own));
@@ -314,6 +316,7 @@ impl Shard {
             if low && let Some(journal) = self.log.journal() {
                 journal.give_back_spares();
             }
+
             self.space.note(room, shortage);
             self.plan_eviction();
             if low {
@@ -343,6 +346,7 @@ impl Shard {
         self.checkpoints.staging = None;
         self.checkpoints.is_wanted = false;
         self.backup_checkpoint_begins();
+
         // The store must never be ahead of what is synced in the journal.
         self.sync_deferred()?;
         self.sync_then(Some(Box::new(checkpoint)))
@@ -466,6 +470,7 @@ mod tests {
             .expect("the machine has run for a second");
         stepped.turn();
         assert!(!stepped.shard.leader.replies.is_empty(), "the next turn comes at once");
+
         stepped.turn();
         let answers = stepped.frames().await;
         let [refused, settled] = &answers[..] else { panic!("two answers, not {answers:?}") };
@@ -518,6 +523,7 @@ mod tests {
             stepped.publish(number.into(), "orders", item);
             stepped.turn();
         }
+
         stepped.checkpoint();
         assert_eq!(stepped.shard.store.kept_segments().expect("a store").len(), 2);
         find(&mut stepped.shard);
@@ -542,6 +548,7 @@ mod tests {
         stepped.publish(0, "orders", message());
         stepped.turn();
         stepped.frames().await;
+
         // The batch with the new queues fills the generation, so that their publishes wait once
         // more.
         stepped.shard.checkpoints.running = true;
@@ -553,6 +560,7 @@ mod tests {
             stepped.shard.leader.waiting.has(Reason::Checkpoint),
             "some wait for the checkpoint"
         );
+
         stepped.send(Command::Checkpointed(Ok(Checkpointed::default())));
         while stepped.turn() {}
         let answers = stepped.frames().await;
@@ -560,6 +568,7 @@ mod tests {
             answers.iter().map(|answer| answer.request_id).eq((1..=8).map(Some)),
             "{answers:?}"
         );
+
         let seqs = answers.into_iter().zip(queues).filter(|(_, queue)| *queue == "orders");
         let seqs = seqs.map(|(answer, _)| {
             wire::PublishAck::decode(answer.payload).expect("a PUBLISH_ACK").results[0].seq

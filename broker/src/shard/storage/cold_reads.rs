@@ -37,8 +37,8 @@ impl Shard {
             }
             _ => return None,
         };
-        let (queue, count) =
-            (self.state.queue_named(name)?, (count as usize).clamp(1, MESSAGES_MAX));
+        let queue = self.state.queue_named(name)?;
+        let count = (count as usize).clamp(1, MESSAGES_MAX);
         let are_ready = if group.is_empty() && self.is_stream(queue.id) {
             // A reader without a start begins at the end.
             let from = start_of(queue, &self.clock, Some(start_at?));

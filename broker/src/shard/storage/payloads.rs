@@ -164,12 +164,14 @@ impl Payloads {
             self.are_scattered = !self.store.is_in_order();
             return read;
         };
+
         self.are_scattered = false;
         if let Some(bytes) = self.tail.get(location) {
             return Ok(Some(each(bytes)));
         }
         let position = Position { segment: location.segment, offset: location.offset };
         let read = || self.journal.read(position, location.len as usize);
+
         // The first read may have been damaged in transfer, so it is repeated once.
         let damage = match read()
             .and_then(|bytes| if location.is_of(&bytes) { Ok(bytes) } else { read() })

@@ -28,7 +28,8 @@ pub(super) struct Tail {
 impl Tail {
     /// Keeps a batch. Returns memory that the next batch can use, if there is some.
     pub(super) fn push(&mut self, appended: Appended) -> Option<Vec<u8>> {
-        let (position, buffer) = (appended.position(0), appended.buffer);
+        let position = appended.position(0);
+        let buffer = appended.buffer;
         let (kept, mut free) = match buffer.len() <= COPIED_BYTES_MAX && buffer.is_unique() {
             true => (Bytes::copy_from_slice(&buffer), Some(buffer)),
             false => (buffer, None),

@@ -71,12 +71,14 @@ impl Tree {
 
 /// The commits that the meta pages name, the later one first, and the defects of these pages.
 pub(super) fn meta_pages(file: &PageFile) -> io::Result<(Vec<Commit>, Vec<Defect>)> {
-    let (mut commits, mut defects) = (Vec::new(), Vec::new());
+    let mut commits = Vec::new();
+    let mut defects = Vec::new();
     let defect =
         |head, what: &str| Defect { offset: file.offset(head), what: what.to_owned(), table: None };
     for head in 0..METAS {
         let page = file.page(head)?;
-        let (last, number) = (u64_at(&page, HEAD + 120), u64_at(&page, HEAD + 128));
+        let last = u64_at(&page, HEAD + 120);
+        let number = u64_at(&page, HEAD + 128);
         let free = Tree::of_kind(&page[PAGE_BYTES_AT..], last, HAS_NUMBERS);
         let main = Tree::read(&page[PAGE_BYTES_AT + TREE_BYTES..], last);
         let is_whole = u16_at(&page, 10) & IS_META != 0
@@ -90,10 +92,12 @@ pub(super) fn meta_pages(file: &PageFile) -> io::Result<(Vec<Commit>, Vec<Defect
         if !is_whole {
             defects.push(defect(head, "a meta page is damaged"));
         }
+
         if main.root >= METAS {
             commits.push(Commit { number, main: main.root, free: Some(free.root), last });
         }
     }
+
     commits.sort_by_key(|commit| std::cmp::Reverse(commit.number));
     if defects.is_empty()
         && !matches!(commits[..], [later, former] if later.number - former.number <= 1)

@@ -49,8 +49,9 @@ pub(super) struct Node {
 impl Node {
     fn read(page: &[u8], at: usize, is_branch: bool) -> Option<(Node, usize)> {
         let head = page.get(at..at.checked_add(NODE)?).filter(|_| at >= HEAD)?;
-        let (low, flags, key_bytes) =
-            (u32_at(head, 0), u16_at(head, 4), usize::from(u16_at(head, 6)));
+        let low = u32_at(head, 0);
+        let flags = u16_at(head, 4);
+        let key_bytes = usize::from(u16_at(head, 6));
         let key = at + NODE;
         let value = key + key_bytes;
         let size = low as usize;
@@ -103,6 +104,7 @@ impl Page {
             }
             bytes[at] ^= 1 << bit;
         }
+
         let is_branch = kind(&bytes, number)? == IS_BRANCH;
         let nodes = places
             .into_iter()
@@ -133,13 +135,16 @@ fn places(page: &[u8]) -> Vec<usize> {
 /// twice.
 fn look(page: &[u8], number: u64) -> Result<(bool, Vec<Node>), &'static str> {
     let is_branch = kind(page, number).ok_or("a B-tree page cannot be read")? == IS_BRANCH;
-    let (lower, upper) = (usize::from(u16_at(page, 12)), usize::from(u16_at(page, 14)));
+    let lower = usize::from(u16_at(page, 12));
+    let upper = usize::from(u16_at(page, 14));
     if lower < HEAD || lower > upper || upper > page.len() || !lower.is_multiple_of(2) {
         return Err("a page has invalid free space bounds");
     }
+
     let mut nodes = Vec::with_capacity((lower - HEAD) / 2);
     // If each node begins where another one ends, all these numbers cancel out.
-    let (mut used, mut edges) = (0, upper ^ page.len());
+    let mut used = 0;
+    let mut edges = upper ^ page.len();
     for place in (HEAD..lower).step_by(2) {
         let at = usize::from(u16_at(page, place));
         let (node, bytes) = Node::read(page, at, is_branch)
@@ -149,6 +154,7 @@ fn look(page: &[u8], number: u64) -> Result<(bool, Vec<Node>), &'static str> {
         edges ^= at ^ (at + bytes);
         nodes.push(node);
     }
+
     match used == page.len() - upper && edges == 0 {
         true => Ok((is_branch, nodes)),
         false => Err("the entries of a page do not fill it"),

@@ -48,7 +48,8 @@ pub(crate) struct Entry {
 
 impl Entry {
     pub(super) fn of(file: &PageFile, number: u64, page: &Page, node: &Node) -> Entry {
-        let (key, bytes) = (node.key(&page.bytes).to_vec(), node.size);
+        let key = node.key(&page.bytes).to_vec();
+        let bytes = node.size;
         match node.flags {
             IS_BIG => Entry::on_pages(file, key, u64_at(&page.bytes, node.value), bytes),
             _ => Entry {
@@ -102,6 +103,7 @@ impl PageFile {
             let Some(node) = list.nodes.iter().filter(|_| !list.is_branch).find(is_meta) else {
                 continue;
             };
+
             let root = meta::Tree::read(&list.bytes[node.value..], 0).root;
             if let Some(page) =
                 Page::parse(self.page(root)?, root).ok().filter(|page| !page.is_branch)
@@ -153,6 +155,7 @@ impl Remains {
                     table: None,
                 });
             }
+
             let is_all_found = survey.unmarked().all(|page| survey.unreadable.contains(&page));
             let is_one_page = survey.unreadable.len() <= 1;
             incomplete.retain(|table| match survey.tables.get(table) {
@@ -167,6 +170,7 @@ impl Remains {
             // Old pages are among these. That does no harm here, because a message never changes.
             adopt(&mut survey, classifier, |table| table == MESSAGES)?;
         }
+
         incomplete.extend(
             TABLES
                 .into_iter()
@@ -189,11 +193,13 @@ impl Remains {
                 }
             }
         }
+
         let mut defects = meta::meta_pages(file)?.1;
         defects.append(&mut survey.defects);
         for defect in &mut defects {
             defect.table = defect.table.filter(|table| incomplete.contains(table));
         }
+
         for table in &incomplete {
             if defects.iter().all(|defect| defect.table != Some(table)) {
                 let what = format!("some pages of the table `{table}` are missing");
@@ -218,7 +224,8 @@ fn adopt(
     classifier: Classifier,
     wants: impl Fn(&str) -> bool,
 ) -> io::Result<bool> {
-    let (defects, mut adopted) = (survey.defects.len(), BTreeSet::new());
+    let defects = survey.defects.len();
+    let mut adopted = BTreeSet::new();
     for number in survey.unmarked().collect::<Vec<_>>() {
         if survey.is_marked(number) {
             continue;
@@ -229,6 +236,7 @@ fn adopt(
         else {
             continue;
         };
+
         for node in &page.nodes {
             survey.entry(table, number, &page, node);
             // The pages of a value may have been used again since an old leaf named them.
@@ -242,6 +250,7 @@ fn adopt(
         }
         adopted.insert(table);
     }
+
     survey.defects.truncate(defects);
     for table in &adopted {
         let entries = survey.entries.entry(table).or_default();
@@ -262,6 +271,7 @@ fn mended(
     if is_sound(entry)? {
         return Ok(None);
     }
+
     // A page that is free may have an older value of the same key.
     let places = (0..u64::BITS)
         .map(|bit| first ^ 1 << bit)

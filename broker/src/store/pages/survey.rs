@@ -88,6 +88,7 @@ impl<'a> Survey<'a> {
         {
             survey.tree(table, root, 0, ALL_KEYS)?;
         }
+
         // After the tables, so that a page which is in use and counts as free is a defect of this
         // list.
         survey.tree(FREE, commit.free.unwrap_or(NOWHERE), 0, ALL_KEYS)?;
@@ -117,11 +118,13 @@ impl<'a> Survey<'a> {
             self.defect(number, Some(tree), "a B-tree exceeds the maximum depth");
             return Ok(());
         }
+
         let Some(page) = self.page(tree, number)? else { return Ok(()) };
         let key = |at: usize| page.nodes.get(at).map(|node| node.key(&page.bytes));
         let is_found = |node: &Node| {
             keys.0 <= node.key(&page.bytes) && keys.1.is_none_or(|end| node.key(&page.bytes) < end)
         };
+
         // The keys of the list of free pages are numbers, and have another order.
         if !page.is_branch && tree != FREE && !page.nodes.iter().all(is_found) {
             self.defect(number, None, "a page has keys outside the range that its parent expects");
@@ -148,6 +151,7 @@ impl<'a> Survey<'a> {
             self.defect(number, Some(tree), "a page is in use twice");
             return Ok(None);
         }
+
         let page = match Page::parse(self.file.page(number)?, number) {
             Ok(page) => Some(page),
             Err((bytes, what)) => {
@@ -159,6 +163,7 @@ impl<'a> Survey<'a> {
             self.unreadable.insert(number);
             return Ok(None);
         };
+
         if let Some(classifier) = self.classifier {
             if classifier
                 .table_of(&page)
@@ -225,6 +230,7 @@ impl<'a> Survey<'a> {
             self.defect(holder, Some(FREE), "the free page list has an invalid entry");
             return Ok(());
         };
+
         let is_reusable = u64_at(key, 0) < self.commit.number;
         let mut below = METAS - 1;
         for number in numbers.take(count).rev() {
@@ -237,6 +243,7 @@ impl<'a> Survey<'a> {
                 );
                 return Ok(());
             }
+
             below = number;
             self.free_pages += 1;
             match self.reusable.last_mut() {
@@ -250,10 +257,12 @@ impl<'a> Survey<'a> {
 
     /// Takes the pages of a value; gives the first one, if all are its own.
     fn take_value(&mut self, tree: Option<&'static str>, page: &Page, node: &Node) -> Option<u64> {
-        let (first, count) = (u64_at(&page.bytes, node.value), self.file.pages_of(node.size));
+        let first = u64_at(&page.bytes, node.value);
+        let count = self.file.pages_of(node.size);
         if !self.exists(tree, first, count) {
             return None;
         }
+
         // A wrong place or length must not take pages away from the trees that are still to come.
         let is_there = self.classifier.is_none()
             || self.file.value_pages(first).is_ok_and(|pages| pages == Some(count));

@@ -119,6 +119,7 @@ impl PinPlan {
             *start = (*start).min(location.offset.into());
             *end = (*end).max(location.end());
         }
+
         let stays = |(segment, (bytes, start, end)): (u32, (u64, u64, u64))| {
             // The one that the journal still writes to is judged by what there is, unless that is
             // little.
@@ -185,8 +186,8 @@ impl Environment {
         txn: &RoTxn<'_>,
         segments: std::ops::RangeInclusive<u32>,
     ) -> Result<Vec<(PinKey, PinnedRange)>, StoreError> {
-        let (first, end) =
-            (segments.start().to_be_bytes(), segments.end().checked_add(1).map(u32::to_be_bytes));
+        let first = segments.start().to_be_bytes();
+        let end = segments.end().checked_add(1).map(u32::to_be_bytes);
         let end = end.as_ref().map_or(Bound::Unbounded, |end| Bound::Excluded(&end[..]));
         let rows = self
             .kept
@@ -337,11 +338,13 @@ impl Environment {
             let Some(block) = block.filter(|block| block.first().number <= share.last) else {
                 break;
             };
+
             key.number = block.end();
             if block.locations().iter().all(|location| location.segment != part.segment) {
                 continue;
             }
-            let (first, removed) = (block.first().to_bytes(), self.removed_of(txn, &block)?);
+            let first = block.first().to_bytes();
+            let removed = self.removed_of(txn, &block)?;
             let blocks = copied_blocks(&block, removed, part.segment, payloads)?;
             let fail = |error| self.fail(error);
             self.messages.delete(txn, &first).map_err(fail)?;
@@ -366,8 +369,9 @@ fn copied_blocks(
     let here =
         |location: &Location| if location.segment == segment { *location } else { Location::GAP };
     let copied: Vec<Location> = locations.iter().map(here).collect();
-    let (mut blocks, mut builder, mut reader) =
-        (Vec::new(), BlockBuilder::new(), SpanReader::new(payloads));
+    let mut blocks = Vec::new();
+    let mut builder = BlockBuilder::new();
+    let mut reader = SpanReader::new(payloads);
     for (at, index) in (0..block.count()).enumerate() {
         let location = locations[at];
         if location.len == 0 || removed.is_some_and(|bits| is_removed(bits, index)) {
@@ -380,6 +384,7 @@ fn copied_blocks(
         if !fits {
             blocks.push(std::mem::replace(&mut builder, BlockBuilder::new()));
         }
+
         match payload.map(|read| location.sound(read).ok_or(read)) {
             None => builder.push_location(key, location),
             Some(Ok(payload)) => builder.push(key, &payload),
@@ -390,6 +395,7 @@ fn copied_blocks(
             }
         }
     }
+
     blocks.push(builder);
     blocks.retain(|block| !block.is_empty());
     Ok(blocks)

@@ -89,8 +89,8 @@ fn run(journal: &Journal, first: MessageKey, sizes: &[usize]) -> MessageRange {
 /// What a queue has.
 fn read(store: &Store, journal: &Journal, queue: u32) -> BTreeMap<MessageKey, Vec<u8>> {
     let reader = store.reader().beside(journal.clone());
-    let (mut found, mut in_order) =
-        (BTreeMap::new(), crate::store::MessageReader::new(reader.clone()));
+    let mut found = BTreeMap::new();
+    let mut in_order = crate::store::MessageReader::new(reader.clone());
     let read = store.snapshot().unwrap().beside(journal.clone()).read(|piece| {
         if let crate::store::Piece::Message(key, bytes) = piece
             && key.queue == queue
@@ -112,7 +112,8 @@ fn large_messages_are_found_whatever_is_removed_and_their_segments_are_given_bac
     let mut stayed = 0;
     for seed in 0..20 {
         let mut random = StdRng::seed_from_u64(seed);
-        let (dir, journal) = (tempfile::tempdir().unwrap(), Journal::default());
+        let dir = tempfile::tempdir().unwrap();
+        let journal = Journal::default();
         let mut store = Store::open(dir.path(), OPTIONS).unwrap();
         let mut model: BTreeMap<MessageKey, (Vec<u8>, Location)> = BTreeMap::new();
         let mut next = [0; 3];
@@ -139,6 +140,7 @@ fn large_messages_are_found_whatever_is_removed_and_their_segments_are_given_bac
                 *next += sizes.len() as u64;
                 checkpoint.messages.push(run);
             }
+
             for _ in 0..random.random_range(0..4) {
                 let queue = random.random_range(0..3);
                 let end = next[queue as usize];
@@ -147,6 +149,7 @@ fn large_messages_are_found_whatever_is_removed_and_their_segments_are_given_bac
                 model.retain(|key, _| key.queue != queue || !numbers.contains(&key.number));
                 checkpoint.removed.push(RemovedRange { queue, space: MessageKey::LIVE, numbers });
             }
+
             if random.random_ratio(1, 12) {
                 model.retain(|key, _| key.queue != 1);
                 checkpoint.dropped_queues.push(1);
@@ -158,6 +161,7 @@ fn large_messages_are_found_whatever_is_removed_and_their_segments_are_given_bac
                 drop(store);
                 store = Store::open(dir.path(), OPTIONS).unwrap();
             }
+
             assert_eq!(store.kept_segments().unwrap(), done.kept);
             for queue in 0..3 {
                 let expected = model
@@ -169,6 +173,7 @@ fn large_messages_are_found_whatever_is_removed_and_their_segments_are_given_bac
                     "seed {seed}, round {round}, queue {queue}"
                 );
             }
+
             for segment in
                 done.kept.iter().filter(|segment| Some(**segment) != journal.open_segment())
             {
@@ -183,6 +188,7 @@ fn large_messages_are_found_whatever_is_removed_and_their_segments_are_given_bac
             }
             stayed += done.kept.len();
         }
+
         store.copy_kept(&journal).unwrap();
         assert!(store.kept_segments().unwrap().is_empty());
         journal.recycle(&BTreeSet::new());
@@ -202,7 +208,8 @@ fn large_messages_are_found_whatever_is_removed_and_their_segments_are_given_bac
 
 #[test]
 fn a_damaged_message_in_the_journal_is_named_and_the_others_are_read() {
-    let (dir, journal) = (tempfile::tempdir().unwrap(), Journal::default());
+    let dir = tempfile::tempdir().unwrap();
+    let journal = Journal::default();
     let store = Store::open(dir.path(), OPTIONS).unwrap();
     let run = run(&journal, key(1, 0), &[5_000; 12]);
     let damaged = run.locations[4];
@@ -212,6 +219,7 @@ fn a_damaged_message_in_the_journal_is_named_and_the_others_are_read() {
         ..Checkpoint::default()
     };
     assert_eq!(store.checkpoint(checkpoint, &journal).unwrap().kept.len(), 1);
+
     journal.flip(damaged);
     let reader = store.reader().beside(journal.clone());
     for number in 0..12 {
@@ -220,6 +228,7 @@ fn a_damaged_message_in_the_journal_is_named_and_the_others_are_read() {
             found => assert_eq!(found.unwrap(), Some(payload(key(1, number), 5_000))),
         }
     }
+
     assert_eq!(reader.remains(key(1, 4)).unwrap().len(), 5_000);
     store.copy_kept(&journal).unwrap();
     assert!(
@@ -232,7 +241,8 @@ fn a_damaged_message_in_the_journal_is_named_and_the_others_are_read() {
 #[test]
 fn a_node_has_a_format_of_its_own_only_while_messages_stay_in_its_journal() {
     use super::super::environment::{FORMAT_KEY, NODE_ROW};
-    let (dir, journal) = (tempfile::tempdir().unwrap(), Journal::default());
+    let dir = tempfile::tempdir().unwrap();
+    let journal = Journal::default();
     let store = Store::open(dir.path(), OPTIONS).unwrap();
     let seen_by_older = || {
         let txn = store.environment.read().unwrap();
@@ -254,6 +264,7 @@ fn a_node_has_a_format_of_its_own_only_while_messages_stay_in_its_journal() {
             .unwrap();
         store.note_format(qwerq_core::Format(noted)).unwrap();
         assert_eq!(seen_by_older(), 7);
+
         journal.append(&[0; SEGMENT_BYTES]);
         let dropped = Checkpoint {
             dropped_queues: vec![queue],
@@ -267,13 +278,15 @@ fn a_node_has_a_format_of_its_own_only_while_messages_stay_in_its_journal() {
 
 #[test]
 fn the_format_is_the_first_ones_while_nothing_stays_in_the_journal() {
-    let (dir, journal) = (tempfile::tempdir().unwrap(), Journal::default());
+    let dir = tempfile::tempdir().unwrap();
+    let journal = Journal::default();
     let store = Store::open(dir.path(), OPTIONS).unwrap();
     let format = || {
         let txn = store.environment.read().unwrap();
         store.environment.format(&txn).unwrap()
     };
     assert_eq!(format(), 1);
+
     let checkpoint = Checkpoint {
         messages: vec![run(&journal, key(1, 0), &[5_000; 12])],
         open_segment: journal.open_segment(),
@@ -281,6 +294,7 @@ fn the_format_is_the_first_ones_while_nothing_stays_in_the_journal() {
     };
     store.checkpoint(checkpoint, &journal).unwrap();
     assert_eq!(format(), 3);
+
     let removed = vec![RemovedRange { queue: 1, space: MessageKey::LIVE, numbers: 0..12 }];
     journal.append(&[0; SEGMENT_BYTES]);
     let done = store

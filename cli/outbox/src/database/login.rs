@@ -176,6 +176,7 @@ impl<'a> Login<'a> {
         if self.identity.take().is_none() {
             return false;
         }
+
         self.context.push(format!(
             "the attempt with the client certificate {} failed: {cause}",
             files.certificate.display()

@@ -73,6 +73,7 @@ impl DatabaseArgs {
             return Err(Failure::usage("no database was specified")
                 .next_step("give --database-url, or set QWERQ_DATABASE_URL or DATABASE_URL"));
         };
+
         let mut settings = Settings::parse(&url, &variable).map_err(|why| {
             let form = "percent-encode the special characters of its password; `qwer-q outbox \
                 relay --help` shows a URL";
@@ -84,6 +85,7 @@ impl DatabaseArgs {
                 "warning: the parameter `{name}` of the database's URL has no effect"
             ));
         }
+
         for name in environment::unsupported(&variable) {
             output::note(format!("warning: {name} is not supported, and has no effect"));
         }
@@ -266,6 +268,7 @@ impl Database {
             // if its client leaves earlier.
             self.client.check_connection().await.ok()
         };
+
         // A server that is gone cancels nothing.
         let _ = timeout(CANCEL_TIMEOUT, cancel).await;
         Err(Problem::silent(self.statement_timeout))

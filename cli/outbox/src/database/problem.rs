@@ -104,6 +104,7 @@ impl From<tokio_postgres::Error> for Problem {
                 Failure::failed(format!("cannot use the database: {cause}")).next_step(step),
             );
         };
+
         let Some(refused) = refused_certificate(&error) else { return Problem::unreachable(cause) };
         let step = if refused.is_unsupported {
             &refused.remedy

@@ -81,6 +81,7 @@ pub(crate) async fn check(database: &Database) -> Result<(), Problem> {
             }
         }
     }
+
     if defects.is_empty() {
         return Ok(());
     }

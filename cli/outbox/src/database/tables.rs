@@ -80,21 +80,25 @@ pub(super) async fn check(database: &Database, needs: Needs) -> Result<(), Probl
     for (table, rights) in needs {
         let name = database.tables.name(*table);
         for facts in database.query(FACTS, &[(&name, Type::TEXT), (rights, Type::TEXT)]).await? {
-            let (user, catalog, lacking): (&str, &str, &str) =
-                (facts.try_get(0)?, facts.try_get(1)?, facts.try_get(5)?);
-            let (is_read_only, is_there, hides_rows): (bool, bool, bool) =
-                (facts.try_get(2)?, facts.try_get(3)?, facts.try_get(4)?);
+            let user: &str = facts.try_get(0)?;
+            let catalog: &str = facts.try_get(1)?;
+            let lacking: &str = facts.try_get(5)?;
+            let is_read_only: bool = facts.try_get(2)?;
+            let is_there: bool = facts.try_get(3)?;
+            let hides_rows: bool = facts.try_get(4)?;
             if is_read_only && *rights != "select" {
                 return Err(Problem::passing(
                     Failure::failed("the database is read-only").next_step(NAME_PRIMARY),
                 ));
             }
+
             if !is_there {
                 let failure = Failure::failed(format!(
                     "the user {user} cannot find the table {name} in the database {catalog}"
                 ));
                 return Err(Problem::lasting(failure.next_step(CREATE_TABLES)));
             }
+
             if hides_rows {
                 let failure = Failure::failed(format!(
                     "row security may hide rows of {name} from the user {user}"
@@ -105,11 +109,13 @@ pub(super) async fn check(database: &Database, needs: Needs) -> Result<(), Probl
                 );
                 return Err(Problem::lasting(failure.next_step(step)));
             }
+
             if !lacking.is_empty() {
                 grants.push(format!("grant {lacking} on {name} to {user};"));
             }
         }
     }
+
     if grants.is_empty() {
         return Ok(());
     }

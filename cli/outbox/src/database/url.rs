@@ -101,6 +101,7 @@ impl Settings {
         }) {
             return Err("has its password inside another part".to_owned());
         }
+
         if given.iter().any(|(name, value)| {
             name != "password" && value.to_ascii_lowercase().contains("sslmode=")
         }) {
@@ -108,6 +109,7 @@ impl Settings {
                 ?, and the others an &"
                 .to_owned());
         }
+
         // libpq still takes this older way to ask for TLS, as a parameter and as a variable.
         let older = |value: Option<String>| {
             value.filter(|value| value != "0" && value != "false").map(|_| "require".to_owned())
@@ -116,6 +118,7 @@ impl Settings {
         if let Some(ssl) = given.remove("ssl").or(required) {
             given.entry("sslmode".to_owned()).or_insert(ssl);
         }
+
         environment::complete(&mut given, variable)?;
         if let Some(mode) = older(variable("PGREQUIRESSL")) {
             given.entry("sslmode".to_owned()).or_insert(mode);
@@ -125,6 +128,7 @@ impl Settings {
                 sslmode=verify-full instead"
                 .to_owned());
         }
+
         let servers = servers(&mut given)?;
         let config = config(&mut given)?;
         let binds_channel = config.get_channel_binding() == ChannelBinding::Require;
@@ -144,6 +148,7 @@ impl Settings {
             .filter(|_| config.get_password().is_none());
         let targets =
             Target::parse(given.remove("target_session_attrs").as_deref().unwrap_or("any"))?;
+
         // Only the defaults of these are supported, but other values add no protection.
         let not_default =
             [("sslnegotiation", "postgres"), ("sslsni", "1")].map(|(name, default)| {
@@ -158,6 +163,7 @@ impl Settings {
             .into_keys()
             .filter(|name| !HARMLESS.iter().any(|harmless| name.starts_with(harmless)))
             .collect();
+
         // To ignore one of these could mean less protection than the user has asked for.
         if let Some(name) = ignored.iter().find(|name| {
             name.starts_with("ssl") || name.starts_with("tls") || *name == "require_auth"
@@ -167,6 +173,7 @@ impl Settings {
                  supported"
             ));
         }
+
         Ok(Settings {
             servers,
             config,
@@ -194,6 +201,7 @@ fn of_url(scheme: &str, rest: &str) -> Result<Parameters, String> {
     if !["postgres", "postgresql", "postgis", "pgsql"].contains(&product) {
         return Err("does not begin with postgres://".to_owned());
     }
+
     // A password may have a `?`, an `@` or a `/` that nobody has encoded.
     let begins_query =
         |at: &usize| rest[at + 1..].split_once('=').is_some_and(|(name, _)| is_name(name));
@@ -206,7 +214,8 @@ fn of_url(scheme: &str, rest: &str) -> Result<Parameters, String> {
     let (user, password) = login.split_once(':').unwrap_or((login, ""));
     let (hosts, name) = address.trim_end_matches('?').split_once('/').unwrap_or((address, ""));
     let (hosts, ports): (Vec<&str>, Vec<&str>) = hosts.split(',').map(host_and_port).unzip();
-    let (hosts, ports) = (hosts.join(","), ports.join(","));
+    let hosts = hosts.join(",");
+    let ports = ports.join(",");
     let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
     let parts = [
         ("user", user),
@@ -217,6 +226,7 @@ fn of_url(scheme: &str, rest: &str) -> Result<Parameters, String> {
     ];
     let mut given: Parameters =
         parts.into_iter().map(|(name, value)| (name.to_owned(), decoded(value))).collect();
+
     // SQLAlchemy names its driver in the scheme. It and JDBC encode a query as a form.
     let is_form = scheme.contains(['+', ':']);
     let mut query_hosts = Vec::new();
@@ -235,6 +245,7 @@ fn of_url(scheme: &str, rest: &str) -> Result<Parameters, String> {
         if value.contains('@') && !may_have_at {
             return Err("has an @ in a parameter".to_owned());
         }
+
         let name = name.to_ascii_lowercase();
         let plus_is_space = match name.as_str() {
             // `-c+` is never valid for libpq, so it reveals a form behind a plain scheme.
@@ -266,6 +277,7 @@ fn add_query_hosts(given: &mut Parameters, addresses: &[String], is_form: bool) 
     if has_ports {
         given.insert("port".to_owned(), ports.join(","));
     }
+
     // For libpq, the last value of a repeated parameter wins.
     if has_ports || (is_form && hosts.len() > 1) {
         given.insert("host".to_owned(), hosts.join(","));
@@ -286,7 +298,8 @@ fn of_words(mut rest: &str) -> Option<Parameters> {
         let (name, after) = rest.split_once('=').filter(|(name, _)| is_name(name.trim_end()))?;
         let after = after.trim_start();
         let is_quoted = after.starts_with('\'');
-        let (mut characters, mut value) = (after[usize::from(is_quoted)..].chars(), String::new());
+        let mut characters = after[usize::from(is_quoted)..].chars();
+        let mut value = String::new();
         loop {
             match characters.next() {
                 Some('\\') => value.push(characters.next()?),
@@ -310,6 +323,7 @@ fn servers(given: &mut Parameters) -> Result<Vec<Server>, String> {
     if !addresses.is_empty() && addresses.split(',').count() != hosts.split(',').count() {
         return Err("needs one hostaddr for each host".to_owned());
     }
+
     let ports = given.remove("port").unwrap_or_default();
     let ports: Vec<&str> = ports.split(',').collect();
     let server = |(at, host): (usize, &str)| -> Result<Server, String> {
@@ -337,12 +351,14 @@ fn config(given: &mut Parameters) -> Result<Config, String> {
     if let Some(password) = given.remove("password") {
         config.password(password);
     }
+
     if let Some(name) = given.remove("dbname") {
         config.dbname(name);
     }
     if let Some(options) = given.remove("options") {
         config.options(options);
     }
+
     config.application_name(
         given.remove("application_name").unwrap_or_else(|| "qwer-q outbox".to_owned()),
     );
@@ -381,6 +397,7 @@ fn tls(
     if mode != Mode::Disable && (accepts_invalid == Some(false) || is_system) {
         mode = Mode::VerifyFull;
     }
+
     // As in libpq, a CA file verifies the server in every mode. Other drivers can opt out.
     let opts_out = asked.as_deref() == Some("no-verify") || accepts_invalid == Some(true);
     let authorities = match authorities {
@@ -391,6 +408,7 @@ fn tls(
     if asked.as_deref() == Some("require") && authorities.is_some() {
         mode = mode.max(Mode::VerifyCa);
     }
+
     if mode == Mode::VerifyCa && authorities.is_none() {
         return Err("has sslmode=verify-ca, which needs sslrootcert=FILE".to_owned());
     }
@@ -440,13 +458,11 @@ mod tests {
 
     fn read(text: &str) -> Result<String, String> {
         let settings = Settings::parse(text, &|_| None)?;
-        let (config, servers) = (
-            &settings.config,
-            settings.servers.iter().map(Server::to_string).collect::<Vec<_>>().join(","),
-        );
+        let config = &settings.config;
+        let servers = settings.servers.iter().map(Server::to_string).collect::<Vec<_>>().join(",");
         let password = String::from_utf8_lossy(config.get_password().unwrap_or_default());
-        let (user, name) =
-            (config.get_user().unwrap_or_default(), config.get_dbname().unwrap_or_default());
+        let user = config.get_user().unwrap_or_default();
+        let name = config.get_dbname().unwrap_or_default();
         let more = settings.search_path.iter().chain(&settings.ignored).cloned();
         let more =
             more.chain(settings.tls.authorities.iter().map(|file| file.display().to_string()));

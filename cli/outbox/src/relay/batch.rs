@@ -74,6 +74,7 @@ pub(super) async fn send(
     if let Err(error) = in_time(contracts.prepare(target, queue, &rows)).await {
         return Outcome { stop: Some(error.into()), ..outcome };
     }
+
     let mut ready = Vec::with_capacity(rows.len());
     for row in rows {
         match message::of_row(row, contracts) {
@@ -81,6 +82,7 @@ pub(super) async fn send(
             Err(refused) => outcome.refused.push(refused),
         }
     }
+
     // The release that introduced broker ids also introduced a contract per message.
     let mixes_versions = broker.broker_id().is_some();
     let mut runs: VecDeque<&[Outgoing]> =
@@ -102,6 +104,7 @@ pub(super) async fn send(
             outcome.sent.extend(run.iter().map(|row| (row.id, row.sent_as.clone())));
             continue;
         }
+
         // Nothing may overtake a row that has to wait.
         if let Some(at) = verdicts.iter().position(|verdict| matches!(verdict, Verdict::Waits(_))) {
             runs.clear();
@@ -109,6 +112,7 @@ pub(super) async fn send(
                 outcome.stop = Some(error.into());
             }
         }
+
         match (run, &verdicts[..]) {
             ([row], [Verdict::Refused(error)]) => outcome.refused.push(refused(row, error)),
             _ => parts(run, &verdicts).into_iter().rev().for_each(|part| runs.push_front(part)),

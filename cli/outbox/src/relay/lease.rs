@@ -80,7 +80,8 @@ impl Lease {
         }
         self.rebind = false;
 
-        let (asked, seconds) = (Instant::now(), self.length.as_secs_f64());
+        let asked = Instant::now();
+        let seconds = self.length.as_secs_f64();
         let parameters: &Parameters<'_> = &[
             (&self.holder, Type::TEXT),
             (&seconds, Type::FLOAT8),

@@ -67,7 +67,8 @@ mod tests {
     use super::*;
 
     fn convert(options: &str) -> Result<PublishOptions, String> {
-        let (sent_as, options) = ("abcdefgh70000.65535".to_owned(), Some(options.to_owned()));
+        let sent_as = "abcdefgh70000.65535".to_owned();
+        let options = Some(options.to_owned());
         let row = Claimed {
             id: 1,
             sent_as,

@@ -125,8 +125,8 @@ pub(crate) fn run(args: &RelayArgs) -> Result<(), Failure> {
         let figures = Arc::new(Figures::default());
         let address = monitor::serve(args.bind, args.metrics_port, Arc::clone(&figures)).await?;
         say(format!("the relay has started: http {address}"))?;
-        let (lease, rounds) =
-            (Lease::new(args.lease, args.rebind), Rounds::new(args.poll, Arc::clone(&figures)));
+        let lease = Lease::new(args.lease, args.rebind);
+        let rounds = Rounds::new(args.poll, Arc::clone(&figures));
         Relay {
             args,
             settings,
@@ -188,7 +188,8 @@ struct Relay<'a> {
 
 impl Relay<'_> {
     async fn run(mut self) -> Result<(), Failure> {
-        let (stop, mut wait) = (self.stop.clone(), *RETRY.start());
+        let stop = self.stop.clone();
+        let mut wait = *RETRY.start();
         let outcome = loop {
             let connected = tokio::select! {
                 biased;
@@ -201,6 +202,7 @@ impl Relay<'_> {
             if problem.lasts && !self.has_worked {
                 break Err(problem.failure);
             }
+
             wait =
                 if self.warned.is_none() { *RETRY.start() } else { (wait * 2).min(*RETRY.end()) };
             self.warn(&problem.failure);
@@ -270,6 +272,7 @@ impl Relay<'_> {
                 self.figures.has_broker.store(true, Relaxed);
                 self.figures.works.store(self.lease.until().is_some(), Relaxed);
             }
+
             match self.lease.until() {
                 Some(until) if next_step <= Instant::now() => {
                     let target =
@@ -283,6 +286,7 @@ impl Relay<'_> {
                     next_step = self.lease.due();
                 }
             }
+
             self.has_worked = true;
             if began.elapsed() > *RETRY.end() {
                 self.warned = None;

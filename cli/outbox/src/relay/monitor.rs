@@ -104,10 +104,8 @@ impl Figures {
             ),
         ];
         let family = |(name, help, value): (&str, &str, Option<f64>)| {
-            let (kind, name) = (
-                if name.ends_with("_total") { "counter" } else { "gauge" },
-                format!("qwerq_relay_{name}"),
-            );
+            let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+            let name = format!("qwerq_relay_{name}");
             let sample = value.map_or_else(String::new, |value| format!("{name} {value}\n"));
             format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{sample}")
         };
@@ -165,6 +163,7 @@ async fn accept(listener: TcpListener, figures: Arc<Figures>) {
             sleep(Duration::from_millis(100)).await;
             continue;
         };
+
         let figures = Arc::clone(&figures);
         let service = service_fn(move |request: Request<Incoming>| {
             std::future::ready(Ok::<_, Infallible>(figures.answer(request.uri().path())))

@@ -63,12 +63,14 @@ pub(super) fn parse(json: &str) -> Result<PublishOptions, String> {
     if let Some(Text(lane)) = given.lane {
         options = options.lane(lane);
     }
+
     if let Some(Text(text)) = given.priority {
         options = options.priority(priority(&text)?);
     }
     if let Some(Text(key)) = given.delay_key {
         options = options.delay_key(key);
     }
+
     if let Some(Text(key)) = given.unique_key {
         options = options.unique_key(key);
     }

@@ -114,6 +114,7 @@ impl Rounds {
         let turn = self.turn(database, target, &head).await;
         round.has_more |= turn.as_ref().is_ok_and(|has_more| *has_more);
         round.oldest_ms = round.oldest_ms.max(head.age_ms);
+
         // The round goes on after a failure. So a queue whose statements always fail starves no
         // other.
         self.round = Some(Round { after: Some(head.queue), ..round });
@@ -141,6 +142,7 @@ impl Rounds {
             queue.hold = None;
             queue.contracts.stop_waiting();
         }
+
         self.figures.held_queues.store(
             self.queues.values().filter(|queue| queue.hold.is_some()).count() as u64,
             Relaxed,
@@ -152,6 +154,7 @@ impl Rounds {
         if round.has_more {
             return Duration::ZERO;
         }
+
         // Dead rows that an old snapshot keeps make each look slow. Then the relay looks less
         // often.
         self.poll
@@ -211,6 +214,7 @@ impl Queue {
             self.delete_sent(scope, figures).await?;
             return Ok(true);
         }
+
         let unread = refused_unread(head);
         if !unread.is_empty() {
             refuse(scope, &unread, figures).await?;
@@ -291,6 +295,7 @@ fn refused_unread(head: &Head) -> Vec<Refused> {
             .map(|row| refused(row, ErrorCode::InvalidName, format!("`queue` is wrong: {why}")))
             .collect();
     }
+
     let too_large = |row: &Seen| {
         refused(
             row,
@@ -305,7 +310,8 @@ async fn refuse(scope: Scope<'_>, refused: &[Refused], figures: &Figures) -> Res
     let Some(first) = refused.first() else { return Ok(()) };
     rows::refuse(scope, refused).await?;
     figures.refused.fetch_add(refused.len() as u64, Relaxed);
-    let (table, error) = (&scope.database.tables.refused, rows::storable(&first.error));
+    let table = &scope.database.tables.refused;
+    let error = rows::storable(&first.error);
     tracing::warn!(
         queue = %excerpt(scope.queue), rows = refused.len(), id = first.id,
         "moved to {table}: {}: {error}", first.code

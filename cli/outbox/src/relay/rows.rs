@@ -108,6 +108,7 @@ pub(super) async fn look(
     );
     let is_wanted =
         held.map_or_else(|| "true".to_owned(), |queue| format!("head.queue <> {}", literal(queue)));
+
     // Measuring a JSON value decompresses it. PostgreSQL evaluates `sized` lazily, so it stops at
     // the first row that exceeds the batch.
     let statements = format!(
@@ -170,10 +171,12 @@ pub(super) async fn claim(
         database.tables.outbox
     );
     let ids: Vec<i64> = rows.iter().map(|row| row.id).collect();
+
     // Only these use up numbers. Otherwise a queue that is held for long would leave its old keys
     // beyond the look-back.
     let without_key: Vec<i64> = rows.iter().filter(|row| !row.has_key).map(|row| row.id).collect();
-    let ((first, last), number) = (range(&ids), keys.take(without_key.len()));
+    let (first, last) = range(&ids);
+    let number = keys.take(without_key.len());
     let parameters: &Parameters<'_> = &[
         (&queue, Type::TEXT),
         (&first, Type::INT8),

@@ -57,6 +57,7 @@ fn broker(text: &str) -> Result<String, String> {
         return with_port(rest.trim_end_matches('/'), qwerq_proto::BROKER_PORT)
             .map(|address| format!("{TLS_SCHEME}{address}"));
     }
+
     // The port of HTTP is none of the broker's.
     let rest = rest.split(['/', '#']).next().unwrap_or_default();
     let host = rest.strip_suffix(&format!(":{}", qwerq_proto::HTTP_PORT)).unwrap_or(rest);
@@ -77,6 +78,7 @@ pub fn with_port(text: &str, port: u16) -> Result<String, String> {
             "'{text}' is a number without a host; write localhost:{text} if it is the port"
         ));
     }
+
     let (host, given) = match text.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         Some((inside, "")) => (ipv6_host(inside), None),
         Some((inside, behind)) => {
@@ -99,11 +101,13 @@ pub fn with_port(text: &str, port: u16) -> Result<String, String> {
     if host.is_empty() {
         return Err(format!("'{text}' has no host; write localhost{text}"));
     }
+
     if host.contains(|c: char| c.is_whitespace() || matches!(c, '/' | '\\' | '"' | '\'')) {
         return Err(format!(
             "'{text}' is not an address; write HOST:PORT, such as localhost:{port}"
         ));
     }
+
     match given.map(str::parse::<u16>) {
         None => Ok(format!("{host}:{port}")),
         Some(Ok(given @ 1..)) => Ok(format!("{host}:{given}")),

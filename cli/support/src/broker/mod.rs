@@ -75,12 +75,14 @@ impl BrokerArgs {
         if self.broker.split(',').any(|address| address::bare(address).1) {
             builder = builder.tls();
         }
+
         if let Some(file) = &self.tls_ca {
             builder = builder.tls_ca(file);
         }
         if let Some(name) = &self.tls_server_name {
             builder = builder.tls_server_name(name);
         }
+
         builder.token(
             self.auth_token.as_ref().map(|token| text::token(token.expose())).unwrap_or_default(),
         )
@@ -190,6 +192,7 @@ pub fn failure(error: qwerq::Error, queue: Option<&str>) -> Failure {
                     .context(format!("broker: {}", connect.addr))
                     .next_step(&refused.remedy);
             }
+
             if let Some(file) = unusable_file(&connect.source) {
                 return Failure::usage(file.to_string())
                     .next_step("pass a PEM file with the CA that signed the broker's certificate");

@@ -51,6 +51,7 @@ impl RecordPages {
                 Findings::advice_for(&queue)
             ));
         }
+
         if let Some(step) = &page.searched {
             self.report.step(step);
         }

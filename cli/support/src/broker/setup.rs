@@ -90,6 +90,7 @@ pub async fn read(client: &Client, wants: impl Fn(&str) -> bool) -> Result<Found
             queue.labels = labels.into_iter().map(|label| (label.name, label.value)).collect();
         }
     }
+
     let schedules = match client.list_schedules(None).await {
         Err(error) if error.code() == Some(ErrorCode::Unsupported) => Vec::new(),
         listed => listed?,
@@ -115,6 +116,7 @@ pub async fn read(client: &Client, wants: impl Fn(&str) -> bool) -> Result<Found
             queue.schedules.insert(info.name.clone(), schedule(info));
         }
     }
+
     let other_jobs = others
         .iter()
         .filter(|(info, _)| info.depth > 0 && router::name_of(info).is_some())

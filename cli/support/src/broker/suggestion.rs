@@ -41,6 +41,7 @@ pub fn add_to(failure: Failure, matches: &ArgMatches) -> Failure {
         });
         return of_router(failure, &missing, &jobs);
     }
+
     match alike(&missing, &names) {
         Some(alike) => failure.context(format!("did you mean {alike}?")),
         None => failure,

@@ -74,11 +74,13 @@ impl<L: Iterator<Item = Numbered>> JsonTexts<L> {
         if self.open.as_ref().is_some_and(|open| open.ends_before(&line)) {
             self.close();
         }
+
         if self.open.is_none() && !self.begin(number, &line) {
             return;
         }
         let Some(open) = &mut self.open else { return };
         open.add(&line, self.bytes_max);
+
         // Text that only looks like JSON at first must not wait for an end.
         let is_text = self.form == Form::LinesOrJson
             && open.lines.is_power_of_two()
@@ -90,7 +92,8 @@ impl<L: Iterator<Item = Numbered>> JsonTexts<L> {
 
     /// Opens a value, or deals with a line that begins none.
     fn begin(&mut self, number: u64, line: &str) -> bool {
-        let (content, indentation) = (line.trim(), indentation(line));
+        let content = line.trim();
+        let indentation = indentation(line);
         match self.broken {
             _ if content.is_empty() => {}
             _ if self.form == Form::Lines => self.ready.push_back((number, Ok(line.to_owned()))),
@@ -122,6 +125,7 @@ impl<L: Iterator<Item = Numbered>> JsonTexts<L> {
         if self.form == Form::LinesOrJson && failure.is_none() {
             self.form = if lines > 1 && values.is_ok() { Form::Json } else { Form::Lines };
         }
+
         self.broken = (failure.is_some() || values.is_err()).then_some((number, indentation));
         match (failure, values) {
             (Some(failure), _) => self.ready.push_back((number, Err(failure))),
@@ -131,7 +135,8 @@ impl<L: Iterator<Item = Numbered>> JsonTexts<L> {
                 self.ready.extend(lines.map(|(number, line)| (number, Ok(line.to_owned()))));
             }
             (None, Ok(values)) => {
-                let (mut number, mut counted) = (number, 0);
+                let mut number = number;
+                let mut counted = 0;
                 for value in values {
                     let start = value.as_ptr().addr() - text.as_ptr().addr();
                     number += text[counted..start].matches('\n').count() as u64;
@@ -143,8 +148,8 @@ impl<L: Iterator<Item = Numbered>> JsonTexts<L> {
             (None, Err(error)) => {
                 let why = error.to_string();
                 let why = why.rsplit_once(" at line ").map_or(&*why, |(why, _)| why);
-                let (line, column) =
-                    (number + error.line().saturating_sub(1) as u64, error.column());
+                let line = number + error.line().saturating_sub(1) as u64;
+                let column = error.column();
                 let last = number + lines - 1;
                 self.ready.push_back((
                     number,
@@ -184,7 +189,8 @@ impl Open {
     }
 
     fn add(&mut self, line: &str, bytes_max: usize) {
-        let (mut is_in_string, mut is_escaped) = (false, false);
+        let mut is_in_string = false;
+        let mut is_escaped = false;
         for byte in line.bytes().filter(|byte| !byte.is_ascii_whitespace()) {
             match byte {
                 _ if is_escaped => is_escaped = false,
@@ -198,6 +204,7 @@ impl Open {
             }
             self.last = if is_in_string { b'"' } else { byte };
         }
+
         // A first line that is broken in itself has no further ones.
         if self.lines == 0 && !self.brackets.is_empty() && (is_in_string || !is_unfinished(line)) {
             self.brackets.clear();
@@ -210,6 +217,7 @@ impl Open {
             )));
             self.text = String::new();
         }
+
         if self.failure.is_none() {
             self.text.extend([if self.lines == 0 { "" } else { "\n" }, line]);
         }

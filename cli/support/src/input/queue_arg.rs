@@ -267,6 +267,7 @@ impl FromArgMatches for QueueAndBodyArgs {
         };
         let queue = required(queue(matches, how)?)?;
         let body = matches.get_one::<String>(id::BODY).cloned();
+
         // A command need not have all of them.
         let source = id::SOURCES.iter().find(|id| matches.try_contains_id(id).unwrap_or(false));
         match source {

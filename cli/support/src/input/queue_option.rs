@@ -247,6 +247,7 @@ mod tests {
                 Some(full)
             );
         }
+
         let backoff = set("retry-backoff", "2s").expect("one wait");
         assert_eq!(
             (backoff.retry_backoff_first_ms, backoff.retry_backoff_max_ms),

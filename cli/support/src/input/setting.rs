@@ -68,6 +68,7 @@ fn argument<S: Setting + ?Sized>(setting: &'static S, help: String) -> Arg {
         .value_name(setting.placeholder())
         .help(help)
         .value_parser(check);
+
     // The flag without a value means true.
     let is_switch = setting.placeholder() == "true|false" && setting.default() == "false";
     let argument = if is_switch {

@@ -76,7 +76,9 @@ impl Lines {
         if self.is_over {
             return Ok(None);
         }
-        let (mut line, mut length) = (Vec::new(), 0);
+
+        let mut line = Vec::new();
+        let mut length = 0;
         loop {
             let there = match input.fill_buf() {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
@@ -84,8 +86,8 @@ impl Lines {
             };
             let end = there.iter().position(|byte| *byte == b'\n');
             let part = &there[..end.unwrap_or(there.len())];
-            let (is_end, used) =
-                (there.is_empty() || end.is_some(), end.map_or(there.len(), |end| end + 1));
+            let is_end = there.is_empty() || end.is_some();
+            let used = end.map_or(there.len(), |end| end + 1);
             self.is_over = there.is_empty();
             let is_last = self.is_over && length == 0;
             length += part.len();
@@ -94,6 +96,7 @@ impl Lines {
             } else {
                 line = Vec::new();
             }
+
             input.consume(used);
             match is_end {
                 _ if is_last => return Ok(None),
@@ -154,6 +157,7 @@ fn decoded<'a>(mut input: impl Read + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
         // Without a mark, text of Western letters shows by its zeros (RFC 4627, section 3).
         is_over = input.by_ref().take(2).read_to_end(&mut start)? < 2;
     }
+
     let (order, mark) = match start[..] {
         [0xff, 0xfe, ..] => (Some(Order::Little), 2),
         [0xfe, 0xff, ..] => (Some(Order::Big), 2),
@@ -161,6 +165,7 @@ fn decoded<'a>(mut input: impl Read + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
         [0, 1..=255, 0, 1..=255] => (Some(Order::Big), 0),
         _ => (None, 0),
     };
+
     // Do not read from a terminal again after EOF.
     let rest = input.take(if is_over { 0 } else { u64::MAX });
     let rest =

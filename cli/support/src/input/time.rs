@@ -82,6 +82,7 @@ mod tests {
         ] {
             assert_eq!(before(text, now), Ok(at_ms(ms)), "{text}");
         }
+
         assert!(before("yesterday", now).is_err());
         assert!(parse("10m").is_err());
         assert_eq!(format(now), "2026-12-01T11:48:03.250Z");

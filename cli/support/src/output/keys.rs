@@ -156,6 +156,7 @@ fn quoted(text: &str) -> String {
     if text.contains(['"', '\\']) && !text.contains('\'') && !text.contains(is_odd) {
         return format!("'{text}'");
     }
+
     let escaped = text.chars().map(|character| match character {
         '"' | '\\' => format!("\\{character}"),
         '\n' => "\\n".to_owned(),

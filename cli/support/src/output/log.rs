@@ -147,6 +147,7 @@ impl Shared {
             drop(lines);
             let written = out.write_all(&line);
             let mut lines = self.lock();
+
             // A full disk or closed pipe loses the line. The loss is reported with the next line.
             if written.is_err() {
                 self.dropped.fetch_add(1, Ordering::Relaxed);
@@ -154,6 +155,7 @@ impl Shared {
             } else {
                 lines.missing += std::mem::take(&mut lines.lost);
             }
+
             lines.writing = false;
             lines.written += 1;
             drop(lines);
@@ -279,6 +281,7 @@ mod tests {
         for _ in 0..10 {
             log.line(&long);
         }
+
         // Nobody reads: this returns all the same.
         log.flush();
         let dropped = log.dropped().load(Ordering::Relaxed);

@@ -96,10 +96,8 @@ impl MessageLines {
         queue: &str,
         tracked: &wire::Tracked,
     ) -> Result<TrackedMessage, Failure> {
-        let (version, result_version) = (
-            tracked.message.as_ref().map_or(0, |message| message.schema_version),
-            tracked.result_version,
-        );
+        let version = tracked.message.as_ref().map_or(0, |message| message.schema_version);
+        let result_version = tracked.result_version;
         let message_type = self.descriptor(client, queue, version).await?.cloned();
         let result = match self.results.entry(result_version) {
             Entry::Occupied(known) => known.into_mut(),

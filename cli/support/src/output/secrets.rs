@@ -48,6 +48,7 @@ pub fn hidden_in_usage(error: &clap::Error) -> Option<String> {
             shown = shown.replace(&word[at..], &format!("{PASSWORD_KEY}{}", secret::HIDDEN));
         }
     }
+
     for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand]
     {
         if let Some(ContextValue::String(word)) = error.get(kind) {

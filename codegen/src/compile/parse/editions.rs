@@ -19,8 +19,8 @@ impl Walk<'_> {
             return;
         }
         let texts = self.tokens.iter().skip(2).take_while(|token| token.kind == TokenKind::Text);
-        let (count, name) =
-            (texts.clone().count(), texts.map(|text| self.content(text)).collect::<String>());
+        let count = texts.clone().count();
+        let name = texts.map(|text| self.content(text)).collect::<String>();
         self.found.syntax = match name.as_str() {
             "2023" if self.sign(1) == b'=' => Some(Syntax::Edition2023),
             "2024" if self.sign(1) == b'=' => Some(Syntax::Edition2024),
@@ -46,6 +46,7 @@ impl Walk<'_> {
         if !matches!(scope, Scope::File | Scope::Message) {
             return start;
         }
+
         let is_type =
             matches!(self.word(start + 1), "message" | "enum") && !self.word(start + 2).is_empty();
         match (self.found.syntax == Some(Syntax::Edition2024), is_type) {
@@ -96,6 +97,7 @@ impl Walk<'_> {
                 `features.message_encoding = DELIMITED` on its field",
             );
         }
+
         match word {
             "optional" => self.refuse(
                 start,

@@ -62,7 +62,10 @@ impl Edits {
         self.0.sort_by_key(|edit| edit.start);
         let mut edited = String::with_capacity(text.len() + 8 * self.0.len());
         let mut columns = Vec::with_capacity(self.0.len());
-        let (mut copied, mut line, mut line_start) = (0, 0, 0);
+        let mut copied = 0;
+        let mut line = 0;
+        let mut line_start = 0;
+
         // If two edits overlap, the first wins.
         for edit in self.0 {
             if edit.start < copied {
@@ -73,6 +76,7 @@ impl Edits {
                 line += between.matches('\n').count();
                 line_start = edited.len() + last + 1;
             }
+
             edited.push_str(between);
             columns.push(Column {
                 line,
@@ -108,7 +112,8 @@ impl Edited<'_> {
     pub(super) fn original_column(&self, line: usize, column: usize) -> usize {
         let from = self.columns.partition_point(|edit| edit.line < line);
         // Bytes added and removed by earlier edits on this line.
-        let (mut added, mut taken) = (0, 0);
+        let mut added = 0;
+        let mut taken = 0;
         for edit in self.columns[from..]
             .iter()
             .take_while(|edit| edit.line == line && edit.column <= column)

@@ -46,6 +46,7 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Parsed, SourceError> {
     if let Some((at, import)) = found.bad_import {
         return Err(SourceError::bad_import(name, lines.place(at), &import));
     }
+
     let mut edits = found.edits;
     // `protox` drops blank lines in block comments. A leading asterisk preserves the line without
     // becoming part of the comment.
@@ -92,6 +93,7 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Parsed, SourceError> {
         Edition { syntax, option_imports: found.option_imports, visibility, retains_options }
     });
     let breaches: Vec<Breach> = found.breaches.into_iter().chain(control).map(breach).collect();
+
     // No release accepted violations in an edition file, so they are always errors.
     if let Some(breach) = breaches.first().filter(|_| edition.is_some()) {
         return Err(SourceError::of_breach(breach));

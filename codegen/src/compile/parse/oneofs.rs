@@ -20,6 +20,7 @@ fn of_message(message: &mut DescriptorProto) {
     if is_synthetic.is_empty() {
         return;
     }
+
     let written = (0..)
         .zip(&message.oneof_decl)
         .filter(|(at, _)| !is_synthetic.contains(at))

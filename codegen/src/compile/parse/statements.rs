@@ -211,6 +211,7 @@ impl<'a> Walk<'a> {
                 }
                 continue;
             }
+
             let number = self
                 .text(at)
                 .parse::<i64>()
@@ -283,7 +284,8 @@ impl<'a> Walk<'a> {
         let is_option = self.word(start) == "option";
         let mut depth = 0usize;
         for at in start..end.min(self.tokens.len()) {
-            let (kind, offset) = (self.tokens[at].kind, self.tokens[at].start);
+            let kind = self.tokens[at].kind;
+            let offset = self.tokens[at].start;
             match kind {
                 TokenKind::Sign(b'[' | b'{') => {
                     // A list of messages needs no colon in front.
@@ -330,7 +332,8 @@ impl<'a> Walk<'a> {
     }
 
     fn number(&mut self, at: usize) {
-        let (text, Token { start, end, .. }) = (self.text(at), self.tokens[at]);
+        let text = self.text(at);
+        let Token { start, end, .. } = self.tokens[at];
         if self
             .tokens
             .get(at + 1)
@@ -340,6 +343,7 @@ impl<'a> Walk<'a> {
                 .breaches
                 .push((start, "a space is needed between a number and a word".to_owned()));
         }
+
         // A literal too large for an integer is a float.
         if !text.starts_with('0')
             && text.bytes().all(|byte| byte.is_ascii_digit())
@@ -351,11 +355,13 @@ impl<'a> Walk<'a> {
 
     /// Rewrites escapes that `protox` does not support into equivalent ones.
     fn escapes(&mut self, at: usize) {
-        let (text, Token { start, .. }) = (self.text(at), self.tokens[at]);
+        let text = self.text(at);
+        let Token { start, .. } = self.tokens[at];
         let mut rest = text;
         while let Some(found) = rest.find('\\') {
             let escape = &rest[found..];
-            let (offset, mut length) = (start + text.len() - escape.len(), 2);
+            let offset = start + text.len() - escape.len();
+            let mut length = 2;
             let octal = escape.as_bytes().get(1..4).filter(|digits| {
                 digits[0] >= b'4' && digits.iter().all(|digit| (b'0'..=b'7').contains(digit))
             });
@@ -367,6 +373,7 @@ impl<'a> Walk<'a> {
                     ((octal[0] - b'4' + b'0') as char).to_string(),
                 );
             }
+
             if let Some(letter) = surrogates(escape) {
                 length = 12;
                 self.found.edits.replace(offset, offset + length, format!("\\U{letter:08x}"));
@@ -383,7 +390,8 @@ impl<'a> Walk<'a> {
         with: &str,
         original: Original,
     ) {
-        let (start, end) = (self.tokens[from].start, self.tokens[to - 1].end);
+        let start = self.tokens[from].start;
+        let end = self.tokens[to - 1].end;
         self.found.edits.replace(start, end, with);
         self.found.originals.push((start, original));
     }

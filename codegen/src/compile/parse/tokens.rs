@@ -121,6 +121,7 @@ fn number_end(bytes: &[u8], start: usize) -> usize {
             + 2
             + bytes[start + 2..].iter().take_while(|byte| byte.is_ascii_hexdigit()).count();
     }
+
     let mut end = digits(start);
     if bytes.get(end) == Some(&b'.') {
         end = digits(end + 1);

@@ -38,7 +38,8 @@ pub(super) fn align(rows: &[Row]) -> Vec<String> {
 /// lines around it.
 fn widths(rows: &[Row]) -> Vec<Vec<usize>> {
     // The width of each run, and by column the run that the present line belongs to.
-    let (mut runs, mut open): (Vec<usize>, Vec<usize>) = (Vec::new(), Vec::new());
+    let mut runs: Vec<usize> = Vec::new();
+    let mut open: Vec<usize> = Vec::new();
     let mut runs_of = Vec::with_capacity(rows.len());
     for row in rows {
         let padded = match row {
@@ -79,14 +80,17 @@ pub(super) fn sections(rows: Vec<(Row, Option<usize>)>) -> Vec<Row> {
     const SMALL: usize = 40;
     const RATIO: f64 = 2.5;
     let mut out = Vec::with_capacity(rows.len());
-    let (mut previous, mut logarithms, mut count, mut after_comment) =
-        (None, 0.0_f64, 0_u32, false);
+    let mut previous = None;
+    let mut logarithms = 0.0_f64;
+    let mut count = 0_u32;
+    let mut after_comment = false;
     for (row, size) in rows {
         let Some(size) = size else {
             out.push(row);
             after_comment = true;
             continue;
         };
+
         if let Some(previous) = previous {
             let breaks = if count == 0 || (previous <= SMALL && size <= SMALL) {
                 false
@@ -102,6 +106,7 @@ pub(super) fn sections(rows: Vec<(Row, Option<usize>)>) -> Vec<Row> {
                 (logarithms, count) = (0.0, 0);
             }
         }
+
         logarithms += f64::from(u32::try_from(size).unwrap_or(u32::MAX)).ln();
         count += 1;
         (previous, after_comment) = (Some(size), false);

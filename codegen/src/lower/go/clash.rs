@@ -43,6 +43,7 @@ pub(super) fn check(
         }
         renamed(&source, index, diagnostics);
     }
+
     let mut names: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for (import_path, name) in declared.into_keys() {
         names.entry(import_path.to_owned()).or_default().insert(name);
@@ -87,7 +88,8 @@ fn renamed(source: &Source<'_>, index: &Index<'_>, diagnostics: &mut Diagnostics
             .into_iter()
             .filter(|value| enumeration.proto.value.iter().any(|of| of.name() == *value))
         {
-            let (emitted, table) = (of.value_name(value), format!("{}_{value}", enumeration.name));
+            let emitted = of.value_name(value);
+            let table = format!("{}_{value}", enumeration.name);
             if emitted != table && emitted.starts_with(&table) {
                 let message = format!(
                     "{}.{value} is emitted as {emitted}, because {table} is the name of the \
@@ -139,6 +141,7 @@ fn declare_all(
                 &enumeration.path,
             );
         }
+
         let of = index.get(&enumeration.full_name).expect("the index has every type of the file");
         for (at, value) in enumeration.proto.value.iter().enumerate() {
             let path =

@@ -144,13 +144,16 @@ fn view_with(
             None => format!("*{}", of.ident.name),
         }
     };
+
     // The message, and the reply or the result.
     let types = contracts.iter().map(|contract| {
         let answer = contract.reply_type.as_deref().or(contract.result_type.as_deref());
         (go_type(&contract.message_type), answer.map(&mut go_type))
     });
     let types: Vec<(String, Option<String>)> = types.collect();
-    let (mut members, mut values, mut contract_variables) = (Vec::new(), Vec::new(), Vec::new());
+    let mut members = Vec::new();
+    let mut values = Vec::new();
+    let mut contract_variables = Vec::new();
     for (member, (message, answer)) in model.members.iter().zip(&types) {
         let client = ClientType::of(member, settings);
         let Member { contract, words } = member;
@@ -178,6 +181,7 @@ fn view_with(
         contract_variables
             .push(ContractVariable { variable, fields: contract_fields(contract, settings) });
     }
+
     values
         .push((Row::Cells(vec!["client:".to_owned(), "client,".to_owned()]), Some("client".len())));
     let groups = groups(model, &types);
@@ -199,6 +203,7 @@ fn view_with(
         };
         aliases.packages.extend(VALIDATION.map(import));
     }
+
     ClientsFile {
         outbox,
         mark: MARK,
@@ -227,7 +232,8 @@ fn view_with(
 /// The rpcs of each service, with request and reply as Go writes them.
 fn groups(model: &ClientModel<'_>, types: &[(String, Option<String>)]) -> Vec<RpcGroup> {
     let rpc = |rpc: &ServiceRpc<'_>| {
-        let (member, (request, reply)) = (&model.members[rpc.member], &types[rpc.member]);
+        let member = &model.members[rpc.member];
+        let (request, reply) = &types[rpc.member];
         RpcMember {
             method: member_name(&naming::words(rpc.method)),
             member: member_name(&member.words),
@@ -285,12 +291,14 @@ fn contract_fields(contract: &QueueContract, settings: &Settings) -> Vec<String>
     if contract.version != 0 {
         fields.push(("Version", contract.version.to_string()));
     }
+
     if let Some(hex) = contract.fingerprint_hex() {
         fields.push(("Fingerprint", names::quote(&hex)));
     }
     if let Some(reads) = &contract.reads {
         fields.push(("Reads", string_slice(reads)));
     }
+
     let groups = settings.groups.get(&contract.queue);
     if let Some(groups) = groups.filter(|groups| settings.strict && !groups.is_empty()) {
         fields.push(("Groups", string_slice(groups)));

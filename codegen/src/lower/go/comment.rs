@@ -150,7 +150,8 @@ impl Document {
     fn list(&mut self, lines: &[&str], blank_before: bool) -> Block {
         let numbered = list_marker(lines[0]).is_some_and(|(number, _)| !number.is_empty());
         let mut items: Vec<Item> = Vec::new();
-        let (mut text, mut blank_between): (Vec<&str>, bool) = (Vec::new(), false);
+        let mut text: Vec<&str> = Vec::new();
+        let mut blank_between: bool = false;
         for line in lines {
             let mut line = *line;
             if let Some((number, rest)) =
@@ -168,6 +169,7 @@ impl Document {
                 text.push(line);
             }
         }
+
         self.flush(&mut text, &mut items);
         let blank_between = blank_between || items.iter().any(|item| item.paragraphs.len() != 1);
         Block::List { items, blank_before: blank_before || blank_between, blank_between }
@@ -190,6 +192,7 @@ impl Document {
             }
             print_block(block, &mut out);
         }
+
         for used in [true, false] {
             let links: Vec<&LinkDefinition> =
                 self.links.iter().filter(|link| self.uses(link) == used).collect();
@@ -251,6 +254,7 @@ fn print_item(item: &Item, out: &mut Vec<String>) {
     if item.paragraphs.is_empty() {
         out.push(bullet.clone());
     }
+
     for (at, paragraph) in item.paragraphs.iter().enumerate() {
         let text = curly_quotes(&paragraph.join("\n"));
         for (line_at, line) in text.split('\n').enumerate() {
@@ -298,7 +302,8 @@ fn curly_quotes(text: &str) -> String {
 
 /// Returns each bracketed span, with newlines replaced by spaces.
 fn bracketed(text: &str) -> Vec<String> {
-    let (mut found, mut open) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut open = None;
     for c in text.chars() {
         match (c, &mut open) {
             ('[', _) => open = Some(String::new()),
@@ -316,7 +321,8 @@ fn bracketed(text: &str) -> Vec<String> {
 
 fn spans(lines: &[&str]) -> Vec<Span> {
     let mut spans = Vec::new();
-    let (mut at, mut force_indent) = (0, 0);
+    let mut at = 0;
+    let mut force_indent = 0;
     loop {
         while at < lines.len() && lines[at].is_empty() {
             at += 1;
@@ -324,6 +330,7 @@ fn spans(lines: &[&str]) -> Vec<Span> {
         if at >= lines.len() {
             return spans;
         }
+
         let start = at;
         if at < force_indent || is_indented(lines[at]) {
             let (end, next) = indented_span(lines, at, force_indent);
@@ -333,11 +340,13 @@ fn spans(lines: &[&str]) -> Vec<Span> {
             at = next;
             continue;
         }
+
         at += 1;
         while at < lines.len() && !lines[at].is_empty() && !is_indented(lines[at]) {
             at += 1;
         }
         let mut end = at;
+
         // An unindented start of a list or code block belongs to the indented span that follows.
         if at < lines.len() && !lines[at].is_empty() && list_marker(lines[at]).is_none() {
             if list_marker(lines[at - 1]).is_some() {
@@ -355,6 +364,7 @@ fn spans(lines: &[&str]) -> Vec<Span> {
                 continue;
             }
         }
+
         let single = end - start == 1;
         let kind = match lines[start] {
             line if single && is_heading(line) => BlockKind::Heading,
@@ -379,6 +389,7 @@ fn indented_span(lines: &[&str], start: usize, force_indent: usize) -> (usize, u
         unindented_list &= !lines[at].is_empty();
         at += 1;
     }
+
     let mut end = at;
     while end > start && lines[end - 1].is_empty() {
         end -= 1;
@@ -405,6 +416,7 @@ fn unindent(lines: &[&str]) -> Vec<String> {
             prefix.bytes().zip(line[..leading(line)].bytes()).take_while(|(a, b)| a == b).count();
         prefix = &prefix[..common];
     }
+
     let cut = |line: &&str| {
         let line = line.strip_prefix(prefix).unwrap_or(line);
         if line.trim().is_empty() { String::new() } else { line.to_owned() }
@@ -413,6 +425,7 @@ fn unindent(lines: &[&str]) -> Vec<String> {
     while out.last().is_some_and(String::is_empty) {
         out.pop();
     }
+
     let leading_blank = out.iter().take_while(|line| line.is_empty()).count();
     out.drain(..leading_blank);
     out
@@ -433,12 +446,14 @@ fn is_old_heading(line: &str, lines: &[&str], at: usize) -> bool {
     if !alone || !line.starts_with(char::is_uppercase) || !line.ends_with(char::is_alphanumeric) {
         return false;
     }
+
     if line.contains([
         ';', ':', '!', '?', '+', '*', '/', '=', '[', ']', '{', '}', '_', '^', '°', '&', '§', '~',
         '%', '#', '@', '<', '"', '>', '\\',
     ]) {
         return false;
     }
+
     let possessive = line.split('\'').skip(1).all(|after| after == "s" || after.starts_with("s "));
     let dots = line.split('.').skip(1).all(|after| !after.is_empty() && !after.starts_with(' '));
     possessive && dots
@@ -483,6 +498,7 @@ fn url_length(text: &str) -> Option<usize> {
     if !is_host(first) || is_punctuation(first) {
         return None;
     }
+
     let host = rest.iter().take_while(|b| is_host(**b)).count();
     let mut end = rest[..host].iter().rposition(|b| !is_punctuation(*b)).map_or(1, |at| at + 1);
     let mut open = Vec::new();
@@ -493,6 +509,7 @@ fn url_length(text: &str) -> Option<usize> {
         if !(b.is_ascii_alphanumeric() || b"$'()*+&#=@~_/-[]{}%".contains(b)) {
             break;
         }
+
         match b {
             b'(' => open.push(b')'),
             b'{' => open.push(b'}'),
@@ -500,6 +517,7 @@ fn url_length(text: &str) -> Option<usize> {
             b')' | b'}' | b']' if open.pop() != Some(*b) => break,
             _ => {}
         }
+
         if open.is_empty() {
             end = at + 1;
         }

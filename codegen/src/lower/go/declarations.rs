@@ -34,7 +34,9 @@ fn struct_tag(parts: &[(&str, &str)]) -> String {
 
 pub(super) fn enumeration(source: &mut Source<'_>, at: usize) -> String {
     let Enum { proto, name, path, .. } = &source.enums[at];
-    let (proto, name, path) = (*proto, name.clone(), path.clone());
+    let proto = *proto;
+    let name = name.clone();
+    let path = path.clone();
     let parent = source
         .index
         .get(&source.enums[at].full_name)
@@ -59,6 +61,7 @@ pub(super) fn enumeration(source: &mut Source<'_>, at: usize) -> String {
             _ => (Row::Text(format!("// Duplicate value: {line}")), None),
         });
     }
+
     let names = proto.value.iter().map(|value| {
         let key = names::quote(value.name());
         let size = key.len();
@@ -149,12 +152,14 @@ fn struct_fields(source: &mut Source<'_>, message: &Message<'_>) -> Vec<String> 
             None => plain_field(source, message, at, field, &mut rows),
         }
     }
+
     if !message.proto.extension_range.is_empty() {
         rows.push(Row::Cells(vec![
             "extensionFields".to_owned(),
             source.protoimpl("ExtensionFields"),
         ]));
     }
+
     rows.push(Row::Cells(vec!["unknownFields".to_owned(), source.protoimpl("UnknownFields")]));
     rows.push(Row::Cells(vec!["sizeCache".to_owned(), source.protoimpl("SizeCache")]));
     align(&rows)
@@ -167,6 +172,7 @@ fn oneof_field(source: &Source<'_>, message: &Message<'_>, at: usize, rows: &mut
     for field in message.fields.iter().filter(|field| field.oneof == Some(at)) {
         more.push_str(&format!("\t*{}\n", field.wrapper));
     }
+
     // A oneof is never marked deprecated, even if its file is.
     let mut text = source
         .location(&path)
@@ -175,6 +181,7 @@ fn oneof_field(source: &Source<'_>, message: &Message<'_>, at: usize, rows: &mut
     if !text.is_empty() {
         text.push('\n');
     }
+
     text.push_str(&more);
     rows.extend(comment::doc(&text).into_iter().map(Row::Text));
     let tag = struct_tag(&[("protobuf_oneof", oneof.proto_name)]);
@@ -201,7 +208,8 @@ fn plain_field(
     let part = |at: usize| {
         entry.map(|entry| Field::part_tag(&entry.field[at], source.syntax(), source.index))
     };
-    let (key, value) = (part(0), part(1));
+    let key = part(0);
+    let value = part(1);
     parts.extend(key.as_deref().map(|key| ("protobuf_key", key)));
     parts.extend(value.as_deref().map(|value| ("protobuf_val", value)));
     rows.extend(source.doc(&path, is_deprecated!(field.proto)).into_iter().map(Row::Text));
@@ -222,6 +230,7 @@ fn defaults(source: &mut Source<'_>, message: &Message<'_>) -> Vec<Vec<String>> 
             blocks[usize::from(!constant)].1.push(Row::Cells(row));
         }
     }
+
     let block = |(keyword, rows): (&str, Vec<Row>)| {
         let mut lines =
             vec![format!("// Default values for {} fields.", message.name), format!("{keyword} (")];
@@ -252,6 +261,7 @@ fn getters(source: &mut Source<'_>, message: &Message<'_>) -> Vec<Getter> {
                 .to_vec(),
             });
         }
+
         let (go_type, pointer) = field.go_type(source.index, &mut source.imports);
         let default = field.default_value(&message.name, source.index, &mut source.imports);
         let body = match field.oneof {
@@ -370,6 +380,7 @@ pub(super) fn extensions(source: &mut Source<'_>) -> String {
             None => targets.push((extended_type, rows)),
         }
     }
+
     source.extensions = extensions;
     let variables = targets
         .into_iter()

@@ -81,6 +81,7 @@ pub(super) fn tables(source: &mut Source<'_>) -> Vec<String> {
             source.enums.len()
         ));
     }
+
     if !source.messages.is_empty() {
         let info = source.protoimpl("MessageInfo");
         lines.push(format!(
@@ -89,6 +90,7 @@ pub(super) fn tables(source: &mut Source<'_>) -> Vec<String> {
             source.messages.len()
         ));
     }
+
     let own: Vec<String> = source
         .enums
         .iter()
@@ -98,6 +100,7 @@ pub(super) fn tables(source: &mut Source<'_>) -> Vec<String> {
     for name in own {
         tables.enter(index.get(&name).expect("the index has every type of the file"), source);
     }
+
     let lists = references(source, &mut tables);
     let types = align(&sections(tables.types));
     lines.extend(block(&format!("var {} = []any", source.variable("goTypes")), types));
@@ -160,6 +163,7 @@ fn references(
     for (from, to) in fields {
         tables.refer(&format!("{from}:type_name"), to, source);
     }
+
     starts.push((tables.references.len(), "extension extendee"));
     for (from, extendee, _) in &extensions {
         tables.refer(&format!("{from}:extendee"), Some(extendee), source);
@@ -168,6 +172,7 @@ fn references(
     for (from, _, to) in &extensions {
         tables.refer(&format!("{from}:type_name"), *to, source);
     }
+
     starts.push((tables.references.len(), "method input_type"));
     for (from, input, _) in &methods {
         tables.refer(&format!("{from}:input_type"), Some(input), source);
@@ -176,6 +181,7 @@ fn references(
     for (from, _, output) in &methods {
         tables.refer(&format!("{from}:output_type"), Some(output), source);
     }
+
     let ends = starts.iter().skip(1).map(|(start, _)| *start).chain([tables.references.len()]);
     let mut lists: Vec<_> =
         starts.iter().zip(ends).map(|((start, name), end)| (*start, end, *name)).collect();

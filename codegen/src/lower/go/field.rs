@@ -105,6 +105,7 @@ pub(super) fn of_message<'a>(
             }
             oneofs[at].synthetic |= proto.proto3_optional();
         }
+
         let mut wrapper = format!("{ident}_{name}");
         while nested.contains(&wrapper) {
             wrapper.push('_');
@@ -183,6 +184,7 @@ impl<'a> Field<'a> {
             let value = part(1).element_type_of(index, imports);
             return (format!("map[{key}]{value}"), false);
         }
+
         if self.proto.label() == Label::Repeated {
             return (format!("[]{element}"), false);
         }
@@ -243,6 +245,7 @@ impl<'a> Field<'a> {
         if self.is_packed() {
             tag.push_str(",packed");
         }
+
         let name = match proto.r#type() {
             Kind::Group => proto.type_name().rsplit('.').next().unwrap_or_default(),
             _ => proto.name(),
@@ -252,6 +255,7 @@ impl<'a> Field<'a> {
         if !json.is_empty() && json != name && !self.is_extension() {
             tag.push_str(&format!(",json={json}"));
         }
+
         if self.syntax == Syntax::Proto3 && !self.is_extension() {
             tag.push_str(",proto3");
         }
@@ -259,6 +263,7 @@ impl<'a> Field<'a> {
         if let (Kind::Enum, Some(of)) = (proto.r#type(), referred) {
             tag.push_str(&format!(",enum={}", of.legacy_name()));
         }
+
         if proto.oneof_index.is_some() {
             tag.push_str(",oneof");
         }
@@ -406,6 +411,7 @@ fn unescape(text: &str) -> Vec<u8> {
             at += 1;
             continue;
         }
+
         at += 1;
         let (radix, most, skip) = match bytes[at] {
             b'0'..=b'7' => (8, 3, 0),

@@ -50,12 +50,14 @@ fn shortest(scientific: &str) -> String {
     if digits == "0" {
         return format!("{sign}0");
     }
+
     if !(-4..6).contains(&exponent) {
         let rest = &digits[1..];
         let point = if rest.is_empty() { String::new() } else { format!(".{rest}") };
         let exponent_sign = if exponent < 0 { '-' } else { '+' };
         return format!("{sign}{}{point}e{exponent_sign}{:02}", &digits[..1], exponent.abs());
     }
+
     if exponent < 0 {
         let zeros = "0".repeat(usize::try_from(-exponent - 1).expect("negative"));
         return format!("{sign}0.{zeros}{digits}");
@@ -91,6 +93,7 @@ mod tests {
         ] {
             assert_eq!(text_64(text), expected, "{text}");
         }
+
         assert_eq!(text_32("1.1"), "1.1");
         assert_eq!(text_32("1e39"), "inf");
         assert_eq!(text(f64::from(parse_32("1.1"))), "1.100000023841858");

@@ -35,6 +35,7 @@ pub(super) fn exported(of: &Source<'_>) -> Vec<(&'static str, String)> {
         say("var", format!("{}_name", enumeration.name));
         say("var", format!("{}_value", enumeration.name));
     }
+
     for message in of.messages.iter().filter(|message| {
         !message.proto.options.as_ref().is_some_and(|options| options.map_entry())
     }) {
@@ -52,6 +53,7 @@ pub(super) fn exported(of: &Source<'_>) -> Vec<(&'static str, String)> {
                 say(if constant { "const" } else { "var" }, name.clone());
             }
         }
+
         for (oneof, _) in message.oneofs.iter().enumerate() {
             for field in
                 message.fields.iter().filter(|field: &&Field<'_>| field.oneof == Some(oneof))
@@ -60,6 +62,7 @@ pub(super) fn exported(of: &Source<'_>) -> Vec<(&'static str, String)> {
             }
         }
     }
+
     for target in extension_order(of) {
         say("var", format!("E_{}", of.extensions[target].field.wrapper));
     }
@@ -74,6 +77,7 @@ fn extension_order(of: &Source<'_>) -> Vec<usize> {
             targets.push(extension.field.proto.extendee());
         }
     }
+
     let of_target = |target: &str| {
         let target = target.to_owned();
         of.extensions

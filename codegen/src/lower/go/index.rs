@@ -69,6 +69,7 @@ impl<'a> Index<'a> {
                 index.wanted.insert(Ident { import_path: package.import_path.clone(), name });
             });
         }
+
         for (file, package) in files.iter().zip(packages) {
             let scope = Scope { file: &file.proto, package, parent: None };
             for message in &file.proto.message_type {
@@ -124,6 +125,7 @@ impl<'a> Index<'a> {
             self.taken.insert(ident(name.clone()));
             self.wanted.insert(ident(name.clone()));
         }
+
         let value_scope = scope.parent.as_ref().map_or(&name, |(.., parent)| parent).clone();
         let found = Type {
             full_name: full_name.clone(),

@@ -82,6 +82,7 @@ pub(crate) fn lower(
         );
         return Vec::new();
     }
+
     let files = whole::files(request, schema, diagnostics);
     let packages = package::assign(&files, options, &schema.settings.go_imports, diagnostics);
     let index = Index::new(&files, &packages);
@@ -90,11 +91,13 @@ pub(crate) fn lower(
     if diagnostics.has_errors() {
         return Vec::new();
     }
+
     let declared = clash::check(&files, &packages, &index, diagnostics);
     unsupported::check(&files, &packages, &index, diagnostics);
     if diagnostics.has_errors() {
         return Vec::new();
     }
+
     let mut taken = BTreeSet::new();
     let mut emitted = Vec::new();
     for (at, file) in files.iter().enumerate().filter(|(at, _)| packages[*at].is_emitted()) {
@@ -105,6 +108,7 @@ pub(crate) fn lower(
         let path = package::output_path(file.proto.name(), &packages[at], &mut taken);
         emitted.push(OutputFile { path, text: messages(&files, &packages, &index, &declared, at) });
     }
+
     if schema.settings.go_aliases {
         emitted.extend(aliases::files(&files, &packages, &index, options));
     }
@@ -164,8 +168,8 @@ fn messages(
     }
     let file = &files[at].proto;
     let enforce_version = source.protoimpl("EnforceVersion");
-    let (min_version, max_version) =
-        (source.protoimpl("MinVersion"), source.protoimpl("MaxVersion"));
+    let min_version = source.protoimpl("MinVersion");
+    let max_version = source.protoimpl("MaxVersion");
     let (mut declarations, same_package) = imported(files, packages, &mut source);
     declarations.extend(
         (0..source.enums.len())
@@ -177,6 +181,7 @@ fn messages(
             declarations.push(declarations::message(&mut source, at));
         }
     }
+
     declarations
         .extend(Some(declarations::extensions(&mut source)).filter(|text| !text.is_empty()));
     let has_raw_getter = !(source.enums.is_empty() && source.messages.is_empty());
@@ -184,17 +189,18 @@ fn messages(
     let once = if has_raw_getter { source.imports.of("sync", "Once") } else { String::new() };
     let protoimpl_x = if has_raw_getter { source.protoimpl("X") } else { String::new() };
     let raw_bytes = |source: &mut Source<'_>| {
-        let (slice, data) =
-            (source.imports.of("unsafe", "Slice"), source.imports.of("unsafe", "StringData"));
+        let slice = source.imports.of("unsafe", "Slice");
+        let data = source.imports.of("unsafe", "StringData");
         format!("{slice}({data}({0}), len({0}))", source.variable("rawDesc"))
     };
     if has_raw_getter {
         let _ = raw_bytes(&mut source);
     }
+
     let tables = descriptor::tables(&mut source);
     let inits = descriptor::inits(&source, &same_package);
-    let (type_builder, desc_builder) =
-        (source.protoimpl("TypeBuilder"), source.protoimpl("DescBuilder"));
+    let type_builder = source.protoimpl("TypeBuilder");
+    let desc_builder = source.protoimpl("DescBuilder");
     let type_of = source.imports.of("reflect", "TypeOf");
     let raw_bytes = raw_bytes(&mut source);
     MessagesFile {
@@ -245,7 +251,8 @@ fn imported(
     source: &mut Source<'_>,
 ) -> (Vec<String>, Vec<String>) {
     let file = &source.file.proto;
-    let (mut declarations, mut same_package) = (Vec::new(), Vec::new());
+    let mut declarations = Vec::new();
+    let mut same_package = Vec::new();
     for (dependency_at, dependency) in file.dependency.iter().enumerate() {
         let Ok(at) = files.binary_search_by(|other| other.proto.name().cmp(dependency)) else {
             continue;
@@ -254,6 +261,7 @@ fn imported(
             same_package.push(dependency.clone());
             continue;
         }
+
         source.imports.blank(&packages[at].import_path);
         let public = file
             .public_dependency

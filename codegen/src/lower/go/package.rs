@@ -101,6 +101,7 @@ pub(super) fn assign(
     for file in files {
         apart.entry(file.proto.package()).or_default().insert(go_package(file).0);
     }
+
     let is_split = |file: &WholeFile| apart[file.proto.package()].len() > 1;
     let mut packages: Vec<Package> = files
         .iter()
@@ -112,6 +113,7 @@ pub(super) fn assign(
         })
         .collect();
     break_cycles(files, &mut packages, diagnostics);
+
     // One folder is one package, so it has one name: its first file's.
     let mut names: BTreeMap<String, String> = BTreeMap::new();
     for package in &mut packages {
@@ -194,6 +196,7 @@ fn mapped(file: &WholeFile, key: &str, value: &str, module: &str) -> Option<Pack
     if is_reserved || !super::is_import_path(&path) {
         return None;
     }
+
     let name = match name {
         "" if is_prefix(key) => name_of(file.proto.package()),
         "" => names::sanitized(path.rsplit('/').next().unwrap_or(&path)),
@@ -227,6 +230,7 @@ fn wish(file: &WholeFile, module: &str, existing: &BTreeSet<String>, is_split: b
             name: base.to_owned(),
         };
     }
+
     // A second copy of that file would make a program with protovalidate-go panic when it starts.
     if file.is_for_rules && name == bundled::VALIDATE {
         return Package {
@@ -235,6 +239,7 @@ fn wish(file: &WholeFile, module: &str, existing: &BTreeSet<String>, is_split: b
             name: "validate".to_owned(),
         };
     }
+
     let (path, stated) = go_package(file);
     let below = path.strip_prefix(module).and_then(|rest| rest.strip_prefix('/'));
     // The option is untrusted input that becomes a folder name and an identifier.
@@ -335,8 +340,10 @@ fn break_cycles(files: &[WholeFile], packages: &mut [Package], diagnostics: &mut
             .or_default()
             .extend(targets.filter(|target| *target != paths[at]));
     }
+
     let reach = |from: &str| {
-        let (mut reached, mut open) = (BTreeSet::new(), vec![from.to_owned()]);
+        let mut reached = BTreeSet::new();
+        let mut open = vec![from.to_owned()];
         while let Some(path) = open.pop() {
             for next in imports.get(path.as_str()).into_iter().flatten() {
                 if reached.insert((*next).to_owned()) {
@@ -357,6 +364,7 @@ fn break_cycles(files: &[WholeFile], packages: &mut [Package], diagnostics: &mut
         if circle.first() != Some(path) {
             continue;
         }
+
         let first = packages
             .iter()
             .find(|package| package.import_path == **path)

@@ -78,6 +78,7 @@ impl<'a> Source<'a> {
         for location in locations {
             comments.entry(location.path.as_slice()).or_insert(location);
         }
+
         let mut source = Source {
             file,
             index,

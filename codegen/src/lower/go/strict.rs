@@ -94,6 +94,7 @@ pub(super) fn view(
             methods.extend(getters(find(&contract.message_type), reads, index, &mut imports));
             subsets.push(declare(name, methods));
         }
+
         if let Some(name) = &client.wrapper {
             let mut pointer = |name: &str| format!("*{}", imports.qualify(&find(name).ident));
             let message = pointer(&contract.message_type);

@@ -62,10 +62,8 @@ pub(super) fn views(
         message: String::new(),
         contract: queue.constant.clone(),
     };
-    let (outbox, outbox_name) = (
-        crate::outbox::view(model, model.members.iter().zip(&queues).map(written)),
-        outbox_name(files),
-    );
+    let outbox = crate::outbox::view(model, model.members.iter().zip(&queues).map(written));
+    let outbox_name = outbox_name(files);
     let sync = SyncFile {
         runtime_import,
         constants,
@@ -82,7 +80,8 @@ pub(super) fn views(
         |words| identifier(&words.to_upper_camel_case()),
         constant,
     );
-    let (contracts, outbox_class) = (summary(&schema.contracts), "QueueOutbox");
+    let contracts = summary(&schema.contracts);
+    let outbox_class = "QueueOutbox";
     (
         ClientsFile {
             contracts,
@@ -123,7 +122,8 @@ fn interface() -> String {
 
 impl Clients<'_> {
     fn queue(&mut self, Member { contract, words }: &Member<'_>) -> QueueView {
-        let (queue, message_type) = (&contract.queue, &contract.message_type);
+        let queue = &contract.queue;
+        let message_type = &contract.message_type;
         let (kind, class, mut arguments, doc) = match (&contract.reply_type, &contract.result_type)
         {
             (None, None) => {
@@ -155,6 +155,7 @@ impl Clients<'_> {
             let fields: String = reads.iter().map(|field| format!("\"{field}\", ")).collect();
             arguments.push(format!("reads=({})", fields.trim_end()));
         }
+
         let contract = format!("qwerq.{class}(\"{queue}\", {})", arguments.join(", "));
         QueueView {
             doc,

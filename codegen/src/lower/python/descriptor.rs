@@ -41,6 +41,7 @@ pub(super) fn registered(file: &[u8], names: &Names<'_>) -> Vec<u8> {
     if texts(FILE_NAME) == [names.own.as_bytes()] && texts(FILE_DEPENDENCY) == imports {
         return plain;
     }
+
     let mut parts: Vec<(u32, Vec<u8>)> = vec![(FILE_NAME, text(FILE_NAME, names.own.as_bytes()))];
     parts
         .extend(imports.into_iter().map(|import| (FILE_DEPENDENCY, text(FILE_DEPENDENCY, import))));
@@ -50,6 +51,7 @@ pub(super) fn registered(file: &[u8], names: &Names<'_>) -> Vec<u8> {
         encode_varint(*public as u64, &mut bytes);
         parts.push((FILE_PUBLIC, bytes));
     }
+
     let rest = fields.iter().filter(|field| {
         ![FILE_NAME, FILE_DEPENDENCY, FILE_PUBLIC, FILE_WEAK].contains(&field.number)
     });

@@ -48,6 +48,7 @@ pub(super) fn field_methods(
             literal(&present)
         ));
     }
+
     if !all.is_empty() {
         methods
             .push(format!("    def ClearField(self, field_name: {}) -> None: ...", literal(&all)));
@@ -55,12 +56,14 @@ pub(super) fn field_methods(
     if oneofs.len() > OVERLOADS_MAX {
         let (names, fields): (Vec<&str>, Vec<&[&str]>) =
             oneofs.iter().map(|(name, fields)| (*name, fields.as_slice())).unzip();
-        let (names, fields) = (literal(&names), literal(&fields.concat()));
+        let names = literal(&names);
+        let fields = literal(&fields.concat());
         methods.push(format!(
             "    def WhichOneof(self, oneof_group: {names}) -> {fields} | None: ..."
         ));
         return methods;
     }
+
     for (name, fields) in &oneofs {
         if oneofs.len() > 1 {
             methods.push("    @_typing.overload".to_owned());

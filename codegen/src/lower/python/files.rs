@@ -70,6 +70,7 @@ impl Files {
             }
             wholes.push(whole);
         }
+
         let stands_for =
             definitions(&wholes.iter().map(|whole| &whole.proto).collect::<Vec<_>>(), diagnostics)?;
         let kept: Vec<usize> = (0..wholes.len()).filter(|at| stands_for[*at] == *at).collect();
@@ -82,9 +83,11 @@ impl Files {
                 None => registered_name(&file.name, &file.path),
             })
             .collect();
-        let (mut all, mut taken) = (Vec::with_capacity(kept.len()), BTreeSet::new());
+        let mut all = Vec::with_capacity(kept.len());
+        let mut taken = BTreeSet::new();
         for at in &kept {
-            let (file, proto) = (&linked.files[*at], wholes[*at].proto.clone());
+            let file = &linked.files[*at];
+            let proto = wholes[*at].proto.clone();
             let mut imports: Vec<usize> = Vec::new();
             for import in
                 file.imports.iter().map(|import| stands_for[*import]).filter(|import| import != at)
@@ -93,6 +96,7 @@ impl Files {
                     imports.push(import);
                 }
             }
+
             let public = proto
                 .public_dependency
                 .iter()
@@ -141,7 +145,8 @@ impl Files {
 
     /// Returns file indices in dependency order.
     pub(super) fn imports_first(&self) -> Vec<usize> {
-        let (mut seen, mut order) = (BTreeSet::new(), Vec::with_capacity(self.all.len()));
+        let mut seen = BTreeSet::new();
+        let mut order = Vec::with_capacity(self.all.len());
         for root in 0..self.all.len() {
             let mut open = vec![(root, 0)];
             while let Some((at, done)) = open.pop() {
@@ -213,20 +218,23 @@ fn definitions(
     let (own, others): (Vec<usize>, Vec<usize>) =
         (0..files.len()).partition(|at| BUILT_IN.contains(&files[*at].name()));
     for at in own.into_iter().chain(others) {
-        let (file, names) = (files[at], top_level_names(files[at]));
+        let file = files[at];
+        let names = top_level_names(files[at]);
         let rivals: BTreeMap<usize, &String> =
             names.iter().filter_map(|name| Some((*defined.get(name)?, name))).collect();
         if let Some(rival) = rivals.keys().find(|rival| linked::holds(files[**rival], file)) {
             stands_for[at] = *rival;
             continue;
         }
+
         for (rival, name) in rivals {
             if linked::holds(file, files[rival]) && !BUILT_IN.contains(&files[rival].name()) {
                 stands_for.iter_mut().filter(|of| **of == rival).for_each(|of| *of = at);
                 continue;
             }
             is_right = false;
-            let (first, second) = (files[rival].name(), file.name());
+            let first = files[rival].name();
+            let second = file.name();
             let message = format!(
                 "{name} is defined in {first} and in {second}, but Python's protobuf library \
                  allows only one definition"
@@ -272,6 +280,7 @@ fn check_names(file: &FileDescriptorProto, diagnostics: &mut Diagnostics) -> boo
         enums.extend(&message.enum_type);
         open.extend(&message.nested_type);
     }
+
     for enumeration in enums {
         names.push(enumeration.name());
         names.extend(enumeration.value.iter().map(|value| value.name()));

@@ -60,11 +60,13 @@ pub(crate) fn lower(
         );
         output.folders.extend(file.module.folders());
     }
+
     if !output.files.is_empty() {
         output.put("_descriptors.py", descriptors(&files).text());
         output.put("_pool.py", python::pool());
         output.put("_values.py", python::values());
     }
+
     if schema.has_client {
         let (asynchronous, blocking) = clients::views(schema, clients, &files, &types, runtime);
         output.put("__init__.py", asynchronous.text());
@@ -108,6 +110,7 @@ fn messages(files: &Files, types: &Types, at: usize) -> MessagesFile {
         let module = &files.all[import].module;
         imports.push(module.import_as(&to_root, &module.alias()));
     }
+
     imports.extend(file.public.iter().map(|public| files.all[*public].module.import_all(&to_root)));
     MessagesFile {
         source: file.proto.name().to_owned(),
@@ -138,7 +141,9 @@ fn visible(files: &Files, at: usize) -> Vec<usize> {
 /// The module with the descriptors of all files.
 fn descriptors(files: &Files) -> DescriptorsFile {
     let order = files.imports_first();
-    let (mut imports, mut needed, mut own) = (Vec::new(), Vec::new(), Vec::new());
+    let mut imports = Vec::new();
+    let mut needed = Vec::new();
+    let mut own = Vec::new();
     for file in order.into_iter().map(|at| &files.all[at]) {
         if file.origin != Origin::Generated {
             let alias = file.module.alias();

@@ -128,6 +128,7 @@ fn exported(files: &Files, types: &Types, at: usize, to_root: &str) -> Vec<Strin
                 .filter(|name| !is_keyword(name)),
         );
     }
+
     for extension in
         proto.extension.iter().map(|extension| extension.name()).filter(|name| !is_keyword(name))
     {
@@ -147,6 +148,7 @@ fn names(file: &File, all: bool) -> HashSet<&str> {
         names.extend(enums.iter().map(|enumeration| enumeration.name()));
         names.extend(open.iter().map(|message| message.name()));
     }
+
     while let Some(message) = open.pop() {
         names.extend(message.field.iter().chain(&message.extension).map(|field| field.name()));
         names.extend(message.enum_type.iter().map(|inner| inner.name()));
@@ -171,7 +173,8 @@ impl<'a> Stub<'a> {
     /// Returns the expression that refers to a message or enum class.
     fn reference(&mut self, of: &Type) -> String {
         if of.file != self.at {
-            let (module, to_root) = (&self.files.all[of.file].module, self.file().module.to_root());
+            let module = &self.files.all[of.file].module;
+            let to_root = self.file().module.to_root();
             let alias = module.alias();
             self.modules.entry(alias.clone()).or_insert_with(|| module.import_as(&to_root, &alias));
             return format!("{alias}.{}", of.path);
@@ -202,6 +205,7 @@ impl<'a> Stub<'a> {
             let text = self.enumeration(scope, &path, enumeration);
             self.put(scope, enumeration.name(), text, &mut items);
         }
+
         for (at, message) in
             messages.iter().enumerate().filter(|(_, message)| !is_map_entry(message))
         {
@@ -247,6 +251,7 @@ impl<'a> Stub<'a> {
             .enumerate()
             .filter(|(_, name)| !is_keyword(name))
             .collect();
+
         // Enum values stay in the enclosing message even if the enum is hoisted.
         let is_free = |name: &str| {
             scope.message.is_none() || (of.lookup.is_none() && !MESSAGE_MEMBERS.contains(&name))
@@ -278,7 +283,8 @@ impl<'a> Stub<'a> {
         let of = self.types.get(&full_name).expect("every type was entered");
         let inner = Scope { full_name: &full_name, path, message: Some(of) };
         let nested = self.types_of(&inner, &message.nested_type, &message.enum_type);
-        let (int, property) = (self.builtin("int"), self.builtin("property"));
+        let int = self.builtin("int");
+        let property = self.builtin("property");
         let constants: BTreeSet<String> = message
             .field
             .iter()
@@ -302,12 +308,14 @@ impl<'a> Stub<'a> {
             if MESSAGE_MEMBERS.contains(&name) {
                 continue;
             }
+
             let path = [path, &[locations::MESSAGE_FIELD, locations::index(at)]].concat();
             if types.can_be_set {
                 fields.push(format!("    {name}: {}", types.held));
                 fields.extend(self.comments.docstring(&path, "    "));
                 continue;
             }
+
             let doc = self.comments.docstring(&path, "        ");
             fields.push(format!("    @{property}"));
             fields.push(format!(
@@ -321,6 +329,7 @@ impl<'a> Stub<'a> {
                 fields.push(format!("    def {name}(self, value: {plain}) -> None: ..."));
             }
         }
+
         fields.extend(
             self.extensions(&inner, &message.extension, MESSAGE_EXTENSION)
                 .into_iter()
@@ -360,10 +369,8 @@ impl<'a> Stub<'a> {
             extensions.iter().enumerate().filter(|(_, extension)| !is_keyword(extension.name()))
         {
             let Some(extended) = self.types.get(extension.extendee()) else { continue };
-            let (extended, held) = (
-                self.reference(extended),
-                self.field_types(&DescriptorProto::default(), extension).held,
-            );
+            let extended = self.reference(extended);
+            let held = self.field_types(&DescriptorProto::default(), extension).held;
             lines.push(format!("{}_FIELD_NUMBER: {int}", extension.name().to_uppercase()));
             lines.push(format!(
                 "{}: _extension_dict._ExtensionFieldDescriptor[{extended}, {held}]",
@@ -388,6 +395,7 @@ impl<'a> Stub<'a> {
             let given = format!("_abc.Mapping[{key}, {}]", self.accepted(value));
             return FieldTypes { held, given, can_be_set: false, plain: None };
         }
+
         let element = self.element(field);
         let given = self.accepted(field);
         if field.label() == Label::Repeated {
@@ -396,8 +404,8 @@ impl<'a> Stub<'a> {
             } else {
                 "RepeatedScalarFieldContainer"
             };
-            let (held, given) =
-                (format!("_containers.{container}[{element}]"), format!("_abc.Iterable[{given}]"));
+            let held = format!("_containers.{container}[{element}]");
+            let given = format!("_abc.Iterable[{given}]");
             return FieldTypes { held, given, can_be_set: false, plain: None };
         }
         let plain = time_type(field);

@@ -114,8 +114,8 @@ impl Types {
             );
         }
         for message in messages {
-            let (full_name, place) =
-                (qualified(scope, message.name()), place(file, parent, message.name()));
+            let full_name = qualified(scope, message.name());
+            let place = place(file, parent, message.name());
             self.enter(file, &full_name, Some(&place), &message.nested_type, &message.enum_type);
             self.0.insert(full_name, place);
         }

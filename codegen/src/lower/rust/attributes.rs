@@ -29,6 +29,7 @@ pub(super) fn configure(
             config.type_attribute(path, attribute);
         }
     }
+
     for (path, attribute) in &settings.field_attributes {
         if check("field", path, attribute, &fields, diagnostics) {
             config.field_attribute(path, attribute);

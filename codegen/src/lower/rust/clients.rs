@@ -90,7 +90,8 @@ pub(super) fn accessor(
     path: &dyn Fn(&str) -> String,
     settings: &Settings,
 ) -> Accessor {
-    let (queue, message) = (&contract.queue, &contract.message_type);
+    let queue = &contract.queue;
+    let message = &contract.message_type;
     let (handle, open, doc) = match (&contract.reply_type, &contract.result_type) {
         (Some(reply), _) => (
             "::qwerq::Service",
@@ -162,6 +163,7 @@ fn rpc_signature(method: &str, request: &str, reply: &str) -> Vec<String> {
     if 4 + line.len() <= layout::WIDTH {
         return vec![line];
     }
+
     let mut lines = vec![
         format!("pub async fn {method}("),
         "    &self,".to_owned(),
@@ -202,6 +204,7 @@ fn signature(method: &str, handle: &str, types: &[String]) -> Vec<String> {
     if 4 + line.len() <= layout::WIDTH {
         return vec![line];
     }
+
     let mut lines = vec![format!("pub fn {method}("), "    &self,".to_owned()];
     if 4 + ") ".len() + returns.len() <= layout::WIDTH {
         lines.push(format!(") {returns}"));

@@ -25,6 +25,7 @@ fn tidy_comment(comment: &str) -> String {
     // Where the block's text begins, and the margin of the list item around it.
     let mut indented: Option<(usize, usize)> = None;
     let mut after_blank = true;
+
     // Where the text of the list item that the line may belong to begins.
     let mut list: Option<usize> = None;
     for line in comment.lines() {
@@ -33,6 +34,7 @@ fn tidy_comment(comment: &str) -> String {
         let text = line.trim_start_matches(' ');
         let indent = (line.len() - text.len()).saturating_sub(1);
         let margin = list.unwrap_or(0);
+
         // A fence indented by four spaces would be parsed as code.
         let fence_blanks = if indent >= margin + 4 { margin + 1 } else { line.len() - text.len() };
         if let Some((mark, least)) = &fence {
@@ -46,6 +48,7 @@ fn tidy_comment(comment: &str) -> String {
             }
             continue;
         }
+
         if let Some((at, margin)) = indented {
             if text.is_empty() || indent >= at {
                 out.push(if text.is_empty() {
@@ -58,11 +61,13 @@ fn tidy_comment(comment: &str) -> String {
             close_indented(&mut out, margin);
             indented = None;
         }
+
         if text.is_empty() {
             after_blank = true;
             out.push(line);
             continue;
         }
+
         if let Some(mark) = fence_mark(text) {
             let info =
                 Some(&text[mark.len()..]).filter(|info| is_other_language(info)).unwrap_or("text");
@@ -74,12 +79,14 @@ fn tidy_comment(comment: &str) -> String {
             after_blank = false;
             continue;
         }
+
         if after_blank && indent >= margin + 4 {
             indented = Some((indent, margin));
             out.push(format!("{:margin$} ```text", ""));
             out.push(format!("{:margin$}{}", "", &line[indent..]));
             continue;
         }
+
         // An empty list item begins a list that the next line can put code into, so it becomes
         // text.
         if list_text(&format!("{text} ")) == Some(text.len() + 1) {
@@ -88,21 +95,25 @@ fn tidy_comment(comment: &str) -> String {
             after_blank = false;
             continue;
         }
+
         match list_text(text) {
             Some(width) => list = Some(indent + width),
             None if after_blank && indent < margin => list = None,
             None => {}
         }
+
         // Indented code needs no blank line behind a heading.
         after_blank = text.starts_with('#') && text.trim_start_matches('#').starts_with(' ');
         out.push(without_code(&line));
     }
+
     if let Some((_, margin)) = indented {
         close_indented(&mut out, margin);
     }
     if let Some((mark, least)) = fence {
         out.push(format!("{:1$}{mark}", "", least.max(1)));
     }
+
     for line in &mut out {
         // prost-build moves lines that are indented one further, which could make code of them.
         if line.starts_with("   ") {

@@ -28,6 +28,7 @@ pub(super) fn resolve(schema: &Model, diagnostics: &mut Diagnostics) -> External
         let mapped = longest_match(&name).filter(|(key, _)| *key != ".google");
         types.insert(name, mapped.map_or(default, |(_, path)| path));
     }
+
     for file in &schema.files {
         let root = file_map::lookup(&settings.files, file.proto.name());
         for (name, _) in declared::types(&file.proto) {

@@ -106,6 +106,7 @@ impl Printer {
             self.empty(&head);
             return Some(());
         }
+
         self.open(&head);
         self.depth += 1;
         for field in &fields.named {
@@ -115,6 +116,7 @@ impl Printer {
                 &field.ty,
             )?;
         }
+
         self.depth -= 1;
         self.line("}");
         Some(())
@@ -200,6 +202,7 @@ impl Printer {
             self.empty(&head);
             return Some(());
         }
+
         self.open(&head);
         self.depth += 1;
         for variant in &item.variants {
@@ -235,6 +238,7 @@ impl Printer {
                 _ => return None,
             }
         }
+
         self.depth -= 1;
         self.line("}");
         Some(())
@@ -248,6 +252,7 @@ impl Printer {
         if !item.generics.params.is_empty() {
             return None;
         }
+
         self.attributes(&item.attrs)?;
         let of = flat_type(&item.self_ty)?;
         let line = format!("impl {of} {{");
@@ -260,6 +265,7 @@ impl Printer {
             self.depth -= 1;
             self.line("{");
         }
+
         self.depth += 1;
         for (at, inner) in item.items.iter().enumerate() {
             let ImplItem::Fn(function) = inner else { return None };
@@ -269,6 +275,7 @@ impl Printer {
             if at > 0 {
                 self.text.push('\n');
             }
+
             self.attributes(&function.attrs)?;
             let (head, value) = match function.sig.ident.to_string().as_str() {
                 "as_str_name" => ("pub fn as_str_name(&self) -> &'static str {", "match self {"),
@@ -285,11 +292,13 @@ impl Printer {
             for arm in &body.arms {
                 self.arm(arm)?;
             }
+
             self.depth -= 1;
             self.line("}");
             self.depth -= 1;
             self.line("}");
         }
+
         self.depth -= 1;
         self.line("}");
         Some(())
@@ -301,7 +310,8 @@ impl Printer {
             return None;
         };
         let Expr::Path(table) = &outline.expr else { return None };
-        let (head, own) = (format!("impl {}", flat_path(of, false)?), flat_type(&item.self_ty)?);
+        let head = format!("impl {}", flat_path(of, false)?);
+        let own = flat_type(&item.self_ty)?;
         let line = format!("{head} for {own} {{");
         if self.fits(&line, 0) {
             self.line(&line);
@@ -312,6 +322,7 @@ impl Printer {
             self.depth -= 1;
             self.line("{");
         }
+
         self.depth += 1;
         self.constant("const NAME: &'static str =", &name.expr.to_token_stream().to_string());
         self.constant(
@@ -360,6 +371,7 @@ impl Printer {
             self.line("),");
             return Some(());
         }
+
         let line = format!("{pattern} => {value},");
         if self.fits(&line, 0) {
             self.line(&line);
@@ -376,6 +388,7 @@ impl Printer {
                 self.line("),");
                 return Some(());
             }
+
             self.line(&format!("{pattern} => {{"));
             self.depth += 1;
             match broken {
@@ -435,6 +448,7 @@ impl Printer {
             self.line(&line);
             return;
         }
+
         self.line(&format!("#[{name}("));
         self.depth += 1;
         if derive && self.fits(&inner, 0) {

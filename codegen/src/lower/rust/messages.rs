@@ -46,6 +46,7 @@ pub(super) fn emit(
         paths.insert(module.clone(), path);
         requests.push((module, file));
     }
+
     // prost-build panics on name collisions. They should all be resolved by now, but guard anyway.
     let generated = catch_unwind(AssertUnwindSafe(|| config.generate(requests)));
     let generated = match generated {
@@ -86,6 +87,7 @@ pub(super) fn emit(
             ),
         }
     }
+
     merge_modules(&mut modules);
     let mut texts = BTreeMap::new();
     let full_names = names.full_names();
@@ -130,6 +132,7 @@ pub(super) fn well_known_types() -> Vec<(String, String)> {
             names.extend(message.child_enums().map(|e| e.full_name().to_owned()));
             open.extend(message.child_messages());
         }
+
         for full_name in names {
             let path = well_known_path(&prefix, &full_name[package.len() + 1..]);
             types.push((full_name, path));
@@ -180,6 +183,7 @@ fn merge_modules(modules: &mut Modules) {
                 join(&mut stay, inner);
             }
         }
+
         if !stay.is_empty() {
             modules.insert(path, stay);
         }
@@ -220,6 +224,7 @@ fn with_full_names(
             let path = [path, &[module.ident.to_string()]].concat();
             *content = with_full_names(std::mem::take(content), &path, full_names);
         }
+
         let (ident, of) = match &item {
             Item::Struct(item) => (&item.ident, "MessageType"),
             Item::Enum(item) => (&item.ident, "EnumType"),
@@ -229,6 +234,7 @@ fn with_full_names(
             }
         };
         let rust = [path, &[ident.to_string()]].concat().join("::");
+
         // A oneof's enum is not a schema type.
         let named = full_names.get(rust.as_str()).map(|full_name| {
             let of = syn::Ident::new(of, ident.span());

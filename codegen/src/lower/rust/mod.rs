@@ -75,11 +75,13 @@ pub(crate) fn lower(
             root.client_modules =
                 format!("{}, {}", root.client_modules, tree.export(GROUPS_MODULE, diagnostics));
         }
+
         let view = clients::view(clients, &names, &external, schema);
         if !view.outbox.is_empty() {
             // It is a function, so a package may have the same name.
             root.client_modules.push_str(", outbox");
         }
+
         if !view.routers.is_empty() {
             root.client_modules =
                 format!("{}, {}", root.client_modules, tree.export(ROUTERS_MODULE, diagnostics));
@@ -124,6 +126,7 @@ impl Tree {
             }
             modules.entry(path).or_default().items = items;
         }
+
         for module in modules.values_mut() {
             // As rustfmt orders `mod` lines: by the name without its raw prefix.
             module.children.sort_by(|a, b| ident::bare(a).cmp(ident::bare(b)));

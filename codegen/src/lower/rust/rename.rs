@@ -79,6 +79,7 @@ pub(super) fn rename(
         let path = [node.scope.as_slice(), &[ident::camel(&node.name)]].concat();
         names.paths.insert(node.full_name.clone(), path.join("::"));
     }
+
     let mut values: HashMap<String, ValueNames> = HashMap::new();
     for node in plan.iter().filter(|node| node.kind == TypeKind::Enum) {
         let enumeration = enum_at(&mut files[node.file], &node.at);
@@ -91,6 +92,7 @@ pub(super) fn rename(
         }
         values.insert(format!(".{}", node.full_name), by_name);
     }
+
     for node in plan.iter().filter(|node| node.kind == TypeKind::Message) {
         let proto3 = files[node.file].syntax() == "proto3";
         let message = message_at(&mut files[node.file], &node.at);
@@ -103,6 +105,7 @@ pub(super) fn rename(
             Context { places: &places, file: node.file, at: &node.at, full_name: &node.full_name };
         rename_members(message, proto3, &context, diagnostics);
     }
+
     rename_oneof_types(files, &plan, &places, diagnostics);
     for node in plan.iter().filter(|node| node.kind != TypeKind::Enum) {
         let message = message_at(&mut files[node.file], &node.at);
@@ -210,6 +213,7 @@ fn plan_types(files: &[FileDescriptorProto], reserved: &[&str]) -> Vec<Node> {
             let path = vec![locations::FILE_MESSAGE, locations::index(at)];
             types.push(Node::message(message, file_at, path, file.package(), None));
         }
+
         for (at, enumeration) in file.enum_type.iter().enumerate() {
             let path = vec![locations::FILE_ENUM, locations::index(at)];
             types.push(Node::new(
@@ -221,12 +225,14 @@ fn plan_types(files: &[FileDescriptorProto], reserved: &[&str]) -> Vec<Node> {
                 None,
             ));
         }
+
         for node in &mut types {
             node.scope.clone_from(&scope);
             node.new_full_name = file.package().to_owned();
         }
         open.entry(scope.len()).or_default().extend(types);
     }
+
     let mut taken: HashMap<Vec<String>, HashMap<String, String>> = HashMap::new();
     taken.insert(
         Vec::new(),
@@ -246,7 +252,8 @@ fn plan_types(files: &[FileDescriptorProto], reserved: &[&str]) -> Vec<Node> {
                 let scope = taken.entry(node.scope.clone()).or_default();
                 let module = |name: &str| [node.scope.as_slice(), &[ident::snake(name)]].concat();
                 let clash = |name: &str, first: bool| -> Option<String> {
-                    let (camel, snake) = (ident::camel(name), ident::snake(name));
+                    let camel = ident::camel(name);
+                    let snake = ident::snake(name);
                     if camel.is_empty() {
                         return Some("its name would be empty in Rust".to_owned());
                     }
@@ -257,6 +264,7 @@ fn plan_types(files: &[FileDescriptorProto], reserved: &[&str]) -> Vec<Node> {
                     {
                         return Some("another type already has that name".to_owned());
                     }
+
                     let type_is_module = modules
                         .contains(&[node.scope.as_slice(), std::slice::from_ref(&camel)].concat());
                     let module_is_type =
@@ -268,12 +276,14 @@ fn plan_types(files: &[FileDescriptorProto], reserved: &[&str]) -> Vec<Node> {
                 if node.collides_with.is_some() {
                     node.name = free_name(&node.name, |name| clash(name, false).is_none());
                 }
+
                 if node.has_module {
                     modules.insert(module(&node.name));
                 }
                 let owner = format!("{} is `{}` there", node.full_name, ident::camel(&node.name));
                 scope.insert(ident::camel(&node.name), owner);
             }
+
             node.new_full_name = qualified(&node.new_full_name, &node.name);
             let at = nodes.len();
             if node.kind == TypeKind::Message {
@@ -407,7 +417,8 @@ fn rename_values(
         enumeration.value.iter().map(|v| ident::variant(&enum_name, v.name())).collect();
     let mut by_number: HashMap<i32, String> = HashMap::new();
     let mut taken: HashMap<String, String> = HashMap::new();
-    let (mut names, mut renamed) = (HashMap::new(), Vec::new());
+    let mut names = HashMap::new();
+    let mut renamed = Vec::new();
     for at in in_order(&enumeration.value, EnumValueDescriptorProto::number) {
         let value = &mut enumeration.value[at];
         let original = value.name().to_owned();
@@ -415,6 +426,7 @@ fn rename_values(
             names.insert(original, first.clone());
             continue;
         }
+
         let variant = ident::variant(&enum_name, &original);
         let why = match taken.get(&variant) {
             Some(owner) => Some(format!("{}.{owner} is `{variant}` already", context.full_name)),
@@ -432,6 +444,7 @@ fn rename_values(
             value.name = Some(emitted.clone());
             renamed.push(RenamedValue { emitted, original: original.clone() });
         }
+
         taken.insert(ident::variant(&enum_name, value.name()), original.clone());
         by_number.insert(value.number(), value.name().to_owned());
         names.insert(original, value.name().to_owned());
@@ -500,6 +513,7 @@ fn rename_members(
                     "prost cannot name the accessors of an enum map after a keyword".to_owned(),
                 );
             }
+
             let field = taken
                 .get(&snake)
                 .map(|owner| format!("{}.{owner} is `{snake}` already", context.full_name));
@@ -525,12 +539,14 @@ fn rename_members(
             );
             message.field[at].name = Some(emitted);
         }
+
         let snake = ident::snake(message.field[at].name());
         for method in shape.methods(&snake) {
             methods.insert(method, message.field[at].name().to_owned());
         }
         taken.insert(snake, message.field[at].name().to_owned());
     }
+
     for at in 0..message.oneof_decl.len() {
         let members: Vec<usize> = oneof_members(message, at);
         if members.is_empty() {
@@ -554,6 +570,7 @@ fn rename_members(
             );
             message.oneof_decl[at].name = Some(emitted);
         }
+
         taken.insert(
             ident::snake(message.oneof_decl[at].name()),
             message.oneof_decl[at].name().to_owned(),
@@ -667,6 +684,7 @@ fn rename_oneof_types(
             nested_names.entry(parent).or_default().push(ident::camel(&node.name));
         }
     }
+
     for (node_at, node) in
         plan.iter().enumerate().filter(|(_, node)| node.kind == TypeKind::Message)
     {

@@ -72,6 +72,7 @@ fn view(
     if members.len() < context.clients.members.len() {
         declared.retain(|constants| queues.iter().any(|queue| queue.queue == constants.queue));
     }
+
     let checked = members
         .iter()
         .zip(&queues)

@@ -36,6 +36,7 @@ impl<'a> Comments<'a> {
             }
             text.push_str(comment.strip_suffix('\n').unwrap_or(comment));
         }
+
         if !text.is_empty() {
             text.push_str("\n\n");
         }
@@ -170,6 +171,7 @@ pub(super) fn declaration(
     if let Some(packed) = of.and_then(|options| options.packed) {
         options.push(format!("packed = {packed}"));
     }
+
     if let Some(default) = &field.default {
         let quoted = matches!(field.kind, TYPE_BYTES | TYPE_STRING);
         options.push(if quoted {
@@ -178,12 +180,14 @@ pub(super) fn declaration(
             format!("default = {default}")
         });
     }
+
     if let Some(json_name) = &field.json_name
         && !is_extension
         && *json_name != super::names::camel(&field.name)
     {
         options.push(format!("json_name = \"{json_name}\""));
     }
+
     if let Some(jstype) = of.and_then(|options| options.jstype) {
         options.push(format!(
             "jstype = {}",
@@ -191,6 +195,7 @@ pub(super) fn declaration(
                 [usize::try_from(jstype).unwrap_or_default().min(2)]
         ));
     }
+
     if of.is_some_and(|options| options.deprecated.is_some()) {
         options.push("deprecated = true".to_owned());
     }

@@ -68,12 +68,14 @@ fn rewrite(part: Part, bytes: &[u8], path: &mut Vec<i32>, renames: &Renames) -> 
             out.extend_from_slice(field.whole);
             continue;
         }
+
         let joined: Vec<u8> = parts.iter().flat_map(|part| part.content.iter().copied()).collect();
         path.extend([i32::try_from(field.number).ok()?, position.1]);
         let content = rewrite(child, &joined, path, renames)?;
         path.truncate(path.len() - 2);
         put(field.number, &content, &mut out);
     }
+
     for field in fields.iter().filter(|field| part.field(field.number).is_none()) {
         out.extend_from_slice(field.whole);
     }

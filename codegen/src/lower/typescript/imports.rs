@@ -104,6 +104,7 @@ impl Imports {
                 .or_default()
                 .push((&symbol.name, &self.aliases[symbol]));
         }
+
         let mut statements = Vec::new();
         for module in modules {
             for (value, keyword) in [(false, "import type"), (true, "import")] {

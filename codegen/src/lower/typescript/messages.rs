@@ -69,6 +69,7 @@ pub(super) fn view(
             .push(Diagnostic::error("the descriptor is malformed").at(&file.descriptor.name, None));
         return None;
     };
+
     let comments = Comments::of(&file.descriptor);
     let mut imports = Imports::new(&file.module, options.import_suffix);
     let lay_out = |imports: &mut Imports| {
@@ -152,12 +153,14 @@ impl Layout<'_> {
         for (position, message) in descriptor.messages.iter().enumerate() {
             self.message(message, &top.child(FILE_MESSAGE, position, position), &mut items);
         }
+
         for (position, enumeration) in descriptor.enums.iter().enumerate() {
             items.push(self.enumeration(enumeration, &top.child(FILE_ENUM, position, position)));
         }
         for (position, service) in descriptor.services.iter().enumerate() {
             items.push(self.service(service, &top.child(FILE_SERVICE, position, position)));
         }
+
         for (position, extension) in descriptor.extensions.iter().enumerate() {
             items.push(self.extension(
                 extension,
@@ -165,6 +168,7 @@ impl Layout<'_> {
                 &top.child(FILE_EXTENSION, position, position),
             ));
         }
+
         let [on_syntax, on_package] = self.comments.of_file();
         let options =
             docs::features(descriptor.options.as_ref().map_or(&[], |options| &options.features));
@@ -217,11 +221,13 @@ impl Layout<'_> {
         for (index, (position, nested)) in real.enumerate() {
             self.message(nested, &inside.child(MESSAGE_NESTED, position, index), items);
         }
+
         for (position, enumeration) in message.enums.iter().enumerate() {
             items.push(
                 self.enumeration(enumeration, &inside.child(MESSAGE_ENUM, position, position)),
             );
         }
+
         for (position, extension) in message.extensions.iter().enumerate() {
             items.push(self.extension(
                 extension,
@@ -249,6 +255,7 @@ impl Layout<'_> {
             if seen.contains(&oneof) {
                 continue;
             }
+
             seen.push(oneof);
             let name = &message.oneofs[oneof].name;
             let fields = message
@@ -364,6 +371,7 @@ impl Layout<'_> {
             };
             return format!("{{ [key: {key}]: {value} }}");
         }
+
         let singular = field.label != LABEL_REPEATED;
         let typing = match field.kind {
             TYPE_MESSAGE | TYPE_GROUP => {
@@ -393,10 +401,8 @@ impl Layout<'_> {
         let features = docs::with_features(
             enumeration.options.as_ref().map_or(&[], |options| &options.features),
         );
-        let (shape, schema) = (
-            self.file.names.shapes[&full_name].clone(),
-            self.file.names.descriptors[&full_name].clone(),
-        );
+        let shape = self.file.names.shapes[&full_name].clone();
+        let schema = self.file.names.descriptors[&full_name].clone();
         self.imports.declare(&shape);
         self.imports.declare(&schema);
         let prefix = names::shared_prefix(enumeration);
@@ -502,6 +508,7 @@ impl Layout<'_> {
         self.imports.declare(&name);
         let gen_extension = self.codegen_type("GenExtension");
         let extendee = self.shape(&extension.extendee);
+
         // No oneof holds an extension, so a wrapper is its value whatever the descriptor says.
         let typing = self.typing(&Field { oneof: None, ..extension.clone() }, parent);
         let deprecated = place.deprecated || extension.is_deprecated();

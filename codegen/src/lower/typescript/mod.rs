@@ -89,6 +89,7 @@ pub(crate) fn lower(
             text: view.text(),
         });
     }
+
     if schema.has_client {
         let context = Context {
             clients,
@@ -109,6 +110,7 @@ pub(crate) fn lower(
             }));
         }
     }
+
     for file in &mut files {
         file.text = markers::add(&file.text, schema.settings.ts_nocheck);
     }
@@ -120,7 +122,8 @@ pub(crate) fn lower(
 fn with_suffixes(text: &str, suffix: ImportSuffix) -> String {
     let line = |line: &str| {
         let quoted = ["from \"./", "import(\"./"].iter().find_map(|start| {
-            let (path_at, rest) = (line.find(start)? + start.len(), line.split_once(start)?.1);
+            let path_at = line.find(start)? + start.len();
+            let rest = line.split_once(start)?.1;
             let path = rest.split_once('"')?.0;
             Some((&line[..path_at - "./".len()], path, &rest[path.len()..]))
         });

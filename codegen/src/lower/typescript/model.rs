@@ -90,6 +90,7 @@ impl Model {
             if !check_names(&descriptor, diagnostics) {
                 return None;
             }
+
             let renames = rename::rename(&mut descriptor, diagnostics);
             for message in &descriptor.messages {
                 model.enter(at, &descriptor.package, message);
@@ -101,6 +102,7 @@ impl Model {
                     .or_default()
                     .push(at);
             }
+
             let there = module_elsewhere(file, elsewhere);
             let is_emitted = there.is_none();
             let module = there.unwrap_or_else(|| format!("./{}_pb.js", file.path));
@@ -128,6 +130,7 @@ impl Model {
                 fields.extend(message.fields.iter().chain(&message.extensions));
                 open.extend(&message.messages);
             }
+
             let is_entry =
                 |field: &&Field| self.entries.contains_key(field.type_name.trim_start_matches('.'));
             let is_map = |field: &Field| {
@@ -278,6 +281,7 @@ fn check_names(file: &File, diagnostics: &mut Diagnostics) -> bool {
         enums.extend(&message.enums);
         open.extend(&message.messages);
     }
+
     for enumeration in enums {
         names.push(&enumeration.name);
         names.extend(enumeration.values.iter().map(|value| value.name.as_str()));
@@ -291,6 +295,7 @@ fn check_names(file: &File, diagnostics: &mut Diagnostics) -> bool {
                 .filter(|part| !part.is_empty()),
         );
     }
+
     for service in &file.services {
         names.push(&service.name);
         names.extend(service.methods.iter().map(|method| method.name.as_str()));

@@ -113,6 +113,7 @@ impl FileNames {
         for full_name in &types {
             names.shapes.insert(full_name.clone(), free(&identifier(full_name), &mut taken));
         }
+
         names.file = free(&file_constant(&file.name), &mut taken);
         // The first element in output order keeps the unsuffixed name.
         let mut rest = Elements::default();

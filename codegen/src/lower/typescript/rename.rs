@@ -37,6 +37,7 @@ pub(super) fn rename(file: &mut File, diagnostics: &mut Diagnostics) -> Renames 
         if kind == MESSAGE_FIELD {
             message.fields[at].json_name.get_or_insert_with(|| camel(&old));
         }
+
         let what = format!(
             "{}.{old} is emitted as `{}`, because another member is `{}` already",
             message.name,
@@ -94,6 +95,7 @@ fn collect(message: &MessageType, path: &[i32], renames: &mut Renames) {
             renames.insert([path, &[MESSAGE_FIELD, locations::index(at)]].concat(), new);
         }
     }
+
     for (at, nested) in message.messages.iter().enumerate() {
         collect(nested, &[path, &[MESSAGE_NESTED, locations::index(at)]].concat(), renames);
     }

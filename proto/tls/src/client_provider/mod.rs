@@ -354,6 +354,7 @@ mod tests {
                 .with_single_cert(vec![certificate], private.into())
                 .unwrap(),
         );
+
         // The last three suites differ from the three before them only in that they want an RSA
         // key.
         for (suite, group) in client_provider()
@@ -382,7 +383,9 @@ mod tests {
                 pass(&mut client, &mut server);
                 pass(&mut server, &mut client);
             }
-            let (mut asked, mut answered) = ([0; 4], [0; 4]);
+
+            let mut asked = [0; 4];
+            let mut answered = [0; 4];
             server.reader().read_exact(&mut asked).unwrap();
             client.reader().read_exact(&mut answered).unwrap();
             assert_eq!((&asked, &answered), (b"ping", b"pong"), "{suite:?}");

@@ -153,7 +153,8 @@ impl MessageEncrypter for Tls12 {
         message: OutboundPlainMessage<'_>,
         seq: u64,
     ) -> Result<OutboundOpaqueMessage, Error> {
-        let (nonce, plain_bytes) = (Nonce::new(&self.iv, seq).0, message.payload.len());
+        let nonce = Nonce::new(&self.iv, seq).0;
+        let plain_bytes = message.payload.len();
         let mut record = PrefixedPayload::with_capacity(self.encrypted_payload_len(plain_bytes));
         record.extend_from_slice(&nonce[NONCE_LEN - self.sent_nonce_bytes..]);
         record.extend_from_chunks(&message.payload);
@@ -185,6 +186,7 @@ impl MessageDecrypter for Tls12 {
             .len()
             .checked_sub(sent + self.key.algorithm().tag_len())
             .ok_or(Error::DecryptError)?;
+
         // `seq` affects only the last 8 bytes, which AES-GCM replaces with the explicit nonce.
         let mut nonce = Nonce::new(&self.iv, seq).0;
         nonce[NONCE_LEN - sent..].copy_from_slice(&message.payload[..sent]);

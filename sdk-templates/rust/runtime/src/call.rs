@@ -372,10 +372,12 @@ impl Call {
             wire::CallResponse { call_id: std::mem::take(&mut self.call_id), ..response };
         let shared = self.client.upgrade().ok_or(Error::Closed)?;
         shared.calls_held.fetch_sub(1, Ordering::Relaxed);
-        let (bytes, room) = (response.encoded_len(), shared.frame_room());
+        let bytes = response.encoded_len();
+        let room = shared.frame_room();
         if bytes + 4 <= room + FRAME_OVERHEAD_BYTES as usize {
             return shared.post(Opcode::CallResponse, response.encode_to_vec());
         }
+
         // The broker would close the connection, and end all other calls and leases with it.
         let text = format!(
             "the reply has {bytes} bytes, which exceeds the frame limit of {room}; send a \

@@ -185,7 +185,8 @@ async fn serve(task: &mut Task) {
         // The previous leader is the most likely next leader.
         let last = connection.address.clone();
         shared.connection.send_replace(ConnectionState::Connected);
-        let (mut search, mut successor) = (None, None);
+        let mut search = None;
+        let mut successor = None;
         let ended = std::future::poll_fn(|cx| {
             if let Poll::Ready(ended) = connection.poll(cx) {
                 return Poll::Ready(ended);
@@ -231,6 +232,7 @@ async fn serve(task: &mut Task) {
         task.resumable = connection.session.lost(Instant::now());
         drop(connection.stream);
         backoff.connected_for(began.elapsed());
+
         // These brokers hold a HELLO during an election, so the client need not wait for its end.
         if agreed.claims {
             backoff.skip_next_delay();
@@ -283,7 +285,8 @@ async fn find_successor(shared: Arc<Shared>, others: Vec<String>) -> Link {
         tokio::time::sleep(LOOK_AGAIN).await;
         let mut attempts = JoinSet::new();
         for address in &others {
-            let (shared, address) = (Arc::clone(&shared), address.clone());
+            let shared = Arc::clone(&shared);
+            let address = address.clone();
             attempts.spawn(async move { connect_to(&shared, &address, SOON).await.ok() });
         }
         while let Some(attempt) = attempts.join_next().await {
@@ -315,6 +318,7 @@ async fn reconnect(
         let Some(mut pause) = backoff.next() else {
             return Err(last.error);
         };
+
         if let Some(electing) = last.electing {
             // The cluster is reachable and elections are short, so retry soon.
             pause = pause.clamp(electing, ELECTION_PAUSE_MAX.max(electing)) + jitter(electing);
@@ -326,6 +330,7 @@ async fn reconnect(
             // With limited attempts, shorter delays would make the client give up sooner.
             pause = pause.min(CLAIM_PAUSE_MAX);
         }
+
         if resumable.shutdown.is_some() {
             // Retry quickly, because the shutdown deadline is near.
             pause = pause.min(CLOSING_PAUSE_MAX);
@@ -379,6 +384,7 @@ async fn closing(shared: &Shared, resumable: &mut Resumable) -> Closing {
             Some(_) if !closes_already => return Closing::Begins,
             _ => {}
         }
+
         let woken = std::future::poll_fn(|cx| {
             if shared.wake_up.was_woken(cx) { Poll::Ready(()) } else { Poll::Pending }
         });
@@ -432,7 +438,8 @@ async fn connect_any(
     let addresses = &shared.settings.addresses;
     let mut route = Route::new(leader, &addresses.0);
     let mut tried = Vec::new();
-    let (mut electing, mut is_slow) = (None, false);
+    let mut electing = None;
+    let mut is_slow = false;
     let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
     while let Some(address) = route.next() {
         match connect_to(shared, &address, limit).await {
@@ -456,6 +463,7 @@ async fn connect_any(
         }
         tried.push(format!("{}: {last}", hidden_in_address(&address)));
     }
+
     let error =
         Error::Connect(Arc::new(ConnectError { addr: addresses.shown(), tried, source: last }));
     Err(Unconnected { error, electing, is_slow })
@@ -666,7 +674,8 @@ impl Connection {
     /// Returns whether the broker has confirmed everything. Uses no timer, since the runtime has
     /// none any more.
     fn close_blocking(&mut self) -> bool {
-        let (mut cx, began) = (Context::from_waker(Waker::noop()), std::time::Instant::now());
+        let mut cx = Context::from_waker(Waker::noop());
+        let began = std::time::Instant::now();
         self.session.close_now();
         loop {
             let (round, can_go_on) = socket::without_runtime(|| -> Result<Option<Exit>, Lost> {

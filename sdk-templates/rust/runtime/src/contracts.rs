@@ -92,6 +92,7 @@ impl fmt::Display for ContractDifference {
         if *version != 0 {
             write!(f, " version {version}")?;
         }
+
         write!(
             f,
             " (fingerprint {}); ",

@@ -136,7 +136,8 @@ impl Client {
         options: wire::QueueOptions,
     ) -> Result<(), Error> {
         let changes = wire::OptionChanges { set: Some(options), inherit: Vec::new(), filter: None };
-        let (needed, change) = (needed_by(&changes), Change::Update(changes));
+        let needed = needed_by(&changes);
+        let change = Change::Update(changes);
         let request = wire::Control {
             create_at: Some(start_at.into_wire()),
             ..Target::queue(queue).group(group).request(change)

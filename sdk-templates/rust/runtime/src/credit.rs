@@ -48,8 +48,8 @@ impl Credit {
     /// Returns new credit once half of the last grant is used. If the consumer is about to wait,
     /// any use is enough, because the broker may be holding a message that did not fit.
     pub(crate) fn due(&mut self, about_to_wait: bool) -> Option<(u32, u64)> {
-        let (messages, bytes) =
-            (self.messages.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed));
+        let messages = self.messages.load(Ordering::Relaxed);
+        let bytes = self.bytes.load(Ordering::Relaxed);
         let half = self.taken >= messages.div_ceil(2) || self.taken_bytes >= bytes / 2;
         if self.taken == 0 || messages == 0 || !(half || about_to_wait) {
             return None;

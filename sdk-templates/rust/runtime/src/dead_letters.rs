@@ -265,7 +265,8 @@ impl<'a> DeadLetterSelection<'a> {
     /// # Errors
     /// See [`DeadLetterSelection`].
     pub async fn by_error(&self) -> Result<DeadLetterKinds, Error> {
-        let (mut tally, mut progress) = (Tally::default(), Progress::start(&self.filter));
+        let mut tally = Tally::default();
+        let mut progress = Progress::start(&self.filter);
         while progress.left != Some(0) {
             let piece = self
                 .client
@@ -308,7 +309,8 @@ impl<'a> DeadLetterSelection<'a> {
     ) -> Result<Redriven, Error> {
         let needed =
             self.needed().or(pace.and(Feature::Status.needed_for("a redrive with a rate")));
-        let (mut total, mut progress) = (Redriven::default(), Progress::start(&self.filter));
+        let mut total = Redriven::default();
+        let mut progress = Progress::start(&self.filter);
         let mut end_seq = pace.map(|_| u64::MAX);
         while progress.left != Some(0) {
             let mut letters = self.to_wire(&progress)?;
@@ -332,6 +334,7 @@ impl<'a> DeadLetterSelection<'a> {
             if !progress.goes_on(piece.redriven + piece.refused, piece.next_seq)? {
                 break;
             }
+
             if let Some(pace) = pace {
                 end_seq = piece.end_seq;
                 sleep(pace.time_for(piece.redriven).saturating_sub(began.elapsed())).await;
@@ -345,7 +348,8 @@ impl<'a> DeadLetterSelection<'a> {
     /// # Errors
     /// See [`DeadLetterSelection`]. Deletions made before the error are not undone.
     pub async fn purge(&self) -> Result<u64, Error> {
-        let (mut removed, mut progress) = (0, Progress::start(&self.filter));
+        let mut removed = 0;
+        let mut progress = Progress::start(&self.filter);
         while progress.left != Some(0) {
             let piece = self
                 .client

@@ -53,7 +53,9 @@ pub(crate) struct Arrival {
 pub(crate) fn decode_deliver(
     frame: &Bytes,
 ) -> Result<(u32, Vec<Arrival>, Option<wire::Searched>), Error> {
-    let (mut subscription, mut searched, mut report_begun) = (0, None, false);
+    let mut subscription = 0;
+    let mut searched = None;
+    let mut report_begun = false;
     let mut arrivals: Vec<Arrival> = Vec::new();
     let mut fields = Fields::new(frame);
     while let Some(field) = fields.next()? {
@@ -69,6 +71,7 @@ pub(crate) fn decode_deliver(
             _ => {}
         }
     }
+
     if report_begun {
         arrivals.iter_mut().for_each(|arrival| arrival.report_begun = true);
     }

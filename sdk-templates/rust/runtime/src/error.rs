@@ -104,8 +104,8 @@ impl Refusal {
                 1 => self.detail(name).map(str::to_owned),
                 _ => self.detail(&format!("{name}.{number}")).map(str::to_owned),
             };
-            let (field, message) =
-                (detail("path").unwrap_or_default(), detail("rule_message").unwrap_or_default());
+            let field = detail("path").unwrap_or_default();
+            let message = detail("rule_message").unwrap_or_default();
             detail("rule").map(|rule| BrokenRule { field, rule, message })
         };
         (1..=self.details.len()).map_while(broken).collect()

@@ -38,6 +38,7 @@ pub(crate) fn needed_by(options: &wire::QueueOptions) -> Option<Needed> {
     if !matches!(options.find_by(), "" | "none") {
         return Feature::V0_1_1.needed_for("finding messages by a field");
     }
+
     // An older broker already behaves like `drop`.
     if options.on_unmatched.as_ref().is_some_and(|word| word != "drop") {
         return Feature::V0_1_1.needed_for("keeping unmatched messages");
@@ -45,6 +46,7 @@ pub(crate) fn needed_by(options: &wire::QueueOptions) -> Option<Needed> {
     if queue_option::dead_letter_queue(options).is_some() {
         return Feature::DeadLetterQueue.needed_for("a named dead letter queue");
     }
+
     // An older broker already behaves like `auto`.
     if options.groups.as_ref().is_some_and(|groups| groups != "auto") {
         return Feature::Groups.needed_for("declared groups");
@@ -52,6 +54,7 @@ pub(crate) fn needed_by(options: &wire::QueueOptions) -> Option<Needed> {
     if options.rules.is_some() {
         return Feature::Values.needed_for("value rules");
     }
+
     let counts = [options.lane_max_messages, options.max_in_flight, options.lane_max_in_flight];
     let texts = [&options.lane_by, &options.rate, &options.lane_rate];
     let has_flow_control =

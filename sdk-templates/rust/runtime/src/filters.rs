@@ -117,7 +117,8 @@ impl Client {
             inherit: Vec::new(),
             filter: Some(checked(expression)?),
         };
-        let (needed, change) = (crate::controls::needed_by(&changes), Change::Update(changes));
+        let needed = crate::controls::needed_by(&changes);
+        let change = Change::Update(changes);
         let request = wire::Control {
             create_at: Some(start_at.into_wire()),
             ..Target::queue(queue).group(group).request(change)

@@ -63,6 +63,7 @@ impl FlowOptions {
             );
             return Err(Error::local(ErrorCode::InvalidArgument, text));
         }
+
         if let Some(count) =
             self.parts.as_ref().map(|parts| parts.count).filter(|count| *count > PARTS_MAX)
         {
@@ -71,12 +72,14 @@ impl FlowOptions {
                 format!("the set has {count} parts; use at most {PARTS_MAX}"),
             ));
         }
+
         if self.has_unique_key() && (self.parts.is_some() || self.part.is_some()) {
             return Err(Error::local(
                 ErrorCode::InvalidArgument,
                 "a unique key cannot be combined with parts; use an idempotency key",
             ));
         }
+
         check_length(
             "unique key",
             self.unique_key.as_deref().unwrap_or_default(),

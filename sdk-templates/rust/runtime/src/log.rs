@@ -143,7 +143,8 @@ impl Log {
     }
 
     fn flush_older_than(&self, age: Duration) {
-        let (now, mut counts) = (Instant::now(), Vec::new());
+        let now = Instant::now();
+        let mut counts = Vec::new();
         self.lines.lock().retain(|line, repeats| {
             if now.duration_since(repeats.since) < age {
                 return true;

@@ -212,7 +212,8 @@ impl<E> Processed for Result<Raw, E> {
 /// Returns the total length of `parts` at compile time.
 #[must_use]
 pub const fn length(parts: &[&str]) -> usize {
-    let (mut at, mut bytes) = (0, 0);
+    let mut at = 0;
+    let mut bytes = 0;
     while at < parts.len() {
         bytes += parts[at].len();
         at += 1;
@@ -224,7 +225,8 @@ pub const fn length(parts: &[&str]) -> usize {
 #[must_use]
 pub const fn joined<const N: usize>(parts: &[&str]) -> [u8; N] {
     let mut bytes = [0; N];
-    let (mut part, mut written) = (0, 0);
+    let mut part = 0;
+    let mut written = 0;
     while part < parts.len() {
         let text = parts[part].as_bytes();
         let mut at = 0;

@@ -42,6 +42,7 @@ pub(crate) fn check(
     for set in numbers(payload).filter_map(oneof_of) {
         unset.retain(|oneof| *oneof != set);
     }
+
     if let Some(oneof) = unset.first() {
         unknown.for_each(|number| log.unknown_member(contract, id, number, oneof));
     }

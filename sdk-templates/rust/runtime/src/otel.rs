@@ -73,13 +73,15 @@ impl Default for OpenTelemetry {
 
 impl Hooks for OpenTelemetry {
     fn publish(&self, publishing: &mut Publishing<'_>) -> Option<PublishEnd> {
-        let (began, mut facts) = (Instant::now(), about("send", publishing.queue()));
+        let began = Instant::now();
+        let mut facts = about("send", publishing.queue());
         let span = self.tracer.span_builder(format!("send {}", publishing.queue()));
         let span =
             span.with_kind(SpanKind::Producer).with_attributes(facts.clone()).start(&self.tracer);
         let context = Context::current_with_span(span);
         self.propagator.inject_context(&context, &mut Outgoing(publishing));
-        let (sent, send_time) = (self.sent.clone(), self.send_time.clone());
+        let sent = self.sent.clone();
+        let send_time = self.send_time.clone();
         Some(Box::new(move |result| {
             let span = context.span();
             match result {
@@ -94,6 +96,7 @@ impl Hooks for OpenTelemetry {
                     facts.push(kind);
                 }
             }
+
             span.end();
             sent.add(1, &facts);
             send_time.record(began.elapsed().as_secs_f64(), &facts);
@@ -101,10 +104,12 @@ impl Hooks for OpenTelemetry {
     }
 
     fn handle<'a>(&'a self, ctx: &'a Ctx, next: Next<'a>) -> HandlerFuture<'a> {
-        let (began, mut facts) = (Instant::now(), about("process", ctx.queue()));
+        let began = Instant::now();
+        let mut facts = about("process", ctx.queue());
         if !ctx.group().is_empty() {
             facts.push(KeyValue::new("messaging.consumer.group.name", ctx.group().to_owned()));
         }
+
         let sender =
             self.propagator.extract_with_context(&Context::new(), &Incoming(ctx.headers()));
         let span = self

@@ -137,6 +137,7 @@ impl<C: AnyContract> QueueOutbox<C> {
             C::PAYLOAD_CHECK.map_or(Ok(()), |check| check(&payload))?;
             encoded.push(Message::new(payload).with(own));
         }
+
         let encoded = with_options(encoded, options).map_err(|results| {
             results
                 .into_iter()

@@ -33,6 +33,7 @@ pub(crate) fn row(
         );
         return Err(Error::local(ErrorCode::MessageTooLarge, text));
     }
+
     let mut members = vec![
         format!("\"queue\":{}", text("queue", contract.queue)?),
         format!("\"id\":\"{}\"", hex(id.as_bytes())),
@@ -77,11 +78,13 @@ fn stored_options(options: &PublishOptions) -> Result<String, Error> {
     if flow.max_delay.is_some() && !has_delay_key {
         return Err(invalid("max_delay requires a delay_key; give a delay_key too"));
     }
+
     if is_set(flow.unique_key.as_deref()) && is_delayed {
         return Err(invalid(
             "a message with a unique_key cannot be delayed; use a delay_key instead",
         ));
     }
+
     let mut members = Vec::new();
     if !options.headers.is_empty() {
         members.push(format!("\"headers\":{}", headers(&options.headers)?));
@@ -98,6 +101,7 @@ fn stored_options(options: &PublishOptions) -> Result<String, Error> {
         check_length(name, key, KEY_BYTES_MAX)?;
         members.push(format!("\"{name}\":{}", text(name, key)?));
     }
+
     let numbers = [
         ("priority", flow.priority.map(u64::from)),
         ("delay_ms", options.delay.map(millis)),
@@ -122,6 +126,7 @@ fn headers(headers: &Headers) -> Result<String, Error> {
             headers.len()
         ));
     }
+
     if bytes > HEADER_BYTES_MAX {
         return wrong(format!("the headers have {bytes} bytes; use at most {HEADER_BYTES_MAX}"));
     }

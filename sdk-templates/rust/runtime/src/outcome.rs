@@ -94,6 +94,7 @@ impl<T> Outcome<T> {
                 wakers.push(waker);
             }
         }
+
         drop(places);
         for waker in wakers {
             waker.wake();
@@ -190,7 +191,8 @@ mod tests {
         outcome.resolve([(0, Ok(10)), (2, Ok(12))].into_iter());
         assert!(matches!(outcome.poll(2, &cx), Poll::Ready(Ok(12))));
 
-        let (mut range, mut got) = (0..2, Vec::new());
+        let mut range = 0..2;
+        let mut got = Vec::new();
         assert!(outcome.poll_range(&mut range, &mut got, &cx).is_pending());
         assert_eq!((range.clone(), got.len()), (1..2, 1));
         outcome.resolve([(1, Err(Error::Closed))].into_iter());

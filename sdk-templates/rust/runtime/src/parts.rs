@@ -223,6 +223,7 @@ impl Publisher {
             }
             self.check(part)?;
         }
+
         let count = u32::try_from(parts.len()).unwrap_or(u32::MAX);
         let set = wire::Parts { count, group, require_success, ..wire::Parts::default() };
         message.options = message.options.delay(deadline).delay_key(&key).raw_parts(set);
@@ -234,6 +235,7 @@ impl Publisher {
             );
             return Err(Error::local(ErrorCode::SchemaViolation, text).into());
         }
+
         let id = Some(after.id);
         let bound = (0_u32..).zip(parts).map(|(index, Message { payload, options })| Message {
             payload,

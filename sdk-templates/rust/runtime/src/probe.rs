@@ -69,10 +69,8 @@ impl Client {
     /// Fails with `unsupported` if the broker is older than 0.1.1, `forbidden` without the `manage`
     /// permission; see [`Error`].
     pub async fn check_may_publish_attachments(&self, queue: &str) -> Result<(), Error> {
-        let (needed, request) = (
-            feature::Feature::V0_1_1.needed_for("the attributes of SQS"),
-            group_request(queue, "", None),
-        );
+        let needed = feature::Feature::V0_1_1.needed_for("the attributes of SQS");
+        let request = group_request(queue, "", None);
         let reply = self.ask_needing(needed, op::GroupPreview, &request).await;
         match reply {
             Err(error) if error.code() == Some(ErrorCode::Unsupported) => Err(error),

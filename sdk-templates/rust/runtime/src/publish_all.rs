@@ -116,6 +116,7 @@ pub(crate) fn with_options(
             .filter(|key| !has_key && key.len() > KEY_BYTES_MAX);
         too_long = too_long.or(key.map(|_| place));
     }
+
     let Some(place) = too_long else {
         return Ok(messages);
     };
@@ -135,6 +136,7 @@ fn fill_in(own: &mut PublishOptions, common: &PublishOptions, place: usize) {
             own.headers.push(name, value);
         }
     }
+
     if own.idempotency_key.is_none() {
         // Messages with identical keys would be deduplicated.
         own.idempotency_key = common
@@ -142,12 +144,14 @@ fn fill_in(own: &mut PublishOptions, common: &PublishOptions, place: usize) {
             .as_ref()
             .map(|key| if place == 0 { key.clone() } else { format!("{key}#{place}") });
     }
+
     if own.ordering_key.is_none() {
         own.ordering_key.clone_from(&common.ordering_key);
     }
     if let Some(common) = common.flow() {
         own.flow_mut().fill_in(common);
     }
+
     if own.delay.is_none() && own.deliver_at.is_none() {
         (own.delay, own.deliver_at) = (common.delay, common.deliver_at);
     }

@@ -177,6 +177,7 @@ impl PublishQueue {
         else {
             return (None, false);
         };
+
         let batch = &state.batches[at];
         let never_sent = batch.lost_at.is_none();
         let given_up =
@@ -184,6 +185,7 @@ impl PublishQueue {
         if given_up * 2 < batch.entries.len() {
             return (None, never_sent);
         }
+
         let (wanted, unwanted) = batch.split_given_up();
         match wanted {
             Some(wanted) => state.batches[at] = wanted,

@@ -154,6 +154,7 @@ impl<'m> Item<'m> {
         for header in &self.headers {
             encoding::message::encode(item::HEADERS, *header, out);
         }
+
         encode_bytes(item::ORDERING_KEY, text(&options.ordering_key), out);
         encode_bytes(item::IDEMPOTENCY_KEY, self.idempotency_key(), out);
         let numbers = [
@@ -166,6 +167,7 @@ impl<'m> Item<'m> {
                 encoding::uint64::encode(field, &value, out);
             }
         }
+
         if let Some(id) = &options.id {
             encode_bytes(item::ID, id.as_bytes(), out);
         }
@@ -179,6 +181,7 @@ impl<'m> Item<'m> {
             if let Some(delay) = flow.max_delay {
                 encoding::uint64::encode(item::MAX_DELAY_MS, &millis(delay), out);
             }
+
             encode_bytes(item::UNIQUE_KEY, text(&flow.unique_key), out);
             if let Some(parts) = &flow.parts {
                 encoding::message::encode(item::PARTS, parts, out);
@@ -186,6 +189,7 @@ impl<'m> Item<'m> {
             if let Some(part) = &flow.part {
                 encoding::message::encode(item::PART, part, out);
             }
+
             if let Some(contract) = &flow.contract {
                 encode_bytes(item::CONTRACT, contract, out);
             }
@@ -280,6 +284,7 @@ impl Ack {
                 _ => {}
             }
         }
+
         for published in ack.results.iter_mut().flatten() {
             published.durability = durability;
             published.contract_unknown = ack.contract_unknown;
@@ -319,6 +324,7 @@ fn read_result(result: &[u8]) -> Result<Result<Published, Error>, Error> {
             _ => {}
         }
     }
+
     match error {
         Some(error) if !dead_lettered => return Ok(Err(error)),
         error => {

@@ -16,7 +16,8 @@ impl Window {
     pub(crate) fn new(messages: usize, bytes: usize) -> Window {
         let clamp =
             |n: usize| u32::try_from(n.min(Semaphore::MAX_PERMITS)).unwrap_or(u32::MAX >> 3);
-        let (messages_max, bytes_max) = (clamp(messages), clamp(bytes));
+        let messages_max = clamp(messages);
+        let bytes_max = clamp(bytes);
         Window {
             messages: Semaphore::new(messages_max as usize),
             messages_max,

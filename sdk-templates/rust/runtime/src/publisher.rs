@@ -186,6 +186,7 @@ impl Publisher {
                 receipt.fail(error);
                 continue;
             }
+
             let mut chunk: Vec<(Message, u32)> =
                 Vec::with_capacity(messages.size_hint().0.saturating_add(1).min(chunk_messages));
             let mut ends = VecDeque::new();
@@ -203,10 +204,12 @@ impl Publisher {
                 chunk.push((message, cost));
                 pending = messages.next();
             }
+
             let count = u32::try_from(chunk.len()).expect("at most the chunk's limit");
             match window.take(count, cost_total).await {
                 Ok(()) => {
-                    let (room, keys) = (self.client.frame_room(), self.client.retry_keys());
+                    let room = self.client.frame_room();
+                    let keys = self.client.retry_keys();
                     let listed =
                         self.publish_queue.push(chunk.into_iter(), room, keys, |outcome, index| {
                             if let Some(end) = ends.pop_front().flatten() {
@@ -307,7 +310,8 @@ impl Publisher {
         messages: impl IntoIterator<Item = Message>,
     ) -> Result<BatchReceipt, Error> {
         self.client.shared().yield_without_runtime().await;
-        let (mut ends, mut wrong) = (Vec::new(), None);
+        let mut ends = Vec::new();
+        let mut wrong = None;
         let messages = messages.into_iter().map(|mut message| {
             wrong = wrong
                 .take()
@@ -321,6 +325,7 @@ impl Publisher {
         if batch.entries.is_empty() {
             return Ok(receipt);
         }
+
         let window = self.client.window();
         let cost = window.cost(batch.items.len());
         let count =
@@ -334,11 +339,13 @@ impl Publisher {
         if let Err(error) = room {
             return Err(tell(ends, error));
         }
+
         for (index, end) in (0..count).zip(ends) {
             if let Some(end) = end {
                 batch.outcome.listen(index, end);
             }
         }
+
         receipt.parts.push_back(Part::Stored(Arc::clone(&batch.outcome), 0..count));
         self.client.list(self.publish_queue.push_atomic(batch), &self.publish_queue);
         Ok(receipt)
@@ -346,7 +353,8 @@ impl Publisher {
 
     fn enter(&self, message: Message, cost: u32, mut end: Option<PublishEnd>) -> Receipt {
         let mut place = None;
-        let (room, keys) = (self.client.frame_room(), self.client.retry_keys());
+        let room = self.client.frame_room();
+        let keys = self.client.retry_keys();
         let listed = self.publish_queue.push(
             std::iter::once((message, cost)),
             room,

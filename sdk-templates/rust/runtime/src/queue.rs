@@ -350,7 +350,8 @@ impl<M: Payload> Typed<M> {
                 Ok(Typed { body, delivery })
             }
             Err(source) => {
-                let (queue, seq) = (delivery.queue().to_owned(), delivery.seq);
+                let queue = delivery.queue().to_owned();
+                let seq = delivery.seq;
                 let error = DecodeError {
                     queue,
                     seq,

@@ -196,6 +196,7 @@ impl Resumable {
                 Command::Cancel(_) | Command::Post { .. } | Command::Turn { .. } => {}
             }
         }
+
         for publish_queue in self.publish_queues {
             fail_publish_queue(shared, &publish_queue, error);
         }
@@ -209,6 +210,7 @@ impl Resumable {
                     .end(Some(error.clone()).filter(|error| !matches!(error, Error::Closed))),
             }
         }
+
         for request in self.requests.into_values() {
             drop(request.reply.send(Err(error.clone())));
         }
@@ -234,11 +236,13 @@ pub(crate) fn resolve(
     batch: &Batch,
     results: impl Iterator<Item = Result<Published, Error>>,
 ) {
-    let (mut messages, mut bytes) = (0_usize, 0_usize);
+    let mut messages = 0_usize;
+    let mut bytes = 0_usize;
     for entry in &batch.entries {
         messages += entry.window_messages as usize;
         bytes += entry.window_bytes as usize;
     }
+
     batch.outcome.resolve(
         batch
             .entries

@@ -24,7 +24,8 @@ impl Encoded {
     /// `needed` is a feature that its fields need. It must not be older than the feature of the
     /// opcode.
     pub(crate) fn new<O: Operation>(needed: Option<Needed>, _: O, request: &O::Request) -> Encoded {
-        let (payload, may_repeat) = (O::encode(request), O::may_repeat(request));
+        let payload = O::encode(request);
+        let may_repeat = O::may_repeat(request);
         Encoded {
             opcode: O::OPCODE,
             reply: O::REPLY,

@@ -182,7 +182,8 @@ impl<M: Payload, R: Payload> ResultQueue<M, R> {
     }
 
     fn decode_result(&self, result: Bytes) -> Result<R, Error> {
-        let (queue, message_type) = (self.contract().queue.to_owned(), self.result_type.to_owned());
+        let queue = self.contract().queue.to_owned();
+        let message_type = self.result_type.to_owned();
         R::decode_payload(result).map_err(|source| {
             Error::Decode(Arc::new(DecodeError { queue, seq: 0, message_type, source }))
         })

@@ -48,10 +48,9 @@ impl Client {
     /// # Errors
     /// Fails with `queue-not-found`; see [`Error`].
     pub async fn list_schedules(&self, queue: Option<&str>) -> Result<Vec<ScheduleInfo>, Error> {
-        let (mut list, mut all) = (
-            ScheduleList { queue: queue.unwrap_or_default().to_owned(), after: String::new() },
-            Vec::new(),
-        );
+        let mut list =
+            ScheduleList { queue: queue.unwrap_or_default().to_owned(), after: String::new() };
+        let mut all = Vec::new();
         loop {
             let page = self.ask(op::ScheduleList, &list).await?;
             all.extend(page.schedules);

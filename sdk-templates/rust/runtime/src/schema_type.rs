@@ -75,7 +75,8 @@ pub trait OneofType {
 /// Whether two names are the same, for assertions at compile time.
 #[must_use]
 pub const fn is_same(a: &str, b: &str) -> bool {
-    let (a, b) = (a.as_bytes(), b.as_bytes());
+    let a = a.as_bytes();
+    let b = b.as_bytes();
     if a.len() != b.len() {
         return false;
     }

@@ -150,7 +150,8 @@ pub(crate) async fn take_calls(
     at_once: usize,
     stop: impl Future<Output = ()>,
 ) -> (JoinSet<()>, Result<(), Error>) {
-    let (mut running, shared) = (JoinSet::new(), Arc::clone(responder.shared()));
+    let mut running = JoinSet::new();
+    let shared = Arc::clone(responder.shared());
     let mut stop = pin!(stop);
     let mut leaving = false;
     // The deadline for the broker to confirm the unsubscribe.

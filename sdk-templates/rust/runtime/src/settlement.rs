@@ -158,6 +158,7 @@ impl Note {
                 SNOOZED.clone_into(&mut settle.reason);
             }
         }
+
         match &self.say {
             Say::Settle(_) | Say::Progress(_) => {}
             Say::Result(result) => {

@@ -153,7 +153,8 @@ impl Shared {
 
     /// Registers a worker to be woken by [`Shared::wake_workers`].
     pub(crate) fn add_worker(&self) -> Arc<WakeUp> {
-        let (wake_up, mut workers) = (Arc::new(WakeUp::default()), self.workers.lock());
+        let wake_up = Arc::new(WakeUp::default());
+        let mut workers = self.workers.lock();
         workers.retain(|worker| worker.strong_count() > 0);
         workers.push(Arc::downgrade(&wake_up));
         wake_up

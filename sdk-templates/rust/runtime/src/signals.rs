@@ -36,8 +36,8 @@ impl Signals {
     /// Starts listening, which disables the default process termination.
     pub(crate) fn listen() -> io::Result<Signals> {
         use tokio::signal::unix::{SignalKind, signal};
-        let (interrupt, terminate) =
-            (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let interrupt = signal(SignalKind::interrupt())?;
+        let terminate = signal(SignalKind::terminate())?;
         Ok(Signals { interrupt, terminate, terminations: Terminations::default() })
     }
 
@@ -125,7 +125,8 @@ impl Client {
     /// Fails if the signal handlers cannot be installed.
     pub fn close_on_signals(&self) -> io::Result<()> {
         let mut signals = Signals::listen()?;
-        let (client, grace) = (Arc::downgrade(self.shared()), self.shared().settings.grace);
+        let client = Arc::downgrade(self.shared());
+        let grace = self.shared().settings.grace;
         let mut connection = self.shared().connection.subscribe();
         // It must not keep a client alive that nobody uses.
         let close = move |grace| {

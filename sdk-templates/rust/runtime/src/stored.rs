@@ -107,8 +107,8 @@ impl Client {
         group: Option<&str>,
         after: Option<&str>,
     ) -> Result<StoredPage, Error> {
-        let (group, after) =
-            (group.unwrap_or_default().to_owned(), after.unwrap_or_default().to_owned());
+        let group = group.unwrap_or_default().to_owned();
+        let after = after.unwrap_or_default().to_owned();
         self.page(Encoded::new(
             None,
             op::Dump,
@@ -137,9 +137,13 @@ impl Client {
 
 /// Reads a `wire::StoredMessage` that is a part of `frame`.
 fn decode(frame: &Bytes, message: &[u8]) -> Result<StoredMessage, Error> {
-    let (mut arrival, mut due_at, mut expires_at, mut attachment) =
-        (Arrival::default(), None, None, Bytes::new());
-    let (mut latest_due_at, mut parts, mut part) = (None, None, None);
+    let mut arrival = Arrival::default();
+    let mut due_at = None;
+    let mut expires_at = None;
+    let mut attachment = Bytes::new();
+    let mut latest_due_at = None;
+    let mut parts = None;
+    let mut part = None;
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {
         match field {
@@ -155,6 +159,7 @@ fn decode(frame: &Bytes, message: &[u8]) -> Result<StoredMessage, Error> {
             _ => {}
         }
     }
+
     Ok(StoredMessage {
         message: Peeked::new(arrival),
         due_at,

@@ -286,6 +286,7 @@ impl Subscription {
             if self.is_next_suspect() {
                 self.settlements_written().await;
             }
+
             // The loop's body may block the thread that would write the report.
             if self.ready.front_mut().is_some_and(Delivery::report_begun) {
                 self.settlements_written().await;
@@ -382,6 +383,7 @@ impl Subscription {
             if self.ready.iter().any(|delivery| delivery.attempt > 1) {
                 self.settlements_written().await;
             }
+
             into.extend(
                 self.ready
                     .drain(..)

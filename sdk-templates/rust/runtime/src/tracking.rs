@@ -169,7 +169,8 @@ fn ending(word: &str) -> Option<Ending> {
 }
 
 fn question(queue: &str, id: MessageId, group: Option<&str>, waits: bool) -> wire::MessageStatus {
-    let (id, group) = (Bytes::copy_from_slice(id.as_bytes()), group.unwrap_or_default().to_owned());
+    let id = Bytes::copy_from_slice(id.as_bytes());
+    let group = group.unwrap_or_default().to_owned();
     wire::MessageStatus { queue: queue.to_owned(), id, group, waits }
 }
 

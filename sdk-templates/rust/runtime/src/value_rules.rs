@@ -65,13 +65,12 @@ pub(crate) const fn payload_check<C: Contract>() -> Option<PayloadCheck> {
 
 /// Refuses a message that breaks rules, with the details that a broker gives.
 fn check<C: Contract>(message: &C::Message) -> Result<(), Error> {
-    let (message_type, broken) = (
-        C::MESSAGE_TYPE,
-        C::VALUE_RULES.map(|broken_rules| broken_rules(message)).unwrap_or_default(),
-    );
+    let message_type = C::MESSAGE_TYPE;
+    let broken = C::VALUE_RULES.map(|broken_rules| broken_rules(message)).unwrap_or_default();
     if broken.is_empty() {
         return Ok(());
     }
+
     let mut error = ErrorCode::SchemaViolation
         .with("")
         .detail("violation", "rule")

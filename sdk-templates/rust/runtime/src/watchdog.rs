@@ -54,6 +54,7 @@ impl Watch {
             limit: heartbeat.clamp(ROUND, BLOCKED_MAX),
         });
         let mut watched = WATCHED.lock();
+
         // The client works without the thread.
         if !watched.is_empty()
             || std::thread::Builder::new().name("qwerq-watchdog".to_owned()).spawn(run).is_ok()

@@ -101,8 +101,8 @@ fn keys([message, reply, result]: [&str; 3], version: Option<u32>) -> Vec<(Strin
 
 impl Planner<'_> {
     pub(super) async fn plan_contract(&mut self, run: &Run<'_>) -> Result<(), qwerq::Error> {
-        let (wanted, active) =
-            (self.wanted, self.found.and_then(|found| found.info.contract.as_ref()));
+        let wanted = self.wanted;
+        let active = self.found.and_then(|found| found.info.contract.as_ref());
         let new = wanted.contract.as_ref().map(|given| &given.value);
         let known = match new.zip(active) {
             Some(((_, fingerprint), active)) => {
@@ -131,7 +131,8 @@ impl Planner<'_> {
             )
         });
         let of_broker = stored.as_ref().map(|schema| run.compiled.of_broker(schema));
-        let (of_file, of_broker) = (self.readable(of_file), self.readable(of_broker));
+        let of_file = self.readable(of_file);
+        let of_broker = self.readable(of_broker);
         self.contract = of_file.or_else(|| of_broker.clone());
         self.contract_before =
             if self.has_new_contract { of_broker } else { self.contract.clone() };
@@ -158,7 +159,8 @@ impl Planner<'_> {
         new: &SchemaRegister,
         old: &Stored,
     ) -> bool {
-        let (queue, predefined) = (&self.wanted.name, &run.compiled.predefined);
+        let queue = &self.wanted.name;
+        let predefined = &run.compiled.predefined;
         let rules = predefined.of(
             &new.descriptor_set,
             &new.message_type,
@@ -167,6 +169,7 @@ impl Planner<'_> {
         if rules.is_empty() {
             return false;
         }
+
         let version = old.version.version;
         let stored = predefined.of(&old.descriptor_set, &old.version.message_type, old.answer());
         let Some(((rule, _), _)) =
@@ -174,6 +177,7 @@ impl Planner<'_> {
         else {
             return false;
         };
+
         let what = format!(
             "the predefined rule {rule} has a different expression than in version {version} of \
              `{queue}`, which cannot change"
@@ -204,13 +208,15 @@ impl Planner<'_> {
         known: Option<u32>,
         old: Option<&Stored>,
     ) -> Result<(), qwerq::Error> {
-        let (queue, place) = (&self.wanted.name, self.place_of_contract());
+        let queue = &self.wanted.name;
+        let place = self.place_of_contract();
         let versions = if old.is_some() { run.broker.versions(queue).await? } else { Vec::new() };
         if let Some(known) = known
             && self.changes_predefined_rule(run, new, &run.broker.get(queue, known).await?)
         {
             return Ok(());
         }
+
         let number = known.unwrap_or_else(|| {
             versions.iter().map(|version| version.version).max().unwrap_or(0) + 1
         });
@@ -234,6 +240,7 @@ impl Planner<'_> {
                     .to_owned(),
             );
         }
+
         if let Some(old) = old {
             self.plan.rolls_back =
                 (number < old.version.version).then_some((old.version.version, number));
@@ -244,6 +251,7 @@ impl Planner<'_> {
                 change.diffs =
                     file_diffs((&old.sources, old.version.version), (&new.sources, number));
             }
+
             // The broker also names the clients that a change breaks, but it judges by the rule
             // that the queue has now.
             change.findings = match checked {
@@ -259,6 +267,7 @@ impl Planner<'_> {
                     findings
                 }
             };
+
             // The other parts of the plan clear these out of the way.
             change.findings.retain(|finding| {
                 ![DEAD_LETTER_RULE, LANE_RULE, FIND_RULE, FILTER_RULE, SCHEDULE_RULE]
@@ -283,6 +292,7 @@ impl Planner<'_> {
         if known.is_some() && !self.is_forced {
             allow_rollback(&mut change.findings);
         }
+
         let breaks = change.findings.iter().find(|finding| is_break(finding));
         let is_forced = self.is_forced;
         if let Some(first) = breaks.filter(|_| !is_forced) {
@@ -302,12 +312,14 @@ impl Planner<'_> {
                      {number} has the same line"
                 ));
             }
+
             self.plan.mistakes.note(
                 &place,
                 format!("the new contract of `{queue}` breaks {broken}"),
                 help,
             );
         }
+
         self.step(
             Phase::Contract,
             Step::Register(SchemaRegister { force: is_forced || needs_force, ..new.clone() }),
@@ -397,6 +409,7 @@ impl Planner<'_> {
                     .map(|typed| typed.candidate(version.version)),
             );
         }
+
         let numbers: Vec<u32> = bases.iter().map(|base| base.version).collect();
         let verdict =
             Verdict::check(&new.candidate(0), &bases, &[]).map_err(|error| error.to_string());

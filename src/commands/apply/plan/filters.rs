@@ -58,6 +58,7 @@ impl Planner<'_> {
                 counted.map_or_else(unknown, |effect| change_effect::of_limits(&effect)),
             ));
         }
+
         let steps = self.plan.steps.iter().filter(|(phase, step)| {
             matches!(phase, Phase::NewGroups | Phase::Members) && routes(step)
         });
@@ -68,6 +69,7 @@ impl Planner<'_> {
                 ..wire::OptionChanges::default()
             };
         }
+
         if groups
             .iter()
             .filter_map(|group| group.update.as_ref())
@@ -86,6 +88,7 @@ impl Planner<'_> {
                 counted.map_or_else(unknown, |effect| change_effect::of_filters(&effect)),
             ));
         }
+
         for (kind, notes) in notes {
             let loss = if kind == Kind::Queue { Loss::Limits } else { Loss::Filters };
             self.plan.losses.extend(notes.iter().map(|note| (loss, note.clone())));
@@ -111,14 +114,15 @@ impl Planner<'_> {
         let has_filter = |(_, step): &(Phase, Step)| {
             step.as_group_update().and_then(|group| group.update?.filter).is_some()
         };
-        let (steps, is_held) =
-            (&mut self.plan.steps, |(_, step): &(Phase, Step)| matches!(step, Step::Hold));
+        let steps = &mut self.plan.steps;
+        let is_held = |(_, step): &(Phase, Step)| matches!(step, Step::Hold);
         let count = steps.iter().filter(|step| is_late(step)).count();
         if !(2..=GROUPS_MAX).contains(&count)
             || !steps.iter().any(|step| is_held(step) || (is_late(step) && has_filter(step)))
         {
             return;
         }
+
         // The groups exist from one moment on, so none must keep the messages for the others.
         if steps.iter().any(is_held) {
             steps.retain(|(_, step)| !matches!(step, Step::Hold | Step::Release));

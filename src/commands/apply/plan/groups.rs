@@ -26,11 +26,13 @@ fn filter_only(expression: &str) -> Box<wire::OptionChanges> {
 
 impl Planner<'_> {
     pub(super) fn plan_groups(&mut self) {
-        let (none, wanted) = (BTreeMap::new(), self.wanted);
+        let none = BTreeMap::new();
+        let wanted = self.wanted;
         let found = self.found.map_or(&none, |found| &found.groups);
         for group in &wanted.groups {
             self.plan_group(group, found.get(&group.name));
         }
+
         let declared: BTreeSet<&str> =
             wanted.groups.iter().map(|group| group.name.as_str()).collect();
         let undeclared = found
@@ -46,6 +48,7 @@ impl Planner<'_> {
                 "declare the group with another `where`",
             );
         }
+
         for (queue, (name, group)) in self
             .dead_letters
             .into_iter()
@@ -58,6 +61,7 @@ impl Planner<'_> {
                 "change it first with `qwer-q group update --where`",
             );
         }
+
         filters.extend(wanted.groups.iter().map(|group| {
             match (&group.filter, found.get(&group.name)) {
                 (Some(given), _) => given.value.as_str(),
@@ -98,12 +102,14 @@ impl Planner<'_> {
                 "give the group another `where`",
             ),
         }
+
         if found.is_none() && self.options.group_expiry_ms > 0 {
             notes.push(format!(
                 "group_expiry deletes the group after {} without a consumer",
                 duration::format_ms(self.options.group_expiry_ms)
             ));
         }
+
         let from = wanted.from.as_ref().filter(|_| found.is_none());
         let mut keys = self.keys_of(&after);
         keys.splice(0..0, from.map(|(_, text)| ("from".to_owned(), text.as_str().into())));
@@ -121,6 +127,7 @@ impl Planner<'_> {
             Some(_) if changes == wire::OptionChanges::default() => return,
             Some(_) => self.step(Phase::Members, Step::UpdateGroup(name, Box::new(changes))),
         }
+
         self.plan.changes.push(Change {
             notes,
             ..Change::new(found.is_none(), Kind::Group, &wanted.name, &wanted.place, values)
@@ -244,13 +251,11 @@ impl Planner<'_> {
     /// Checks a filter that the file does not name.
     fn check_kept_filter(&mut self, queue: &str, name: &str, group: &Group, otherwise: &str) {
         if let Some(why) = self.why_broken(&group.filter) {
-            let (what, place) = (
-                format!(
-                    "the new contract breaks the filter of {}: {why}",
-                    named(queue, name, None)
-                ),
-                self.place_of_contract(),
+            let what = format!(
+                "the new contract breaks the filter of {}: {why}",
+                named(queue, name, None)
             );
+            let place = self.place_of_contract();
             self.plan.mistakes.note(&place, what, format!("keep the field, or {otherwise}"));
         }
     }
@@ -269,6 +274,7 @@ impl Planner<'_> {
             .contract_before
             .as_ref()
             .is_some_and(|typed| typed.contract.filter(&new.value).is_ok());
+
         // The new filter must not drop a message before a new group exists, or before another
         // filter takes it.
         let stays = |group: &wanted::Group| {
@@ -286,6 +292,7 @@ impl Planner<'_> {
             self.step(Phase::Clear, Step::UpdateGroup(name(), filter_only(&new.value)));
             return None;
         }
+
         self.step(Phase::Clear, Step::UpdateGroup(name(), filter_only("")));
         if before.is_paused {
             return None;
@@ -309,6 +316,7 @@ impl Planner<'_> {
             );
             self.plan.mistakes.note(&change.place, what, "shorten or remove some");
         }
+
         if drops && filters.iter().all(|filter| !filter.is_empty()) {
             let note = "each group has a filter, so the queue removes a message that matches none \
                 of them; on_unmatched = \"dlq\" keeps it";
@@ -325,6 +333,7 @@ impl Planner<'_> {
         let starts_at_oldest = |group: &wanted::Group| {
             matches!(group.from, None | Some((StartAt::Beginning | StartAt::Offset(0), _)))
         };
+
         // The deletion of a group removes the messages that all other groups have skipped, so one
         // of these must begin at the oldest.
         let is_at_risk = (self.found.is_some() || groups.iter().any(settles_alone))

@@ -93,7 +93,8 @@ pub(super) struct Change {
 impl Change {
     fn new(is_new: bool, kind: Kind, name: &str, place: &Place, values: Vec<Difference>) -> Change {
         let action = if is_new { Action::Create } else { Action::Update };
-        let (name, place) = (name.to_owned(), place.clone());
+        let name = name.to_owned();
+        let place = place.clone();
         Change {
             action,
             kind,
@@ -285,6 +286,7 @@ impl Run<'_> {
         {
             return Err(error);
         }
+
         let given = planner.merge_options();
         planner.plan.link =
             Link::of(planner.wanted, planner.found.map(|found| &found.info), &planner.options);
@@ -294,6 +296,7 @@ impl Run<'_> {
         if self.prunes {
             planner.warn_of_spared_settings(broker.defaults.as_ref());
         }
+
         planner.plan_options(given);
         planner.plan_sqs(broker.defaults.is_some());
         planner.plan_router(broker.defaults.is_some());
@@ -302,6 +305,7 @@ impl Run<'_> {
         if let Some(client) = self.broker.client() {
             planner.count_losses(client).await;
         }
+
         // Only a broker from version 0.1.1 on gives its defaults.
         if broker.defaults.is_some() {
             planner.change_groups_together();
@@ -310,6 +314,7 @@ impl Run<'_> {
         if let Some(client) = self.broker.client().filter(|_| broker.has_0_1_3) {
             planner.plan_owners(client, self.is_dry).await?;
         }
+
         planner.plan.steps.sort_by_key(|(phase, _)| *phase);
         planner.plan.changes.sort_by_key(|change| change.kind);
         let Some(client) = self.broker.client() else { return Ok(()) };

@@ -40,7 +40,8 @@ const FIELD_OPTIONS: [FieldOption; 2] = [
 
 /// The fields of `all` that `pattern` has.
 pub(super) fn part(all: &wire::QueueOptions, pattern: &wire::QueueOptions) -> wire::QueueOptions {
-    let (mut all, mut part) = (all.clone(), wire::QueueOptions::default());
+    let mut all = all.clone();
+    let mut part = wire::QueueOptions::default();
     for (option, _) in given(pattern) {
         option.transfer(&mut all, &mut part);
     }
@@ -72,6 +73,7 @@ impl Planner<'_> {
             self.options_before = merged(&self.options_before, &one, false)
                 .unwrap_or_else(|_| self.options_before.clone());
         }
+
         self.options = self.options_before.clone();
         let mut changes = wire::QueueOptions::default();
         for (option, given) in &self.wanted.options {
@@ -144,6 +146,7 @@ impl Planner<'_> {
                     .to_owned(),
             );
         }
+
         let dead_letter_queue =
             changes.dead_letter_queue.take_if(|_| !self.options.dead_letter_queue.is_empty());
         let has_changes = dead_letter_queue.is_some() || changes != wire::QueueOptions::default();
@@ -156,6 +159,7 @@ impl Planner<'_> {
                 })),
             );
         }
+
         let Some(found) = self.found else {
             // A registration creates its queue, and needs no `manage` permission.
             if !self.has_new_contract || changes != wire::QueueOptions::default() {
@@ -163,6 +167,7 @@ impl Planner<'_> {
             }
             return self.plan.changes.push(change);
         };
+
         if !has_changes {
             return;
         }
@@ -174,6 +179,7 @@ impl Planner<'_> {
         change.notes.extend(erased.iter().cloned());
         self.plan.losses.extend(erased.into_iter().map(|note| (Loss::Records, note)));
         self.plan.changes.push(change);
+
         // Schedules must keep the rules before the queue enforces them.
         let rules = changes.rules.take_if(|_| self.options.rules == Rules::Enforce);
         // A consumer that starts before its group exists would be refused, and would not try again.
@@ -183,6 +189,7 @@ impl Planner<'_> {
             *(option.on_wire)(&mut fields) =
                 self.field_after_contract(option, (option.on_wire)(&mut changes));
         }
+
         let none = wire::QueueOptions::default;
         let updates = [
             (Phase::Queue, changes),
@@ -201,7 +208,8 @@ impl Planner<'_> {
         option: &FieldOption,
         change: &mut Option<String>,
     ) -> Option<String> {
-        let (old_path, path) = ((option.path)(&self.options_before), (option.path)(&self.options));
+        let old_path = (option.path)(&self.options_before);
+        let path = (option.path)(&self.options);
         let has_field_now = self
             .contract_before
             .as_ref()
@@ -219,11 +227,13 @@ impl Planner<'_> {
     }
 
     fn check_field(&mut self, option: &FieldOption) {
-        let (key, path) = (option.key, (option.path)(&self.options));
+        let key = option.key;
+        let path = (option.path)(&self.options);
         if path.is_empty() || !self.has_new_contract && path == (option.path)(&self.options_before)
         {
             return;
         }
+
         let Some(typed) = &self.contract else {
             let what =
                 format!("{key} names a field of the contract, and `{}` has none", self.wanted.name);
@@ -234,6 +244,7 @@ impl Planner<'_> {
                 format!("give the queue a contract with `message`, or remove `{key}`"),
             );
         };
+
         let Err(wrong) = typed.contract.lane_field(path) else { return };
         match self.wanted.place_of(key) {
             Some(place) => self.plan.mistakes.note(
@@ -242,10 +253,8 @@ impl Planner<'_> {
                 wrong.suggestion(),
             ),
             None => {
-                let (what, place) = (
-                    format!("the queue {} `{path}`, but {}", option.purpose, wrong.cause()),
-                    self.place_of_contract(),
-                );
+                let what = format!("the queue {} `{path}`, but {}", option.purpose, wrong.cause());
+                let place = self.place_of_contract();
                 self.plan.mistakes.note(
                     &place,
                     what,

@@ -105,6 +105,7 @@ impl Planner<'_> {
             place: &wanted.place,
             owner: found.map(|found| found.info.owner.as_str()),
         };
+
         // With `groups = "declared"`, the queue's owner lists the groups of its consumers too.
         let lists_consumers = !self.is_guest && self.options.groups == Groups::Declared;
         let groups = wanted.groups.iter().map(|group| Subject {
@@ -215,6 +216,7 @@ impl Planner<'_> {
             (None, None) => Phase::NewOwner,
             (None, Some(_)) => Phase::Members,
         };
+
         // Otherwise the registration would create the queue, before it can be claimed.
         if phase == Phase::NewOwner && self.plan.steps.iter().all(|(it, _)| *it != Phase::Queue) {
             self.step(Phase::Queue, Step::CreateQueue(Box::default()));

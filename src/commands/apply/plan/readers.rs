@@ -42,6 +42,7 @@ impl Planner<'_> {
             );
             return Ok(());
         }
+
         let request = SchemaRegister {
             dry_run: true,
             compatibility_for: if broker.has_0_1_3 { "readers" } else { "" }.to_owned(),

@@ -92,6 +92,7 @@ pub(in crate::commands::apply) fn plan<'a>(
                 plan.warnings.extend(warning.map(|warning| (place.clone(), warning)));
             }
         }
+
         // With a contract of its own in the file, the queue is still in use.
         if !queues.iter().any(|queue| queue.name == *name && queue.contract.is_some()) {
             plan.leftover = leftover(place, setup, found, plan);
@@ -106,7 +107,8 @@ fn former_router<'a>(
     found: &Found,
     setup: &'a Setup,
 ) -> Option<&'a Place> {
-    let (name, label) = (&setup.info.name, setup.labels.get(LABEL));
+    let name = &setup.info.name;
+    let label = setup.labels.get(LABEL);
     let was_job = label.is_some() || setup.labels.contains_key(FORMER_LABEL);
     if !was_job || siblings(queues, name).any(|job| job.name == *name) {
         return None;

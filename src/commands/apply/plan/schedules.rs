@@ -18,12 +18,14 @@ use crate::output::keys;
 
 impl Planner<'_> {
     pub(super) fn plan_schedules(&mut self) {
-        let (none, wanted) = (BTreeMap::new(), self.wanted);
+        let none = BTreeMap::new();
+        let wanted = self.wanted;
         let mut found: BTreeMap<_, _> =
             self.found.map_or(&none, |found| &found.schedules).iter().collect();
         for schedule in &wanted.schedules {
             self.plan_schedule(schedule, found.remove(&schedule.name));
         }
+
         let begins_to_enforce =
             self.options.rules == Rules::Enforce && self.options_before.rules != Rules::Enforce;
         for (name, schedule) in found {
@@ -33,16 +35,16 @@ impl Planner<'_> {
                 self.step(Phase::Clear, Step::DeleteSchedule(name.clone()));
                 continue;
             }
+
             self.plan.schedule_bytes += schedule.set.payload().len();
             let typed =
                 self.contract.as_deref().filter(|_| self.has_new_contract || begins_to_enforce);
             if let Some(why) = typed
                 .and_then(|typed| self.violation(typed, schedule.set.payload(), self.options.rules))
             {
-                let (what, place) = (
-                    format!("the queue would refuse the message of its schedule `{name}`: {why}"),
-                    self.place_of_contract(),
-                );
+                let what =
+                    format!("the queue would refuse the message of its schedule `{name}`: {why}");
+                let place = self.place_of_contract();
                 self.plan.mistakes.note(
                     &place,
                     what,
@@ -60,6 +62,7 @@ impl Planner<'_> {
             ..wire::ScheduleSet::default()
         };
         let before = found.map_or_else(new, |found| found.set.clone());
+
         // Keep the existing payload if the file's body is equivalent.
         let has_body = wanted.keys.iter().any(|key| matches!(key.value, ScheduleKey::Body(_)));
         let base = if self.prunes {
@@ -77,7 +80,8 @@ impl Planner<'_> {
             }
         };
         self.plan.schedule_bytes += after.stored_bytes;
-        let (set, notes) = (Box::new(after.set), Vec::from_iter(after.warning));
+        let set = Box::new(after.set);
+        let notes = Vec::from_iter(after.warning);
         let contract = self.contract.clone();
         let json = contract.as_ref().and_then(|typed| typed.json().ok());
         let Some(found) = found else {
@@ -88,11 +92,13 @@ impl Planner<'_> {
             });
             return self.step(Phase::Members, Step::CreateSchedule(set));
         };
+
         if *set == before {
             return;
         }
         let mut values =
             differences(&keys::of_schedule(&before, json), &keys::of_schedule(&set, json));
+
         // A plan ends up in the log of CI, and a message that is not from the repository may hold a
         // secret.
         for value in values.iter_mut().filter(|value| value.before.is_some()) {
@@ -108,6 +114,7 @@ impl Planner<'_> {
                 _ => {}
             }
         }
+
         let mut change = Change {
             notes,
             ..Change::new(false, Kind::Schedule, &wanted.name, &wanted.place, values)
@@ -212,7 +219,8 @@ impl Planner<'_> {
         wanted: &wanted::Schedule,
         schedule: &preview::Schedule,
     ) -> Result<(), (Place, String)> {
-        let (queue, set) = (&self.wanted.name, &schedule.set);
+        let queue = &self.wanted.name;
+        let set = &schedule.set;
         let at = |is: fn(&ScheduleKey) -> bool| {
             wanted
                 .keys
@@ -242,14 +250,17 @@ impl Planner<'_> {
             }
             _ => {}
         }
+
         let max = u64::from(self.options.max_message_bytes);
         if schedule.message_bytes > max {
-            let (bytes, max) = (schedule.message_bytes, size::format(max));
+            let bytes = schedule.message_bytes;
+            let max = size::format(max);
             return of_message(format!(
                 "the message is {bytes} bytes including headers, but the queue's limit is {max}; \
                  raise `max_message_bytes`"
             ));
         }
+
         if self.options.mode == Mode::Stream
             && (!set.lane().is_empty() || set.priority() != u32::from(PRIORITY_DEFAULT))
         {

@@ -29,7 +29,8 @@ impl Planner<'_> {
             Err(error) if run.is_dry && error.code() == Some(ErrorCode::Forbidden) => {}
             Err(error) => {
                 let Some(refusal) = error.refusal() else { return Err(error) };
-                let (queue, why) = (&new.queue, &refusal.message);
+                let queue = &new.queue;
+                let why = &refusal.message;
                 output::note(format!("warning: cannot update the .proto files of {queue}: {why}"));
                 return Ok(());
             }
@@ -42,6 +43,7 @@ impl Planner<'_> {
         if !stored.sources.is_empty() && !new.sources.is_empty() {
             change.diffs = file_diffs((&stored.sources, version), (&new.sources, version));
         }
+
         self.plan.changes.push(change);
         self.plan.refreshes_files = true;
         self.step(Phase::Finish, Step::Register(new.clone()));

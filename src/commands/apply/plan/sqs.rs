@@ -13,7 +13,8 @@ use crate::output::keys;
 
 impl Planner<'_> {
     pub(super) fn plan_sqs(&mut self, knows_labels: bool) {
-        let (wanted, options) = (self.wanted, on_wire(&self.options));
+        let wanted = self.wanted;
+        let options = on_wire(&self.options);
         let none = Labels::new();
         let (stored, options_before) =
             self.found.map_or((&none, &options), |found| (&found.labels, &found.options));
@@ -31,6 +32,7 @@ impl Planner<'_> {
             None if self.prunes => (Declared::default(), &wanted.place),
             None => return,
         };
+
         // A new option can end an attribute.
         let kept = if self.prunes { Declared::default() } else { Declared::of(stored, &options) };
         declared.attributes = kept.attributes.into_iter().chain(declared.attributes).collect();
@@ -44,6 +46,7 @@ impl Planner<'_> {
         if labels == labels_before {
             return;
         }
+
         let stays = |name: &String| {
             labels.contains_key(name)
                 || name.starts_with(router::LABEL)

@@ -205,10 +205,8 @@ fn could_delete(option: &QueueOption, pruned: &wire::QueueOptions, info: &wire::
     let is_stream = pruned.mode() == "stream";
     let messages = if is_stream { info.next_seq - info.first_seq } else { info.depth };
     let drops_oldest = is_stream || pruned.on_full() == "drop-oldest";
-    let (has_too_many, is_too_large) = (
-        (1..messages).contains(&pruned.max_messages()),
-        (1..info.bytes).contains(&pruned.max_bytes()),
-    );
+    let has_too_many = (1..messages).contains(&pruned.max_messages());
+    let is_too_large = (1..info.bytes).contains(&pruned.max_bytes());
     match option.name {
         "keep_finished_ms" | "keep_finished_bytes" => {
             !change_effect::of_records(&fields(option, pruned), info, SystemTime::now()).is_empty()

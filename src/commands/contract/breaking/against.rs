@@ -67,6 +67,7 @@ pub(super) fn find(text: &str, project: Project<'_>, now: &Source) -> Result<Bas
             Err(Failure::failed(format!("there is no {text}")))
         };
     }
+
     match (path.exists(), Revision::find(project.folder(), text)) {
         (true, Ok(revision)) => Err(Failure::failed(format!(
             "`{text}` is both a path and a git ref"
@@ -221,6 +222,7 @@ fn same_place(
     if let Some(source) = Source::of_config(&place)? {
         return Ok(Some(source));
     }
+
     match checkout.gone(project.path().file_name().unwrap_or_default())[..] {
         // It was moved.
         [moved] => return Source::of_config(&checkout.folder().join(moved)),
@@ -239,6 +241,7 @@ fn same_place(
             )));
         }
     }
+
     // The .proto files may be older than the qwerq.toml.
     let Source::Files { dir, .. } = now else { return Ok(None) };
     let there = checkout
@@ -283,6 +286,7 @@ fn read(
         ));
         return Ok(Some(contracts));
     }
+
     let missing = checkout
         .missing
         .iter()

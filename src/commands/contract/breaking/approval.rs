@@ -31,6 +31,7 @@ pub(super) fn approve(
             ));
         }
     }
+
     if hints.len() > 1 {
         hints
             .push("a table that needs several takes a list: approve_break = [..., ...]".to_owned());

@@ -109,6 +109,7 @@ impl Source {
                             .map(|rule| (contract.queue.clone(), rule)),
                     );
                 }
+
                 let types = read.contracts.is_empty().then_some(read.types);
                 let includes = folder::import_dirs(dir, includes, queues);
                 let mut foreign = Lock::of_earlier_run(folder).contracts().to_vec();
@@ -347,6 +348,7 @@ impl Types<'_> {
                 }
             }
         }
+
         // The set has imports before the files that import them.
         needed.sort_unstable();
         needed.dedup();

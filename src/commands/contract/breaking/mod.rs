@@ -145,12 +145,14 @@ pub(super) async fn run(args: &BreakingArgs) -> Result<(), Failure> {
             annotation::print(&now, &checked, &mistakes, &mut output)?;
         }
     }
+
     let broken = checked.iter().filter(|one| one.standing == Standing::Breaking).count();
     let compared = format!("compared with {}", base.name);
     output.flush()?;
     if !mistakes.0.is_empty() {
         note_lines(mistakes.to_string());
     }
+
     if broken == 0 && mistakes.has_errors() {
         return Err(Failure::failed(format!("`qwer-q apply` would refuse this, {compared}")));
     }
@@ -165,6 +167,7 @@ pub(super) async fn run(args: &BreakingArgs) -> Result<(), Failure> {
         }
         return output.flush();
     }
+
     let verb = if broken == 1 { "breaks its" } else { "break their" };
     let failure = Failure::failed(format!(
         "{} {verb} rule, {compared}",
@@ -188,6 +191,7 @@ fn compare(args: &BreakingArgs) -> Result<(Snapshot, against::Base, Vec<Checked>
     let now = source.read()?.ok_or_else(|| nothing(args))?;
     let base = against::find(&args.against, project, &source)?;
     let queues = now.beside(&base.contracts);
+
     // A mistyped name would leave the queue to a weaker rule.
     let fits = |rule: &&QueueRule| {
         rule.pattern == "*" || queues.iter().any(|(queue, ..)| matches(&rule.pattern, queue))
@@ -275,6 +279,7 @@ fn check(
     if before.descriptor_set == after.descriptor_set && types(before) == types(after) {
         return plain(queue, Standing::Same);
     }
+
     let cannot = |error: &dyn std::fmt::Display| {
         Failure::failed(format!("the contracts of {queue} cannot be compared: {error}"))
     };
@@ -342,6 +347,7 @@ fn by_finding(checked: &[Checked]) -> Vec<(&SchemaFinding, Vec<&str>)> {
             found[place].1.push(&one.queue);
         }
     }
+
     // Breaks first, as `contract check` has them.
     found.sort_by_key(|(finding, _)| !is_break(finding));
     found
@@ -377,6 +383,7 @@ mod tests {
         ] {
             assert_eq!(rule_of(queue, &rules, None).to_string(), rule);
         }
+
         assert_eq!(rule_of("orders", &[], None).to_string(), "wire-json,full,last");
         assert!(
             "orders=everything"

@@ -87,6 +87,7 @@ impl Revision {
             .canonicalize()
             .map_err(|error| Missing::Repository(format!("{top}: {error}")))?;
         let names = [name.to_owned(), format!("origin/{name}")];
+
         // git would take what begins with a dash for an option.
         let mut names = names.iter().filter(|name| !name.starts_with('-'));
         let found = names.find_map(|name| {
@@ -101,6 +102,7 @@ impl Revision {
                 .is_ok_and(|answer| answer == "true");
             return Err(Missing::Commit { is_shallow });
         };
+
         let full_name =
             git(folder, &["rev-parse", "--symbolic-full-name", found]).unwrap_or_default();
         let is_branch =

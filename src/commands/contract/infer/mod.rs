@@ -94,8 +94,9 @@ pub(super) async fn run(args: InferArgs) -> Result<(), Failure> {
     })?;
     let taken = samples.texts.len() - inferred.refused.len();
     if let Some((at, why)) = inferred.refused.first() {
-        let (place, refused, all) =
-            (samples.place(*at), inferred.refused.len(), samples.texts.len());
+        let place = samples.place(*at);
+        let refused = inferred.refused.len();
+        let all = samples.texts.len();
         if taken == 0 || !args.skip_invalid {
             let next = if taken == 0 {
                 "each sample must be JSON, such as {\"id\": \"o-1\"}"
@@ -106,15 +107,18 @@ pub(super) async fn run(args: InferArgs) -> Result<(), Failure> {
                 .context(format!("invalid samples: {refused} of {all}"))
                 .next_step(next));
         }
+
         output::note(format!(
             "warning: skipped invalid samples: {refused} of {all}; the first is {place}: {why}"
         ));
     }
+
     let mut output = Output::stdout();
     if args.json {
         output.json(&inferred_json(&inferred, taken))?;
         return output.flush();
     }
+
     output.bytes(inferred.text.as_bytes())?;
     output.flush()?;
     explain(&inferred, &samples, taken, queue.as_deref());
@@ -129,6 +133,7 @@ fn explain(inferred: &Inferred, samples: &Samples, taken: usize, queue: Option<&
             samples.place(at)
         ));
     }
+
     let all = if taken == 1 { "the sample".to_owned() } else { format!("all {taken} samples") };
     output::note(format!("checked: {message_type} accepts {all}; nothing is registered"));
     if inferred.text.contains("int32") {
@@ -137,6 +142,7 @@ fn explain(inferred: &Inferred, samples: &Samples, taken: usize, queue: Option<&
              field that can grow beyond it",
         );
     }
+
     if !inferred.differences.is_empty() {
         output::note("JSON readers will see these differences:");
     }
@@ -157,6 +163,7 @@ fn explain(inferred: &Inferred, samples: &Samples, taken: usize, queue: Option<&
             named.join(", ")
         ));
     }
+
     output::note(format!(
         "next: save and review it, then `qwer-q contract register {} -p FILE -m {message_type}`",
         queue.unwrap_or("QUEUE")

@@ -48,7 +48,8 @@ impl Samples {
             unit: "position",
             source: queue.to_owned(),
         };
-        let (mut bytes, mut from_seq) = (0, 0);
+        let mut bytes = 0;
+        let mut from_seq = 0;
         'pages: loop {
             let page = client
                 .peek(queue, from_seq, PAGE)
@@ -64,6 +65,7 @@ impl Samples {
                     samples.warn_of_limit();
                     break 'pages;
                 }
+
                 if message.schema_version != 0 {
                     return Err(Failure::failed(format!(
                         "the message at position {} of {queue} is protobuf encoded under a \
@@ -76,6 +78,7 @@ impl Samples {
                         samples.texts.len()
                     )));
                 }
+
                 bytes += message.payload.len();
                 // A copy, because the payload keeps its whole page in memory.
                 samples.texts.push(Bytes::copy_from_slice(&message.payload));
@@ -102,7 +105,8 @@ impl Samples {
             }
             None => Lines::new(io::stdin(), BYTES_MAX),
         };
-        let (mut text, mut is_cut) = (String::new(), false);
+        let mut text = String::new();
+        let mut is_cut = false;
         for (number, line) in (1..).zip(lines) {
             is_cut = text.len() > BYTES_MAX;
             if is_cut {
@@ -114,6 +118,7 @@ impl Samples {
             })?;
             text.push('\n');
         }
+
         let text = Bytes::from(text);
         let mut values = values(&text, is_cut);
         // An export is often one array of all objects.
@@ -123,6 +128,7 @@ impl Samples {
         {
             values = elements.iter().map(|element| element.get().as_bytes()).collect();
         }
+
         let wanted = count.unwrap_or(usize::MAX);
         let is_limited =
             values.len().min(SAMPLES_MAX) < wanted && (is_cut || values.len() > SAMPLES_MAX);
@@ -151,7 +157,9 @@ impl Samples {
     }
 
     fn warn_of_limit(&self) {
-        let (count, source, most) = (self.texts.len(), &self.source, BYTES_MAX >> 20);
+        let count = self.texts.len();
+        let source = &self.source;
+        let most = BYTES_MAX >> 20;
         output::note(format!(
             "warning: only the first {count} samples of {source} are used; the limits are {most} \
              MiB and {SAMPLES_MAX} samples"
@@ -162,7 +170,8 @@ impl Samples {
 /// The JSON values of a text whose lines all end, each on one line or on several. Where no value
 /// begins, the rest of the line is a sample. If the text `is_cut`, a value without an end is none.
 fn values(text: &[u8], is_cut: bool) -> Vec<&[u8]> {
-    let (mut values, mut rest) = (Vec::new(), text.trim_ascii_start());
+    let mut values = Vec::new();
+    let mut rest = text.trim_ascii_start();
     // After an error each line stands alone. Else every line of a broken value could be read up to
     // that error again.
     let mut alone_until = text.len() + 1;
@@ -193,7 +202,8 @@ fn values(text: &[u8], is_cut: bool) -> Vec<&[u8]> {
 
 /// The lines on which `values` begin, which are parts of `text` in its order.
 fn line_numbers(text: &[u8], values: &[&[u8]]) -> Vec<u64> {
-    let (mut line, mut counted) = (1, 0);
+    let mut line = 1;
+    let mut counted = 0;
     let number = |value: &&[u8]| {
         let start = value.as_ptr().addr() - text.as_ptr().addr();
         line += text[counted..start].iter().filter(|byte| **byte == b'\n').count() as u64;

@@ -59,6 +59,7 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> std::io::Result<()> {
     let Some((method, rest)) = head.first().and_then(|line| line.split_once(' ')) else {
         return Ok(());
     };
+
     let path = rest.split(' ').next().unwrap();
     let header = |name: &str| {
         head.iter().find_map(|line| Some(line.to_lowercase().strip_prefix(name)?.trim().to_owned()))
@@ -66,6 +67,7 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> std::io::Result<()> {
     if header("expect:").is_some() {
         stream.write_all(b"HTTP/1.1 100 Continue\r\n\r\n")?;
     }
+
     let mut body = vec![0; header("content-length:").map_or(0, |length| length.parse().unwrap())];
     reader.read_exact(&mut body)?;
     let (status, answer) = state.lock().unwrap().answer(method, path, &body);
@@ -91,6 +93,7 @@ impl State {
                 self.pages.get(path).map_or_else(|| refusal(404), |page| (200, page.clone()));
             return self.refusals.remove(path).map_or(page, refusal);
         }
+
         let (what, pages) = match path {
             "/api/v1/crates/new" => uploaded_crate(body),
             "/legacy/" => uploaded_wheel(body),
@@ -107,6 +110,7 @@ impl State {
         if status != 200 {
             return refusal(status);
         }
+
         for (path, content) in pages {
             self.pages.entry(path).or_default().extend(content);
         }
@@ -121,7 +125,8 @@ type Upload = (String, Vec<(String, Vec<u8>)>);
 fn uploaded_crate(body: &[u8]) -> Upload {
     let (length, rest) = body.split_first_chunk().unwrap();
     let (about, rest) = rest.split_at(u32::from_le_bytes(*length) as usize);
-    let (about, archive): (Value, _) = (serde_json::from_slice(about).unwrap(), &rest[4..]);
+    let about: Value = serde_json::from_slice(about).unwrap();
+    let archive: _ = &rest[4..];
     let name = about["name"].as_str().unwrap();
     let sum = hex::encode(Sha256::digest(archive));
     let entry = json!({ "name": name, "vers": about["vers"], "deps": [], "cksum": sum, "features": {}, "yanked": false });

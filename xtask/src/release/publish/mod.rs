@@ -71,6 +71,7 @@ pub(super) fn run(folder: &Path, only: &[Destination], dry_run: bool) -> Result<
         wheel::pack_runtime(folder)?;
         python::install_twine()?;
     }
+
     let publisher = Publisher {
         workspace: root(),
         folder,
@@ -256,15 +257,18 @@ impl Publisher<'_> {
                 .ask(&mut self.tool("docker", &["buildx", "imagetools", "inspect", tag]))
                 .is_some()
         };
-        let (versioned, latest) = (format!("{name}:{VERSION}"), format!("{name}:latest"));
+        let versioned = format!("{name}:{VERSION}");
+        let latest = format!("{name}:latest");
         if exists(&versioned) {
             return Ok(());
         }
+
         // The version comes last, because it tells the next run that all is done.
         let mut join = self.tool("docker", &["buildx", "imagetools", "create"]);
         if !self.is_prerelease {
             join.args(["--tag", &latest]);
         }
+
         join.args(["--tag", &versioned]);
         for platform in &PLATFORMS {
             let Some(processor) = platform.image else { continue };
@@ -273,12 +277,13 @@ impl Publisher<'_> {
             if exists(&part) {
                 continue;
             }
+
             let stage = match self.uploader.dry_run {
                 true => self.folder.join("image"),
                 false => self.build_stage(&archive::name(platform), processor)?,
             };
-            let (stage, system) =
-                (format!("build={}", stage.display()), format!("linux/{processor}"));
+            let stage = format!("build={}", stage.display());
+            let system = format!("linux/{processor}");
             let build = [
                 "buildx",
                 "build",
@@ -335,6 +340,7 @@ impl Publisher<'_> {
             );
             self.uploader.run(create.args(self.is_prerelease.then_some("--prerelease")))?;
         }
+
         let uploaded = uploaded.unwrap_or_default();
         let missing: Vec<String> =
             downloads().filter(|file| !uploaded.lines().any(|line| line == file)).collect();
@@ -343,6 +349,7 @@ impl Publisher<'_> {
             self.uploader
                 .run(self.tool("gh", &["release", "upload", &tag, "--clobber"]).args(missing))?;
         }
+
         let is_draft = self.uploader.ask(
             &mut self
                 .tool("gh", &["release", "view", &tag, "--json", "isDraft", "--jq", ".isDraft"]),

@@ -70,6 +70,7 @@ impl Release {
                 "{name} = {{ path = \"../{name}\", version = \"{VERSION}\", registry = \"mock\" }}"
             );
         }
+
         let mut lock = crate::cargo::command();
         release
             .succeed(lock.args(["generate-lockfile", "--offline"]).current_dir(&release.workspace));
@@ -92,6 +93,7 @@ impl Release {
             );
             self.shell(&format!("tar -czf packages/{} package", npm::file(package)));
         }
+
         for file in wheel::files().into_iter().chain([wheel::runtime_file()]) {
             let project = file.split('-').next().unwrap();
             let about = format!("{project}-{VERSION}.dist-info");
@@ -101,6 +103,7 @@ impl Release {
             );
             self.shell(&format!("python3 -m zipfile -c packages/{file} {about}"));
         }
+
         self.write("archive/qwer-q", "");
         downloads().for_each(|file| drop(self.shell(&format!("tar -czf packages/{file} archive"))));
         for (name, script) in [("bin/docker", DOCKER), ("bin/gh", GH)] {
@@ -108,6 +111,7 @@ impl Release {
             fs::set_permissions(self.home.path().join(name), fs::Permissions::from_mode(0o755))
                 .unwrap();
         }
+
         self.write(
             "npmrc",
             &format!("{}/:_authToken=mock\n", self.mock.url.trim_start_matches("http:")),
@@ -116,7 +120,8 @@ impl Release {
 
     /// No tool sees the settings or the tokens of whoever runs the test.
     fn publisher(&self) -> Publisher<'_> {
-        let (url, home) = (&self.mock.url, self.home.path().display());
+        let url = &self.mock.url;
+        let home = self.home.path().display();
         let environment = [
             ("PATH", format!("{home}/bin:{}", std::env::var("PATH").unwrap())),
             ("CARGO_HOME", format!("{home}/cargo")),
@@ -237,6 +242,7 @@ fn a_release_goes_on_after_429_and_after_a_stop_and_publishes_nothing_twice() {
         );
         expected.push((what, 200));
     }
+
     assert_eq!(release.mock.state().uploads, expected);
     let others = || release.shell("cat packages/pushed; git -C origin show-ref --tags");
     let published = others();
@@ -289,8 +295,8 @@ fn a_release_shows_its_page_after_the_files_and_a_prerelease_is_not_the_latest()
 
 #[test]
 fn a_release_that_is_limited_for_good_ends() {
-    let (uploader, tries) =
-        (Uploader { pause: Duration::ZERO, ..Uploader::new(false) }, Cell::new(0));
+    let uploader = Uploader { pause: Duration::ZERO, ..Uploader::new(false) };
+    let tries = Cell::new(0);
     let ended = uploader.retry_while_limited(|| {
         tries.set(tries.get() + 1);
         uploader.run(Command::new("sh").args(["-c", "echo 'HTTP 429' >&2; exit 1"]))
@@ -306,7 +312,8 @@ fn a_release_has_tags_by_which_the_go_modules_install() {
     }
     go_modules::check(root()).unwrap();
     let release = Release::new();
-    let (home, repository) = (release.home.path().display(), env!("CARGO_PKG_REPOSITORY"));
+    let home = release.home.path().display();
+    let repository = env!("CARGO_PKG_REPOSITORY");
     let ours = repository.trim_start_matches("https://");
     release
         .write("gitconfig", &format!("[url \"file://{home}/origin\"]\ninsteadOf = {repository}\n"));
@@ -322,6 +329,7 @@ fn a_release_has_tags_by_which_the_go_modules_install() {
             "package main\n{imports}\nfunc main() {{ _ = qwerq.WithHooks(qwerqotel.Hooks()) }}\n"
         ),
     );
+
     // Our modules come from git, and those of others from the machine's cache if it has them. The
     // test has a cache of its own.
     let go = |script: &str| {

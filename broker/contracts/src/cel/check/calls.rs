@@ -65,7 +65,8 @@ impl Checker<'_> {
     }
 
     fn get_field(&mut self, at: usize, target: &Syntax<'_>, name: &Syntax<'_>) -> Compiled<Typed> {
-        let (target, name) = (self.check(target)?, self.check(name)?);
+        let target = self.check(target)?;
+        let name = self.check(name)?;
         match &name.node {
             Node::Constant(Constant::String(name)) => self.select(at, target, name, false),
             _ if name.kind.fits(&Type::String)
@@ -91,6 +92,7 @@ impl Checker<'_> {
         for part in parts {
             operands.push(self.check(part)?);
         }
+
         let kinds: Vec<&Type> = operands.iter().map(|operand| &operand.kind).collect();
         if ![style, Style::Both].contains(&signature.style) || !signature.takes(&kinds) {
             return Err(self.wrong_call(at, signature, style, &operands));
@@ -131,6 +133,7 @@ impl Checker<'_> {
             }
             _ => {}
         }
+
         let typed = Typed::new(
             Node::Call(function, operands.into_iter().map(|operand| operand.node).collect()),
             kind,
@@ -161,6 +164,7 @@ impl Checker<'_> {
             return Err(diagnostic(at, format!("`{name}` takes a variable and an expression"))
                 .suggest(format!("write `list.{name}(x, x > 0)`")));
         };
+
         let range = self.check(&parts[0])?;
         let element = match &range.kind {
             Type::List(element) | Type::Map(element, _) => Type::clone(element),

@@ -172,7 +172,8 @@ impl Checker<'_> {
     }
 
     fn check(&mut self, syntax: &Syntax<'_>) -> Compiled<Typed> {
-        let (at, parts) = (syntax.at, syntax.parts.as_slice());
+        let at = syntax.at;
+        let parts = syntax.parts.as_slice();
         match &syntax.form {
             Form::Literal(constant) => Ok(Typed::constant(constant.clone())),
             Form::Name(name) => self.name(at, name),
@@ -204,7 +205,8 @@ impl Checker<'_> {
 
     /// `like` is the value that the elements are compared with.
     fn list(&mut self, at: usize, parts: &[Syntax<'_>], like: Option<&Typed>) -> Compiled<Typed> {
-        let (mut nodes, mut element) = (Vec::new(), None::<Type>);
+        let mut nodes = Vec::new();
+        let mut element = None::<Type>;
         for part in parts {
             let typed = match like {
                 Some(like) => self.compared_with(part, like)?,
@@ -215,6 +217,7 @@ impl Checker<'_> {
             );
             nodes.push(typed.node);
         }
+
         Ok(Typed::new(
             Node::List(nodes),
             Type::List(element_type(at, element.unwrap_or(Type::Dyn))?.into()),
@@ -222,7 +225,8 @@ impl Checker<'_> {
     }
 
     fn map(&mut self, at: usize, parts: &[Syntax<'_>]) -> Compiled<Typed> {
-        let (mut nodes, mut kinds) = (Vec::new(), [None::<Type>, None]);
+        let mut nodes = Vec::new();
+        let mut kinds = [None::<Type>, None];
         for (position, part) in parts.iter().enumerate() {
             let typed = self.check(part)?;
             if position % 2 == 0
@@ -235,6 +239,7 @@ impl Checker<'_> {
                     format!("a key cannot have the type {}", self.name_of(&typed.kind)),
                 ));
             }
+
             let kind = &mut kinds[position % 2];
             *kind = Some(
                 kind.as_ref().map_or_else(|| typed.kind.clone(), |kind| kind.joined(&typed.kind)),

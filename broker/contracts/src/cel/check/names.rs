@@ -80,11 +80,13 @@ impl Checker<'_> {
 
     /// The dotted name `a.b.c`, unless its first part resolves to a variable or a field.
     pub(super) fn free_name(&mut self, syntax: &Syntax<'_>) -> Compiled<Option<String>> {
-        let (mut names, mut root) = (Vec::new(), syntax);
+        let mut names = Vec::new();
+        let mut root = syntax;
         while let Form::Select(name) = root.form {
             names.push(name);
             root = &root.parts[0];
         }
+
         let Form::Name(name) = root.form else { return Ok(None) };
         let is_rule = matches!(name, "rule" | "rules")
             && matches!(self.purpose, Purpose::Rule { predefined: Some(_), .. });
@@ -94,6 +96,7 @@ impl Checker<'_> {
         if is_variable || self.payload_field(root.at, name)?.is_some() {
             return Ok(None);
         }
+
         names.push(name);
         names.reverse();
         Ok(Some(names.join(".")))
@@ -118,6 +121,7 @@ impl Checker<'_> {
         if TYPE_NAMES.contains(&full_name) || messages.any(|name| name == full_name) {
             return Ok(Some(Typed::constant(Constant::Type(full_name.into()))));
         }
+
         let (scope, value) = full_name.rsplit_once('.').unwrap_or_default();
         let enums = || (0..).zip(&tables.declarations.enums);
         let exact = enums().find(|(_, each)| *each.full_name == *scope);
@@ -170,7 +174,8 @@ impl Checker<'_> {
             _ => return Err(self.no_fields(at, &target, name)),
         };
         self.lookups.extend((!tests).then_some(Lookup { at, is_list: false }));
-        let (of, key) = (target.node.into(), Node::Constant(Constant::String(name.into())).into());
+        let of = target.node.into();
+        let key = Node::Constant(Constant::String(name.into())).into();
         Ok(match tests {
             true => Typed::new(Node::HasMember(of, key), Type::Bool),
             false => Typed {
@@ -182,8 +187,8 @@ impl Checker<'_> {
     }
 
     pub(super) fn field(&mut self, target: Typed, field: u32, tests: bool) -> Typed {
-        let (name, is_constant) =
-            (self.tables.field_name(self.tables.field(field)), target.is_constant());
+        let name = self.tables.field_name(self.tables.field(field));
+        let is_constant = target.is_constant();
         let path = target.origin.path.map(|outer| {
             if outer.is_empty() { name.to_owned() } else { format!("{outer}.{name}") }
         });
@@ -203,6 +208,7 @@ impl Checker<'_> {
         if is_constant && self.fold(&mut typed).is_ok() && typed.is_constant() {
             return typed;
         }
+
         if let Some(loops) = loops.filter(|loops| *loops < self.locals.len()) {
             typed.node = Node::Memoized { memo: self.memos, loops, node: typed.node.into() };
             self.memos += 1;

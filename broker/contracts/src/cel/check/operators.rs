@@ -19,7 +19,8 @@ impl Checker<'_> {
         symbol: &str,
         parts: &[Syntax<'_>],
     ) -> Compiled<Typed> {
-        let (left, right) = (&parts[0], &parts[1]);
+        let left = &parts[0];
+        let right = &parts[1];
         match symbol {
             "&&" | "||" => {
                 let operands =
@@ -94,6 +95,7 @@ impl Checker<'_> {
                 _ => {}
             }
         }
+
         let typed = match (&syntax.form, &other.kind) {
             (Form::List, Type::List(element)) => {
                 self.list(syntax.at, &syntax.parts, Some(&placeholder(element, &other.origin)))?
@@ -240,7 +242,8 @@ impl Checker<'_> {
             "/" => Arithmetic::Divide,
             _ => Arithmetic::Remainder,
         };
-        let (left, right) = (self.check(left)?, self.check(right)?);
+        let left = self.check(left)?;
+        let right = self.check(right)?;
         let left = widened(left, &right.kind);
         let right = widened(right, &left.kind);
         let Some(kind) = result_of(operation, left.kind.plain(), right.kind.plain()) else {
@@ -252,6 +255,7 @@ impl Checker<'_> {
             return Err(diagnostic(at, message)
                 .maybe_suggest(super::suggestions::conversion(&left.kind, &right.kind)));
         };
+
         let is_constant = left.is_constant() && right.is_constant();
         self.folded(
             at,
@@ -291,8 +295,9 @@ impl Checker<'_> {
     }
 
     pub(super) fn conditional(&mut self, at: usize, parts: &[Syntax<'_>]) -> Compiled<Typed> {
-        let (condition, then, otherwise) =
-            (self.condition(&parts[0])?, self.check(&parts[1])?, self.check(&parts[2])?);
+        let condition = self.condition(&parts[0])?;
+        let then = self.check(&parts[1])?;
+        let otherwise = self.check(&parts[2])?;
         if !then.kind.is_comparable(&otherwise.kind)
             && then.kind != Type::Null
             && otherwise.kind != Type::Null

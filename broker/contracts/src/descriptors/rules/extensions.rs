@@ -44,7 +44,8 @@ fn options_of(range: &Range) -> RangeOptions {
 
 /// Checks a message's extension declarations themselves, not the extensions.
 pub(super) fn declarations(found: &mut Findings, message: &MessageDescriptor) {
-    let (mut numbers, mut names) = (HashSet::new(), HashSet::new());
+    let mut numbers = HashSet::new();
+    let mut names = HashSet::new();
     for (at, range) in (0..).zip(&message.extension_range) {
         let options = options_of(range);
         let mut tell = |what: String| found.add(&[part::EXTENSION_RANGE, at, 3], what);
@@ -54,6 +55,7 @@ pub(super) fn declarations(found: &mut Findings, message: &MessageDescriptor) {
                     .to_owned(),
             );
         }
+
         for declaration in options.declaration {
             let number = declaration.number;
             if !(range.start..range.end).contains(&number) {
@@ -62,6 +64,7 @@ pub(super) fn declarations(found: &mut Findings, message: &MessageDescriptor) {
             if !numbers.insert(number) {
                 tell(format!("the number {number} is declared twice"));
             }
+
             match (declaration.full_name, declaration.r#type) {
                 (Some(name), Some(kind)) => {
                     let is_full = |name: &str| {
@@ -76,12 +79,14 @@ pub(super) fn declarations(found: &mut Findings, message: &MessageDescriptor) {
                             name.trim_start_matches('.')
                         ));
                     }
+
                     if !is_full(&kind) && FieldType::named(&kind).is_none() {
                         tell(format!(
                             "the declaration of number {number} needs a scalar type, or a full \
                              name that begins with a dot"
                         ));
                     }
+
                     if !names.insert(name.clone()) {
                         tell(format!("the name `{name}` is declared twice"));
                     }
@@ -110,12 +115,14 @@ pub(super) fn extension(
             google.protobuf.FieldOptions; use proto2",
         );
     }
+
     if written.json_name.as_ref().is_some_and(|name| *name != default_json_name(&written.name)) {
         found.add(
             &[part::JSON_NAME],
             "an extension cannot have `json_name`; JSON uses its full name in brackets",
         );
     }
+
     if flag(&linked.options, fields::UNVERIFIED_LAZY) {
         found.add(&[part::OPTIONS], "an extension cannot have `unverified_lazy`");
     }
@@ -141,6 +148,7 @@ fn declared(found: &mut Findings, schema: &LinkedFiles, extendee: &Message, exte
     else {
         return;
     };
+
     let options = options_of(range);
     let Some(declaration) =
         options.declaration.iter().find(|declaration| declaration.number == number)
@@ -157,12 +165,14 @@ fn declared(found: &mut Findings, schema: &LinkedFiles, extendee: &Message, exte
         }
         return;
     };
+
     if declaration.reserved {
         return found.add(
             &[part::FIELD_NUMBER],
             format!("`{}` reserves the number {number}", extendee.full_name),
         );
     }
+
     let own_type = match extension.kind {
         FieldType::Message(index) | FieldType::Group(index) => {
             format!(".{}", schema.message(index).full_name)

@@ -34,11 +34,13 @@ pub(super) fn field(
             "only a repeated field of numbers, bools or enums can be packed; remove `packed`",
         );
     }
+
     if (flag(&field.options, LAZY) || flag(&field.options, UNVERIFIED_LAZY))
         && !matches!(field.kind, FieldType::Message(_))
     {
         found.add(&option, "only a field of a message type can be lazy; remove `lazy`");
     }
+
     let has_64_bits = matches!(
         field.kind,
         FieldType::Int64
@@ -50,6 +52,7 @@ pub(super) fn field(
     if !has_64_bits && varint(&field.options, JSTYPE).is_some_and(|value| value != 0) {
         found.add(&option, "only a field of 64-bit integers has a `jstype`; remove it");
     }
+
     let closed = |kind: FieldType| match kind {
         FieldType::Enum(index) if syntax == Syntax::Proto3 => {
             Some(schema.enumeration(index)).filter(|enumeration| enumeration.closed)
@@ -65,6 +68,7 @@ pub(super) fn field(
             "a map entry type cannot be referenced by name; write the field as `map<KEY, VALUE>`",
         );
     }
+
     let value = match field.kind {
         FieldType::Message(entry) if schema.message(entry).map_entry => {
             schema.message(entry).field(2).map(|value| value.kind)
@@ -79,6 +83,7 @@ pub(super) fn field(
         );
         found.add(&[part::FIELD_TYPE], what);
     }
+
     if let Some(FieldType::Enum(index)) = value
         && schema.enumeration(index).values.first().is_some_and(|first| first.number != 0)
     {

@@ -194,6 +194,7 @@ impl<'a> Checker<'a> {
             // The compiler generated it for a map field, and that field is checked instead.
             return;
         }
+
         ranges::of_message(&mut self.found, message, self.syntax);
         names::reserved(&mut self.found, message);
         names::in_json(&mut self.found, message, linked, self.all.schema);

@@ -69,6 +69,7 @@ pub(super) fn in_json(
             );
         }
     }
+
     if flag(&linked.options, LEGACY_CONFLICTS) {
         return;
     }
@@ -78,10 +79,8 @@ pub(super) fn in_json(
         let mut names: HashMap<&str, JsonName<'_>> = HashMap::new();
         for (at, field) in message.field.iter().enumerate() {
             let custom = custom(at).filter(|_| with_custom);
-            let (name, own) = (
-                custom.unwrap_or(&defaults[at]),
-                JsonName { field: &field.name, is_custom: custom.is_some() },
-            );
+            let name = custom.unwrap_or(&defaults[at]);
+            let own = JsonName { field: &field.name, is_custom: custom.is_some() };
             let other = match names.entry(name) {
                 Entry::Vacant(vacant) => {
                     vacant.insert(own);

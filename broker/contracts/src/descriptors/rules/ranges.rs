@@ -41,6 +41,7 @@ pub(super) fn of_message(found: &mut Findings, message: &MessageDescriptor, synt
              google.protobuf.Any",
         );
     }
+
     let lists = [
         (RangeKind::Reserved, part::RESERVED_RANGE, &message.reserved_range),
         (RangeKind::Extensions, part::EXTENSION_RANGE, &message.extension_range),

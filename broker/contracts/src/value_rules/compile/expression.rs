@@ -71,6 +71,7 @@ impl<'s> Compiler<'s> {
         if numbers.is_empty() || !self.has_rule_types {
             return;
         }
+
         let bytes = Bytes::copy_from_slice(draft.options);
         for number in numbers {
             let Some((message, index, field)) = self.rule_field(draft.kind, number) else {
@@ -80,18 +81,18 @@ impl<'s> Compiler<'s> {
             if self.afford(&[number], 10 + field.options.len()).is_none() {
                 return;
             }
+
             let name = self.tables.field_name(self.tables.field(index));
             let predefined = Some(Predefined { message, bytes: bytes.clone(), field: index });
-            let (purpose, path) = (
-                Purpose::Rule { this: this.clone(), predefined },
-                format!("{prefix}{}.{name}", draft.kind),
-            );
+            let purpose = Purpose::Rule { this: this.clone(), predefined };
+            let path = format!("{prefix}{}.{name}", draft.kind);
             // An extension without an expression may be a value for another rule, or for another
             // tool.
             let rules = merged(&field.options, PREDEFINED);
             if rules.is_empty() && !field.extension {
                 self.unknown_rule(number);
             }
+
             for rule in each(&rules, 1) {
                 self.expression(checks, &CelRule::read(rule), &path, &[number], &purpose);
             }

@@ -92,11 +92,13 @@ impl Compiler<'_> {
         options: &[u8],
         is_grouped: bool,
     ) -> Option<FieldRules> {
-        let (tables, field) = (self.tables, self.tables.field(index));
+        let tables = self.tables;
+        let field = self.tables.field(index);
         let ignore = ignore_of(options);
         if ignore == Ignore::Always {
             return None;
         }
+
         let required = flag(options, REQUIRED) && self.admit(&[REQUIRED], 0);
         let mut whole =
             self.checks(options, Target { index, is_collection: field.is_repeated(), prefix: "" });
@@ -104,8 +106,9 @@ impl Compiler<'_> {
             && declared.default.is_none()
             && tables.declarations.default(index).is_none();
 
-        let (mut keys, mut items, mut element) =
-            (Some(Checks::default()), Some(Checks::default()), field);
+        let mut keys = Some(Checks::default());
+        let mut items = Some(Checks::default());
+        let mut element = field;
         if field.map {
             let (key, value) = entry_fields(tables, index);
             keys = self.nested(options, [MAP, ITEMS_OR_KEYS], key, "map.keys.");
@@ -114,6 +117,7 @@ impl Compiler<'_> {
         } else if field.is_repeated() {
             items = self.nested(options, [REPEATED, ITEMS_OR_KEYS], index, "repeated.items.");
         }
+
         let is_implied = is_grouped && varint(options, IGNORE).is_none();
         let rules = FieldRules {
             index,
@@ -181,7 +185,8 @@ impl Compiler<'_> {
     }
 
     fn mismatch(&self, kind: &str, expected: Option<&str>, target: Target<'_>) -> String {
-        let (field, prefix) = (self.tables.field(target.index), target.prefix);
+        let field = self.tables.field(target.index);
+        let prefix = target.prefix;
         let (what, advice) = match expected {
             Some("repeated") => (
                 "a list".to_owned(),
@@ -220,6 +225,7 @@ impl Compiler<'_> {
             "duration" | "timestamp" => numbers::time(&mut draft),
             _ => numbers::scalar(&mut draft, scalar),
         }
+
         for (number, why) in std::mem::take(&mut draft.senseless) {
             self.leave_out(&[number], why);
         }
@@ -252,6 +258,7 @@ impl Compiler<'_> {
             };
             draft.add(1, min, Test::Number(NumberTest::Between(count.into(), i128::MAX)), message);
         }
+
         if let Some(count) = draft.varint(2) {
             let message = if is_map {
                 format!("map must be at most {count} entries")
@@ -260,6 +267,7 @@ impl Compiler<'_> {
             };
             draft.add(2, max, Test::Number(NumberTest::Between(0, count.into())), message);
         }
+
         draft.knows(if is_map { &[ITEMS_OR_KEYS, VALUES] } else { &[ITEMS_OR_KEYS] });
         match this {
             Type::List(_) if !draft.flag(UNIQUE) => {}
@@ -287,6 +295,7 @@ impl Compiler<'_> {
         else {
             return;
         };
+
         let compiled = self
             .patterns
             .entry(text.clone())

@@ -66,6 +66,7 @@ pub(super) fn compile(
     if !reached.iter().any(|message| has_options(schema.message(*message))) {
         return None;
     }
+
     let mut compiler = Compiler::new(schema, tables, &reached, &reached);
     let mut messages = compiler.messages();
     let (with_rule_types, order);
@@ -81,6 +82,7 @@ pub(super) fn compile(
             Compiler { has_rule_types: true, ..Compiler::new(schema, tables, &order, &reached) };
         messages = compiler.messages();
     }
+
     let mut places = OptionLines::new(raw_files);
     let placed = |(at, (site, why)): (usize, &(Site, String))| SenselessRule {
         file: printable(&schema.file(site.file).name, 200),
@@ -270,6 +272,7 @@ impl<'s> Compiler<'s> {
                 .into_iter()
                 .for_each(|oneof| members[oneof as usize].push(field));
         }
+
         let required = message
             .oneofs
             .iter()
@@ -301,6 +304,7 @@ impl<'s> Compiler<'s> {
             self.leave_out(&[ONEOF, at], why);
             return None;
         }
+
         if members.is_empty() {
             self.leave_out(&[ONEOF, at], "the rule `oneof` names no field".to_owned());
             return None;
@@ -372,6 +376,7 @@ fn without_empty(messages: Vec<MessageRules>) -> Vec<Option<MessageRules>> {
             .filter_map(|field| field.inner)
             .for_each(|inner| users[inner as usize].push(user));
     }
+
     let mut pending: Vec<usize> =
         (0..messages.len()).filter(|message| has_rules[*message]).collect();
     while let Some(used) = pending.pop() {
@@ -379,6 +384,7 @@ fn without_empty(messages: Vec<MessageRules>) -> Vec<Option<MessageRules>> {
             users[used].iter().filter(|user| !std::mem::replace(&mut has_rules[**user], true)),
         );
     }
+
     let kept = |(mut message, is_kept): (MessageRules, &bool)| {
         message
             .fields

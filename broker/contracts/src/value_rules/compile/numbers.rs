@@ -41,7 +41,8 @@ struct Bound {
 }
 
 pub(super) fn scalar(draft: &mut Draft<'_>, field: &FieldInfo) {
-    let (kind, options) = (field.kind, draft.options);
+    let kind = field.kind;
+    let options = draft.options;
     let is_real = matches!(kind, FieldKind::Float | FieldKind::Double);
     let (layout, example) = match draft.kind {
         "bool" => ([1, 0, 0, 0, 0, 0, 0], 2),
@@ -70,6 +71,7 @@ pub(super) fn scalar(draft: &mut Draft<'_>, field: &FieldInfo) {
             "must be finite".to_owned(),
         );
     }
+
     if kind == FieldKind::Enum && draft.flag(2) {
         let message = "value must be one of the defined enum values".to_owned();
         draft.add(2, "defined_only", Test::Number(NumberTest::Defined(field.target)), message);
@@ -88,6 +90,7 @@ pub(super) fn time(draft: &mut Draft<'_>) {
             shown(&Value::Duration(operand.ordinal))
         });
     }
+
     draft.knows(&[9, 10]);
     ordered(draft, [2, 3, 4, 5, 6, 0, 0], operands, |operand| {
         shown(&Value::Timestamp(operand.ordinal))
@@ -100,6 +103,7 @@ pub(super) fn time(draft: &mut Draft<'_>) {
             "must be less than now".to_owned(),
         );
     }
+
     if draft.flag(8) {
         draft.add(
             8,
@@ -108,6 +112,7 @@ pub(super) fn time(draft: &mut Draft<'_>) {
             "must be greater than now".to_owned(),
         );
     }
+
     if let Some(Operand { ordinal: span, .. }) = operands(9, false).pop() {
         let message = format!("must be within {} of now", shown(&Value::Duration(span)));
         draft.add(9, "within", Test::Number(NumberTest::FromNow(-span, span)), message);
@@ -115,10 +120,8 @@ pub(super) fn time(draft: &mut Draft<'_>) {
 }
 
 fn nanoseconds(message: &[u8]) -> Operand {
-    let (seconds, nanos) = (
-        varint(message, 1).unwrap_or(0).cast_signed(),
-        enum_number(varint(message, 2).unwrap_or(0)),
-    );
+    let seconds = varint(message, 1).unwrap_or(0).cast_signed();
+    let nanos = enum_number(varint(message, 2).unwrap_or(0));
     Operand { ordinal: i128::from(seconds) * SECOND + i128::from(nanos), bits: 0 }
 }
 
@@ -170,6 +173,7 @@ fn ordered(
             format!("must equal {}", show(equal)),
         );
     }
+
     draft.rules.extend(range(lower, upper, &show));
     for (number, name, wanted, words) in
         [(within, "in", true, "must be in list"), (without, "not_in", false, "must not be in list")]

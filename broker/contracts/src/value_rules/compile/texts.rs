@@ -144,6 +144,7 @@ pub(super) fn field_mask(draft: &mut Draft<'_>) {
         let test = Test::PathsEqual(paths.iter().map(|path| (*path).into()).collect());
         draft.add(1, "const", test, format!("must equal paths {}", shown(&paths)));
     }
+
     for (number, name, wanted, words) in [
         (2, "in", true, "must only contain paths in"),
         (3, "not_in", false, "must not contain any paths in"),

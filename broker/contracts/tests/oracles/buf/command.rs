@@ -53,6 +53,7 @@ pub(crate) fn breaking(
         .stdin(Stdio::null())
         .output()
         .expect("buf runs");
+
     // 100: it has found something.
     assert_eq!(output.status.code(), Some(100), "{}", String::from_utf8_lossy(&output.stderr));
     let mut found: BTreeMap<usize, BTreeSet<String>> = BTreeMap::new();

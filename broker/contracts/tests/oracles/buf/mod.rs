@@ -45,6 +45,7 @@ fn buf_agrees_but_for_what_the_reference_explains() {
             }
         }
     }
+
     say(&format!(
         "{} pairs at 3 levels: buf agrees {agreed} times, {} kinds of disagreement",
         pairs.len(),
@@ -57,6 +58,7 @@ fn buf_agrees_but_for_what_the_reference_explains() {
         .map(|new| format!("{new}: {:?}", &shown[new][..shown[new].len().min(3)]))
         .collect();
     assert!(new.is_empty(), "not in docs/reference/compatibility.md:\n{}", new.join("\n"));
+
     let stale: Vec<_> = known.difference(&found).map(ToString::to_string).collect();
     assert!(
         stale.is_empty(),

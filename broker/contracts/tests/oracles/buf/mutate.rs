@@ -255,7 +255,9 @@ impl Mutant<'_> {
     /// Full names of the messages and enums that the root reaches, well-known types and map entries
     /// left out.
     fn reached(&mut self) -> (Vec<String>, Vec<String>) {
-        let (mut messages, mut enums, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut messages = Vec::new();
+        let mut enums = Vec::new();
+        let mut seen = BTreeSet::new();
         let mut stack = vec![self.message.to_owned()];
         while let Some(name) = stack.pop() {
             if name.starts_with("google.protobuf.") || !seen.insert(name.clone()) {
@@ -266,6 +268,7 @@ impl Mutant<'_> {
                 enums.push(name);
                 continue;
             };
+
             stack.extend(
                 message
                     .field
@@ -277,6 +280,7 @@ impl Mutant<'_> {
                 messages.push(name);
             }
         }
+
         messages.sort();
         enums.sort();
         (messages, enums)
@@ -301,7 +305,8 @@ impl Mutant<'_> {
         let message = find_message(&mut self.files[file], name)?;
         let old = message.name().to_owned();
         message.name = Some(format!("{old}Renamed"));
-        let (was, is) = (format!(".{name}"), format!(".{name}Renamed"));
+        let was = format!(".{name}");
+        let is = format!(".{name}Renamed");
         for file in self.files.iter_mut() {
             for message in &mut file.message_type {
                 for_each_field(message, &mut |field| {
@@ -472,7 +477,8 @@ fn renumber_field(
     reserve: bool,
 ) -> Option<String> {
     let at = pick(message, random, |_| true)?;
-    let (free, old) = (free_number(message), message.field[at].number());
+    let free = free_number(message);
+    let old = message.field[at].number();
     message.field[at].number = Some(free);
     if reserve {
         reserve_number(message, old);
@@ -483,7 +489,8 @@ fn renumber_field(
 fn swap_fields(message: &mut DescriptorProto, _: &Context, random: &mut Rng) -> Option<String> {
     let a = pick(message, random, |_| true)?;
     let b = pick(message, random, |field| field.number() != message.field[a].number())?;
-    let (x, y) = (message.field[a].number, message.field[b].number);
+    let x = message.field[a].number;
+    let y = message.field[b].number;
     (message.field[a].number, message.field[b].number) = (y, x);
     Some(format!("{} and {}", message.field[a].name(), message.field[b].name()))
 }
@@ -611,7 +618,8 @@ fn optional(message: &mut DescriptorProto, random: &mut Rng) -> Option<String> {
 fn plain(message: &mut DescriptorProto, random: &mut Rng) -> Option<String> {
     let at = pick(message, random, |field| field.proto3_optional())?;
     let field = &mut message.field[at];
-    let (name, oneof) = (field.name().to_owned(), field.oneof_index.take()?);
+    let name = field.name().to_owned();
+    let oneof = field.oneof_index.take()?;
     field.proto3_optional = None;
     drop_oneof_if_empty(message, oneof);
     Some(name)
@@ -632,6 +640,7 @@ fn new_oneof(message: &mut DescriptorProto, random: &mut Rng, members: usize) ->
     for field in &mut message.field {
         field.oneof_index = field.oneof_index.map(|index| index + 1);
     }
+
     message.oneof_decl.insert(
         0,
         OneofDescriptorProto { name: Some("oneof_by_mutation".to_owned()), options: None },
@@ -794,6 +803,7 @@ fn remove_value(
         };
         enumeration.reserved_range.push(range);
     }
+
     if name {
         enumeration.reserved_name.push(value.name().to_owned());
     }

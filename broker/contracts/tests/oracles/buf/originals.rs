@@ -83,6 +83,7 @@ fn original(corpus: &Path, file: &Path) -> Option<Original> {
     if largest.field.len() < 3 {
         return None;
     }
+
     let message = format!("{}.{}", root.package(), largest.name());
     let files = needed(set.file, name);
     let own = files.iter().filter(|file| !is_well_known(file)).count();
@@ -115,6 +116,7 @@ fn needed(files: Vec<FileDescriptorProto>, root: &str) -> Vec<FileDescriptorProt
             );
         }
     }
+
     let mut kept = Vec::new();
     for at in &used {
         let mut file = files[*at].clone();

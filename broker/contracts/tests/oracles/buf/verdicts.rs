@@ -97,7 +97,8 @@ pub(crate) fn documented() -> BTreeSet<Disagreement> {
         assert!(!reason.is_empty(), "a reason: {row}");
         for level in levels.split(", ") {
             for change in changes.split(", ") {
-                let (level, change) = (level.trim_matches('`').to_owned(), change.to_owned());
+                let level = level.trim_matches('`').to_owned();
+                let change = change.to_owned();
                 known.insert(Disagreement {
                     level,
                     change,

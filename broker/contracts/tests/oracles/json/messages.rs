@@ -85,8 +85,8 @@ impl Messages<'_> {
         Some(match (map, list) {
             (true, _) => {
                 let entry = kind.as_message().expect("a map has entries").clone();
-                let (key, value) =
-                    (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
+                let key = entry.map_entry_key_field().kind();
+                let value = entry.map_entry_value_field().kind();
                 if depth == 1 && value.as_message().is_some() {
                     return None;
                 }
@@ -264,6 +264,7 @@ impl Messages<'_> {
         if name.is_empty() {
             return;
         }
+
         message.set_field_by_number(1, Value::String(format!("type.googleapis.com/{name}")));
         if let Some(descriptor) = self.pool.get_message_by_name(name) {
             let content = self.message(&descriptor, 1, fill).encode_to_vec();

@@ -85,6 +85,7 @@ fn generated_messages_are_the_same_json_as_pythons_and_come_back_as_the_same_byt
             )),
         }
     }
+
     assert!(
         wrong.is_empty(),
         "{} of {} differ:\n{}",
@@ -93,6 +94,7 @@ fn generated_messages_are_the_same_json_as_pythons_and_come_back_as_the_same_byt
         wrong[..wrong.len().min(5)].join("\n")
     );
     assert!(refused > 0 && refused < made.len() / 4, "{refused} messages have no JSON form");
+
     let requests: Vec<_> =
         texts.iter().map(|(name, text)| Request::Parse { r#type: name, text }).collect();
     let answers = ask(&python, &pool, &requests);
@@ -104,6 +106,7 @@ fn generated_messages_are_the_same_json_as_pythons_and_come_back_as_the_same_byt
             wrong.push(format!("{name} {text}\n  ours   {ours:02x?}\n  theirs {answer:?}"));
         }
     }
+
     assert!(
         wrong.is_empty(),
         "{} of {} differ:\n{}",

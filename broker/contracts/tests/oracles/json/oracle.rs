@@ -30,13 +30,15 @@ pub(crate) fn python() -> Option<PathBuf> {
 
 pub(crate) fn ask(python: &Path, pool: &DescriptorPool, requests: &[Request]) -> Vec<Answer> {
     let folder = tempfile::tempdir().expect("a temporary directory");
-    let (set, input) = (folder.path().join("set.binpb"), folder.path().join("requests"));
+    let set = folder.path().join("set.binpb");
+    let input = folder.path().join("requests");
     let lines: Vec<String> = requests
         .iter()
         .map(|request| serde_json::to_string(request).expect("it is text"))
         .collect();
     std::fs::write(&set, pool.encode_to_vec()).expect("the folder takes files");
     std::fs::write(&input, lines.join("\n")).expect("the folder takes files");
+
     // A file instead of a pipe: nobody waits for anybody.
     let output = Command::new(python)
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/oracles/json/oracle.py"))
@@ -46,6 +48,7 @@ pub(crate) fn ask(python: &Path, pool: &DescriptorPool, requests: &[Request]) ->
         .output()
         .expect("Python runs");
     assert!(output.status.success(), "the oracle failed: {}", output.status);
+
     let answers: Vec<Answer> = String::from_utf8(output.stdout)
         .expect("JSON is text")
         .lines()

@@ -24,6 +24,7 @@ fn fields(descriptor: &MessageDescriptor, rest: &mut &[u8], group: Option<u32>) 
             assert_eq!(Some(number), group);
             break;
         }
+
         let mut record = Vec::new();
         encode_key(number, wire_type, &mut record);
         let kind = descriptor.get_field(number).map(|field| field.kind());
@@ -58,6 +59,7 @@ fn fields(descriptor: &MessageDescriptor, rest: &mut &[u8], group: Option<u32>) 
         }
         records.entry(number).or_default().push(record);
     }
+
     for (number, records) in &mut records {
         if descriptor.get_field(*number).is_some_and(|field| field.is_map()) {
             records.sort();

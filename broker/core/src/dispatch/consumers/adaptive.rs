@@ -39,6 +39,7 @@ impl GroupDispatch {
         let Some(window) = subscription.window.as_mut().filter(|_| takes_turns) else {
             return false;
         };
+
         window.is_full = subscription.in_flight
             >= window.recent(context.now).max(subscription.concurrency).max(1);
         let is_full = window.is_full;

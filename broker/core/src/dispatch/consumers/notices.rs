@@ -127,7 +127,9 @@ impl Dispatch {
         else {
             return;
         };
-        let (rules, rates) = (context.rules(), rates_of(context));
+
+        let rules = context.rules();
+        let rates = rates_of(context);
         let is_over =
             |max_in_flight: u64, in_flight: u64| max_in_flight != 0 && in_flight > max_in_flight;
         for key in self.followers_of(group) {
@@ -146,8 +148,9 @@ impl Dispatch {
                     .messages()
                     .get(lease.seq)
                     .map_or(0, |facts| facts.properties.lane);
-                let (live, of_group, of_lane) =
-                    (&self.groups[&group], rules.limits(), rules.lane_limits(lane));
+                let live = &self.groups[&group];
+                let of_group = rules.limits();
+                let of_lane = rules.lane_limits(lane);
                 if rules.pause().max(rules.lane_pause(lane)).holds(context.now)
                     || is_over(of_group.max_in_flight, live.leased.len() as u64)
                     || is_over(of_lane.max_in_flight, live.lanes.get(lease.lane).in_flight.into())
@@ -192,6 +195,7 @@ impl Dispatch {
             self.steps.wake(group, live, since + URGENT_WAIT_MS);
             return None;
         }
+
         // All that stays recallable has at least this priority.
         live.lowest_leased = Some(urgent.priority);
         for key in self.followers_of(group) {

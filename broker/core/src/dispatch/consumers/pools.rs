@@ -318,7 +318,9 @@ impl Pools {
         let serials: Vec<_> = running.map(|lease| lease.serial).collect();
         #[expect(clippy::iter_over_hash_type, reason = "the order of assertions has no effect")]
         for (id, pool) in &self.pools {
-            let (mut members, mut held, mut demand) = (0, 0, 0);
+            let mut members = 0;
+            let mut held = 0;
+            let mut demand = 0;
             for (serial, member) in self.members.iter().filter(|(_, member)| member.pool == *id) {
                 let leases = serials.iter().filter(|other| *other == serial).count();
                 assert_eq!(member.load.held as usize, leases, "{member:?} counts its leases");

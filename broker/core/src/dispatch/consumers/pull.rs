@@ -56,8 +56,9 @@ impl Dispatch {
         if self.is_draining && !subscription.has_receipts() {
             return None;
         }
-        let (group, may_isolate) =
-            (subscription.group, subscription.in_flight == 0 && !subscription.has_receipts());
+
+        let group = subscription.group;
+        let may_isolate = subscription.in_flight == 0 && !subscription.has_receipts();
         let context = Context::of(state, group, now)?;
         self.prepare(group, context)?;
         // A pull is answered now, so it cannot wait for a payload.

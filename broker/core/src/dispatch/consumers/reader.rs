@@ -83,6 +83,7 @@ impl Reader {
         if self.awaits_payload {
             return None;
         }
+
         let skipped = if queue.options.mode == Mode::Stream {
             seq - self.next + std::mem::take(&mut self.unreported)
         } else {
@@ -246,6 +247,7 @@ impl Readers {
                 self.runnable.contains(key),
                 "reader {key:?} knows whether it is in line"
             );
+
             let waits = reader.has_credit()
                 && !reader.awaits_payload
                 && queue.messages().next_at(reader.next).is_some();

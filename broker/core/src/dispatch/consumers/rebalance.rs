@@ -67,6 +67,7 @@ impl Dispatch {
         {
             return;
         }
+
         if now >= live.next_search {
             live.next_search = now + SEARCH_INTERVAL_MS;
             if !self.search_for_waiting(now, group) {

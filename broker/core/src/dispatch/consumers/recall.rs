@@ -46,6 +46,7 @@ impl Dispatch {
                 by_subscription.entry(lease.subscription).or_default().insert(id.counter, *id);
             }
         }
+
         let mut recalled = Vec::new();
         for (key, waiting) in by_subscription {
             if self.has_idle_peer(key) {

@@ -317,6 +317,7 @@ impl Dispatch {
                     self.await_claim(now, counter);
                     continue;
                 }
+
                 let counts = counted > 0 && !excused.contains(&counter);
                 counted = counted.saturating_sub(1);
                 if counts {

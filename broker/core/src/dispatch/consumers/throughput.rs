@@ -71,7 +71,8 @@ impl Throughput {
     }
 
     pub(crate) fn recent(&self) -> Settlements {
-        let (current, previous) = (self.current, self.previous);
+        let current = self.current;
+        let previous = self.previous;
         Settlements {
             since: if previous.count == 0 { current.since } else { previous.since },
             count: previous.count + current.count,

@@ -55,11 +55,14 @@ impl GroupDispatch {
         if self.keys.is_empty() || self.backing_off.is_empty() {
             return aside;
         }
-        let (mut looked_at, mut waiting) = (0, 0);
+
+        let mut looked_at = 0;
+        let mut waiting = 0;
         for seq in self.fresh(queue, group).take(LOOKED_AT_MAX) {
             looked_at += 1;
             waiting += u64::from(self.waits_for_key(queue, seq));
         }
+
         let passed = self.leased.len()
             + self.backing_off.len()
             + self.suspects.len()

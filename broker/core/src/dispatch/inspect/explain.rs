@@ -35,6 +35,7 @@ impl Dispatch {
         if group.is_settled(seq) {
             return Obstacle::Settled;
         }
+
         let Some(facts) = queue.messages().get(seq) else { return Obstacle::NotFound };
         if let Some(counter) = live.leased.get(&seq) {
             return self.explain_lease(now, *counter);
@@ -46,6 +47,7 @@ impl Dispatch {
         if facts.is_expired(now) {
             return Obstacle::Expired;
         }
+
         if let Some(until) = live.backing_off.get(&seq) {
             let attempts = group.attempts().get(&seq).map_or(0, |attempt| attempt.ended);
             return Obstacle::BackingOff { attempts, remaining_ms: until.saturating_sub(now) };
@@ -61,6 +63,7 @@ impl Dispatch {
                 because: Box::new(self.explain_message(state, now, key, holder)),
             };
         }
+
         if let Some(obstacle) = live.explain_limits(context, facts.properties.lane) {
             return obstacle;
         }
@@ -97,6 +100,7 @@ impl Dispatch {
         else {
             return nothing;
         };
+
         let fresh = || {
             let mut fresh = live.fresh(queue, group).take(LOOKED_AT_MAX);
             fresh.find(|seq| {
@@ -120,6 +124,7 @@ impl Dispatch {
         else {
             return Head { seq: None, obstacle: Obstacle::NotFound };
         };
+
         if queue.lag(group) == 0 {
             return Head { seq: None, obstacle: Obstacle::Idle };
         }
@@ -175,6 +180,7 @@ impl Dispatch {
         if live.least_loaded().is_some() {
             return None;
         }
+
         let mut consumers = Consumers::default();
         for subscription in
             self.subscriptions.values().filter(|subscription| subscription.group == key)
@@ -186,6 +192,7 @@ impl Dispatch {
             consumers.stalled += u32::from(subscription.is_skipped());
             consumers.in_flight += u64::from(subscription.in_flight);
         }
+
         let obstacle = if consumers.silent == consumers.all {
             Obstacle::SilentConsumers
         } else {

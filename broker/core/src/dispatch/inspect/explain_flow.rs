@@ -19,7 +19,8 @@ pub const AHEAD_COUNTED_MAX: usize = 100_000;
 impl GroupDispatch {
     /// The pause or limit that stops the messages of a lane. Of several pauses it is the longest.
     pub(crate) fn explain_limits(&self, context: Context<'_>, name: u64) -> Option<Obstacle> {
-        let (Context { queue, group, now }, rules) = (context, context.rules());
+        let Context { queue, group, now } = context;
+        let rules = context.rules();
         let [of_queue, of_group] = [&queue.controls, &group.controls]
             .map(|controls| controls.lanes.get(&name).map(|lane| lane.pause));
         let pauses = [
@@ -36,6 +37,7 @@ impl GroupDispatch {
                 remaining_ms: (pause != Pause::UNTIL_RESUMED).then(|| pause.0 - now),
             });
         }
+
         let stops = |scope, limits: Limits, in_flight: u64, meter: &Meter| {
             if !has_room(limits.max_in_flight, in_flight) {
                 return Some(Obstacle::AtLimit { scope, in_flight, limit: limits.max_in_flight });
@@ -47,8 +49,8 @@ impl GroupDispatch {
                 remaining_ms,
             })
         };
-        let (lane, unused) =
-            (self.lanes.find(name).map(|slot| self.lanes.get(slot)), Meter::default());
+        let lane = self.lanes.find(name).map(|slot| self.lanes.get(slot));
+        let unused = Meter::default();
         let (in_flight, meter) =
             lane.map_or((0, &unused), |lane| (lane.in_flight.into(), &lane.meter));
         let of_lane = stops(Scope::Lane, rules.lane_limits(name), in_flight, meter);

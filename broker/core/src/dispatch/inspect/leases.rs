@@ -85,7 +85,8 @@ impl Dispatch {
     /// then not the fault of its consumers.
     #[must_use]
     pub fn is_at_limit(&self, queue: &Queue, group: &Group, now: Millis) -> bool {
-        let (key, rules) = (GroupKey { queue: queue.id, group: group.id }, queue.rules(group));
+        let key = GroupKey { queue: queue.id, group: group.id };
+        let rules = queue.rules(group);
         let Some(live) = self.groups.get(&key).filter(|_| rules.limits_anything(now)) else {
             return false;
         };

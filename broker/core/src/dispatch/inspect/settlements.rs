@@ -14,7 +14,8 @@ impl Dispatch {
             return true;
         };
         let Some(group) = queue.groups().get(&key.group) else { return true };
-        let (options, messages) = (&queue.options, queue.messages());
+        let options = &queue.options;
+        let messages = queue.messages();
         let is_half = |stored: u64, max: u64| max != 0 && stored >= max / 2;
         if is_half(queue.stored_messages(), options.max_messages)
             || is_half(queue.stored_bytes(), options.max_bytes)
@@ -22,6 +23,7 @@ impl Dispatch {
         {
             return true;
         }
+
         let has_backlog = group.lag(queue.next_seq()) > live.leased.len() as u64;
         // Only the ack of a plain message under no limit lets no other message go.
         let is_plain = |seq: &Seq| {

@@ -85,11 +85,13 @@ impl Dispatch {
         if queue.lag(group) == 0 {
             return Vec::new();
         }
+
         let context = Context { queue, group, now };
         let hanging = self.hanging(live, now);
         let mut found = Vec::from_iter(hanging);
         if !context.rules().pause().holds(now) {
-            let (unattended, blocked) = (live.unattended(context), live.blocked(context));
+            let unattended = live.unattended(context);
+            let blocked = live.blocked(context);
             found.extend(unattended.into_iter().chain(blocked.or_else(|| failing(context))));
             // Messages that are late only because of another symptom are no symptom of their own.
             let stands_still =
@@ -108,6 +110,7 @@ impl Dispatch {
                 found.extend(since.map(|since| (kind(), since)));
             }
         }
+
         let symptom = |(kind, since): (SymptomKind, Millis)| {
             let began = live
                 .behind_since
@@ -151,6 +154,7 @@ impl Dispatch {
         let (since, lease) = running
             .filter_map(|lease| Some((lease.progress.since()?, lease)))
             .min_by_key(|(since, lease)| (lease.progress.alive_at.max(*since), lease.seq))?;
+
         // A consumer whose attempts fail slowly still settles messages.
         let throughput = &live.settled.throughput;
         let usual_ms = throughput
@@ -205,6 +209,7 @@ impl GroupDispatch {
         if failed.is_empty() {
             return None;
         }
+
         let mut behind: FxHashMap<u64, u64> =
             failed.iter().map(|(_, key, _)| (*key, self.keys.waiting_for(*key))).collect();
         for seq in
@@ -212,6 +217,7 @@ impl GroupDispatch {
         {
             behind.entry(key_of(seq)).and_modify(|count| *count += 1);
         }
+
         let mut blocked = failed.iter().filter(|(_, key, _)| behind[key] > 0);
         let (seq, key, since) = *blocked.next()?;
         Some((

@@ -63,11 +63,13 @@ impl Dispatch {
         if group.is_settled(seq) {
             return Err(Inapplicable::Settled);
         }
+
         let counter = live.leased.get(&seq).copied();
         let lease = counter.and_then(|counter| self.leases.get(counter));
         if lease.is_some_and(|lease| lease.settling) {
             return Err(Inapplicable::Settling);
         }
+
         let earlier = group.attempts().get(&seq);
         let attempts = lease.map(|lease| lease.attempt).or(earlier.map(|earlier| earlier.ended));
         let began_at = lease.and_then(first_receipt_at);

@@ -178,6 +178,7 @@ impl Dispatch {
                     "the suspect {seq} has attempts"
                 );
             }
+
             match live.isolation {
                 Some(Isolation::Reserved { consumer, .. }) => {
                     let reserved = self
@@ -195,6 +196,7 @@ impl Dispatch {
                 None => {}
             }
         }
+
         for (key, subscription) in
             self.subscriptions.iter().filter(|(_, subscription)| subscription.reserved)
         {
@@ -208,6 +210,7 @@ impl Dispatch {
             };
             assert!(is_isolated, "{key:?} is kept for a suspect");
         }
+
         for (until, key) in &self.isolations {
             let isolation = self.groups.get(key).and_then(|live| live.isolation);
             let waits =

@@ -23,7 +23,8 @@ impl Leases {
         subscription: &mut Subscription,
         picked: &Picked,
     ) -> Delivery {
-        let (Picked { seq, bytes, attempt, at, lane, .. }, now) = (*picked, context.now);
+        let Picked { seq, bytes, attempt, at, lane, .. } = *picked;
+        let now = context.now;
         live.take(context, picked, subscription.room_in_batch());
         let counter = self.next_number();
         let lease_id = self.ids.id(counter);
@@ -54,6 +55,7 @@ impl Leases {
                 live.lowest_leased.map_or(picked.priority, |lowest| lowest.min(picked.priority)),
             );
         }
+
         if subscription.claims {
             self.claims.schedule_scan(now);
         }
@@ -113,7 +115,8 @@ impl Leases {
     ) -> Lease {
         let (lease, link) = self.remove(counter).expect("a group names leases in force");
         let was_alone = live.end_isolation(counter);
-        let (key, serial) = (lease.subscription, lease.serial);
+        let key = lease.subscription;
+        let serial = lease.serial;
         if let Some(subscription) = open.get_mut(&key).filter(|open| open.serial == serial) {
             live.withdraw(key, subscription);
             subscription.reserved &= !was_alone;

@@ -167,12 +167,14 @@ impl Dispatch {
                 (progress.report, progress.since) = (Report::Begun, progress.since.min(now))
             }
         }
+
         let Lease { group, subscription: key, serial, granted_at, .. } = *lease;
         let Some(subscription) =
             self.subscriptions.get_mut(&key).filter(|open| open.serial == serial)
         else {
             return;
         };
+
         if std::mem::take(&mut lease.progress.is_unreported) {
             subscription.starts.unreported -= 1;
             subscription.starts.window.open(Some(now));

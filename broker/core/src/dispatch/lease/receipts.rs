@@ -103,6 +103,7 @@ impl Dispatch {
         else {
             return Standing::Gone;
         };
+
         let is_stored =
             queue.messages().get(receipt.seq).is_some_and(|facts| facts.at == receipt.arrived_at);
         if !is_stored || group.is_settled(receipt.seq) || live.leaving.contains(&receipt.seq) {
@@ -112,6 +113,7 @@ impl Dispatch {
                 Standing::Gone
             };
         }
+
         let epoch = self.leases.ids.epoch;
         if receipt.lease <= live.sought_after {
             return Standing::Superseded;
@@ -135,6 +137,7 @@ impl Dispatch {
                 Some(_) => Standing::Leased,
             };
         }
+
         match group.attempts().get(&receipt.seq) {
             Some(tried)
                 if tried.ended > receipt.attempt
@@ -175,7 +178,8 @@ impl Dispatch {
         redemption: Redemption,
         refuse_late: bool,
     ) -> (Redeemed, Option<Proposal>) {
-        let (&Receipt { group, seq, .. }, standing) = (receipt, self.standing(state, receipt));
+        let &Receipt { group, seq, .. } = receipt;
+        let standing = self.standing(state, receipt);
         let counter =
             self.groups.get(&group).and_then(|live| live.leased.get(&seq)).copied().unwrap_or(0);
         let settle = Proposal::Settle { group, seq, ending: Ending::Acked };
@@ -222,6 +226,7 @@ impl Dispatch {
                 {
                     return (Redeemed::Late, None);
                 }
+
                 match redemption {
                     Redemption::Settle => Some(settle),
                     // Without attempts the message is a new one since the restart, and goes in its
@@ -272,6 +277,7 @@ impl Dispatch {
                 live.lanes.arrange(lane);
             }
         }
+
         if live.suspects.remove(&seq).is_some() {
             self.unreserve(key);
         }
@@ -314,10 +320,8 @@ impl GroupDispatch {
     /// comes back would keep the later ones from their retries.
     fn next_in_round(&mut self, context: Context<'_>, picked: Picked) -> Picked {
         let Some(oldest) = picked.retry() else { return picked };
-        let (again, round) = (
-            &self.lanes.get(picked.lane).again,
-            self.rounds.entry(picked.lane).or_insert((oldest, oldest)),
-        );
+        let again = &self.lanes.get(picked.lane).again;
+        let round = self.rounds.entry(picked.lane).or_insert((oldest, oldest));
         let left = again
             .range((Bound::Excluded(round.0), Bound::Included(round.1)))
             .take(SPENT_SKIPPED_MAX);

@@ -32,6 +32,7 @@ impl Dispatch {
         let Some(GroupKey { queue, group }) = running.first().map(|receipt| receipt.group) else {
             return Vec::new();
         };
+
         let leases =
             running.iter().map(|receipt| self.stored_lease(receipt, receipt.lease.1)).collect();
         let mut proposals = vec![Proposal::Leased(Box::new(Leased { queue, group, leases }))];
@@ -63,8 +64,8 @@ impl Leases {
         let Context { queue, group, now } = context;
         for (&seq, stored) in &group.leases.running {
             let Some(facts) = queue.messages().get(seq) else { continue };
-            let (counter, lane) =
-                (self.next_number(), live.lanes.find_or_add(facts.properties.lane, context));
+            let counter = self.next_number();
+            let lane = live.lanes.find_or_add(facts.properties.lane, context);
             // A lease without length would end as a nack, and this one times out.
             let left_ms = stored.deadline.saturating_sub(now).max(1);
             let lease = Lease {

@@ -203,7 +203,8 @@ impl Leases {
     /// Puts a lease under the number that was just given or removed, and at the end of what its
     /// subscription holds.
     pub(crate) fn insert(&mut self, number: u64, lease: Lease, held: &mut List) {
-        let (index, length_ms) = (self.slots.index(number), lease.visibility_timeout_ms);
+        let index = self.slots.index(number);
+        let length_ms = lease.visibility_timeout_ms;
         let links = [
             self.slots.link(ListKind::Subscription, held, number),
             self.start_timer(number, lease.deadline, length_ms),
@@ -268,7 +269,8 @@ impl Leases {
     #[inline]
     fn stop_timer(&mut self, number: u64) {
         let Some(slot) = self.slots.get(number).filter(|slot| !slot.lease.settling) else { return };
-        let (link, length_ms) = (slot.links[ListKind::Length as usize], slot.length_ms);
+        let link = slot.links[ListKind::Length as usize];
+        let length_ms = slot.length_ms;
         // The list's head and tail change only if the lease is one of them.
         let timers = if link.before == 0 || link.after == 0 {
             self.timers.get_mut(&length_ms)
@@ -294,6 +296,7 @@ impl Leases {
             if let Some(slot) = first.filter(|slot| slot.lease.deadline == at) {
                 return Some(slot.number);
             }
+
             self.deadlines.pop_first();
             match first {
                 Some(slot) => {
@@ -342,6 +345,7 @@ impl Leases {
                 timers += 1;
             }
         }
+
         assert_eq!(self.deadlines.len(), self.timers.len(), "every list is looked at once");
         assert_eq!(self.iter().count(), self.count, "leases are counted");
         assert_eq!(

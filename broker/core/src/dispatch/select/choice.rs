@@ -127,20 +127,24 @@ impl GroupDispatch {
                 self.step.look()?;
                 continue;
             };
+
             // Only lanes of the same priority go ahead of one that waits for the disk.
             if self.lanes.first_awaited.is_some_and(|awaited| awaited.level() < next.place.level())
             {
                 return Ok(None);
             }
+
             if is_ready(context.queue.id, next.place.seq()) {
                 let from =
                     if next.is_again { Source::Again(next.place) } else { Source::New(next.place) };
                 return Ok(Some(Picked::new(context, next.place.seq(), facts, slot, from)));
             }
+
             if !self.lanes.wait_for_disk(slot, next.place) {
                 return Ok(None);
             }
         }
+
         // Nothing competes with the message at the cursor.
         let found = self.next_plain(context)?;
         if found.is_some_and(|(seq, _)| seq < context.queue.messages().plain_from()) {

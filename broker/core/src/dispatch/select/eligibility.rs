@@ -20,7 +20,8 @@ impl GroupDispatch {
     /// ends before.
     #[inline]
     pub(crate) fn opens_at(&self, context: Context<'_>) -> Millis {
-        let (rules, in_flight) = (context.rules(), self.leased.len() as u64);
+        let rules = context.rules();
+        let in_flight = self.leased.len() as u64;
         let limits = rules.limits();
         if limits::has_room(limits.max_in_flight, in_flight) {
             self.meter.opens_at(limits, rules.pause(), &self.lanes.start)
@@ -37,21 +38,25 @@ impl GroupDispatch {
             self.step.look()?;
             self.step.looks = self.release_stale_keys(context.group, self.step.looks + 1);
         }
+
         self.lanes.follow(horizon(context), messages.count());
         while self.lanes.need_review(context.now) {
             self.step.look()?;
             self.step.looked_at(self.lanes.review_next(context));
         }
+
         while let Some(&seq) = self.returned.last() {
             self.step.look()?;
             self.returned.pop();
             self.sort_returned(context, seq);
         }
+
         while let Some(&seq) = self.reopened.first() {
             self.step.look()?;
             self.reopened.pop_first();
             self.sort_reopened(context, seq);
         }
+
         while self.cursor < messages.plain_from()
             && let Some((seq, facts)) = self.next_free(context, messages.plain_from())?
         {
@@ -67,10 +72,8 @@ impl GroupDispatch {
         else {
             return;
         };
-        let (slot, place) = (
-            self.lanes.find_or_add(facts.properties.lane, context),
-            PlaceInLine::new(facts.properties.priority, seq),
-        );
+        let slot = self.lanes.find_or_add(facts.properties.lane, context);
+        let place = PlaceInLine::new(facts.properties.priority, seq);
         if !self.batches.is_empty() && self.park(facts.properties.key, seq) {
             self.pin_lane(seq, slot);
             self.lanes.take(slot, place, true);
@@ -145,11 +148,13 @@ impl GroupDispatch {
             if seq >= end || self.is_at_lookahead() {
                 return Ok(None);
             }
+
             if self.filter.as_ref().is_some_and(|filter| !filter.has_passed(seq)) {
                 self.step.look()?;
                 self.cursor = seq + 1;
                 continue;
             }
+
             let facts = queue.messages().get(seq).expect("what a group has not settled is stored");
             // After a rebuild the cursor passes messages that wait for their retry; they come by
             // themselves.
@@ -161,6 +166,7 @@ impl GroupDispatch {
             if is_wanted && self.keys.holder(facts.properties.key).is_none() {
                 return Ok(Some((seq, facts)));
             }
+
             self.step.look()?;
             self.cursor = seq + 1;
             if is_wanted {

@@ -219,14 +219,16 @@ impl Dispatch {
         let (Context { queue, group, .. }, Some(filter)) = (context, &mut live.filter) else {
             return;
         };
-        let (before, mut left) =
-            (filter.next, (ROUND / queue.groups().len()).clamp(1, MESSAGES_PER_ENTRY_MAX));
+
+        let before = filter.next;
+        let mut left = (ROUND / queue.groups().len()).clamp(1, MESSAGES_PER_ENTRY_MAX);
         let goes_on = loop {
             let seq = group.next_unsettled(filter.next);
             filter.next = seq;
             if seq >= queue.next_seq() || filter.limit_reached(context).is_some() {
                 break false;
             }
+
             match if left == 0 { Verdict::Later } else { judge(seq) } {
                 Verdict::Deliver
                     if queue.messages().get(seq).is_some_and(|facts| facts.is_expired(now)) =>
@@ -246,6 +248,7 @@ impl Dispatch {
         if filter.next > before {
             self.make_runnable(key);
         }
+
         self.filters.last = Some(key);
         if !goes_on {
             self.filters.waiting.remove(&key);
@@ -292,6 +295,7 @@ impl Dispatch {
         else {
             return;
         };
+
         let filter = live.filter.get_or_insert_default();
         filter.leased.clear();
         // If a crash undid one of those settlements, the new filter might let that message come
@@ -356,12 +360,13 @@ impl Dispatch {
 
     pub(crate) fn check_filters(&self, state: &State) {
         for key in &self.listed {
-            let (live, context) =
-                (&self.groups[key], Context::of(state, *key, 0).expect("a listed group exists"));
+            let live = &self.groups[key];
+            let context = Context::of(state, *key, 0).expect("a listed group exists");
             assert!(
                 live.filter.is_some() || context.group.filter().is_none(),
                 "the filter of {key:?} runs"
             );
+
             let Some(filter) = &live.filter else { continue };
             for seq in filter.leaving.keys() {
                 assert!(
@@ -369,6 +374,7 @@ impl Dispatch {
                     "{seq} leaves {key:?}, and is leased or settled"
                 );
             }
+
             assert!(
                 filter.leased.iter().all(|seq| live.leased.contains_key(seq)),
                 "the filter of {key:?} waits only for leases that run"

@@ -61,7 +61,8 @@ mod tests {
 
     #[test]
     fn it_behaves_as_an_ordered_map() {
-        let (mut held, mut model) = (HeldKeys::default(), BTreeMap::new());
+        let mut held = HeldKeys::default();
+        let mut model = BTreeMap::new();
         for step in 1..5_000_u64 {
             let seq = step * 7_919 % 101;
             if step % 3 == 0 && step < 4_000 {

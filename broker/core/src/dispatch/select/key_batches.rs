@@ -41,6 +41,7 @@ impl Dispatch {
         else {
             return false;
         };
+
         let (Some(context), Some(live)) = (Context::of(state, group, now), self.groups.get(&group))
         else {
             return false;
@@ -74,6 +75,7 @@ impl GroupDispatch {
         {
             self.sort_ahead(context, SEARCHED_MAX as u64);
         }
+
         let (seq, lane) = self
             .keys
             .behind(key)
@@ -154,6 +156,7 @@ impl GroupDispatch {
             else {
                 continue;
             };
+
             let lane = self.lanes.find_or_add(properties.lane, context);
             self.pin_lane(seq, lane);
             if self.keys.holder(properties.key).is_none() {
@@ -166,6 +169,7 @@ impl GroupDispatch {
                 self.lanes.pin(lane);
                 self.keys.wait(properties.key, PlaceInLine::new(properties.priority, seq), lane);
             }
+
             self.batches.join(properties.key, seq);
             if !tried.contains(&seq) {
                 self.bring_back(seq);

@@ -448,7 +448,8 @@ impl Lanes {
 
     /// Gives a lane its limits, and a timer for when it opens or its rate has recovered.
     fn read_rules(&mut self, slot: Slot, context: Context<'_>) {
-        let (lane, rules) = (&mut self.all[slot.index()], context.rules());
+        let lane = &mut self.all[slot.index()];
+        let rules = context.rules();
         let limits = rules.lane_limits(lane.name);
         let opens_at = lane.meter.opens_at(limits, rules.lane_pause(lane.name), &self.start);
         (lane.max_in_flight, lane.has_rate, lane.is_stopped) =
@@ -470,20 +471,21 @@ impl Lanes {
     /// Returns the former lanes, because freeing many takes long.
     pub(crate) fn restart(&mut self) -> Vec<Lane> {
         self.end_waits_for_disk();
-        let (mut former, timers) =
-            (std::mem::take(&mut self.all), std::mem::take(&mut self.timers));
+        let mut former = std::mem::take(&mut self.all);
+        let timers = std::mem::take(&mut self.timers);
         (self.slots, self.free) = Default::default();
         for slot in std::iter::once(Slot::UNNAMED)
             .chain(timers.into_iter().map(|(_, slot)| slot).filter(|slot| *slot != Slot::UNNAMED))
         {
-            let (Lane { name, meter, timer, .. }, slot) =
-                (std::mem::take(&mut former[slot.index()]), Slot::at(self.all.len()));
+            let Lane { name, meter, timer, .. } = std::mem::take(&mut former[slot.index()]);
+            let slot = Slot::at(self.all.len());
             self.all.push(Lane { name, meter, timer, ..Lane::default() });
             self.timers.extend(timer.map(|time| (time, slot)));
             if slot != Slot::UNNAMED {
                 self.slots.insert(name, slot);
             }
         }
+
         (self.turns, self.turns_by_deliveries, self.waiting) = (Turns::default(), None, 0);
         self.review_all();
         former
@@ -513,6 +515,7 @@ impl Lanes {
             self.all.len(),
             "a slot has a lane or is free"
         );
+
         let is_idle = |lane: &Lane| lane.name != 0 && !lane.is_needed();
         assert!(
             !self.all[self.unreviewed..].iter().any(is_idle),

@@ -99,6 +99,7 @@ impl Gcra {
         while self.spans.front().is_some_and(|span| span.end <= now) {
             self.spans.pop_front();
         }
+
         if is_saved || self.saved > 0 {
             let end = now
                 .saturating_add(self.rate.span_ms + 1)

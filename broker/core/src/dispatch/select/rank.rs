@@ -64,7 +64,8 @@ impl Next {
 /// The next message of a lane, of whose new messages only those below `horizon` can go.
 #[inline]
 pub(crate) fn next_of(lane: &Lane, horizon: Seq) -> Option<Next> {
-    let (new, again) = (lane.new.first_below(horizon), lane.again.first().copied());
+    let new = lane.new.first_below(horizon);
+    let again = lane.again.first().copied();
     let (place, oldest) = match (new, again) {
         (Some(new), Some(again)) if new.level() == again.level() => {
             (if lane.redelivered_last { new } else { again }, new.min(again))

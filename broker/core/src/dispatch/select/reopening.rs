@@ -35,17 +35,20 @@ impl GroupDispatch {
         else {
             return;
         };
-        let (key, place) = (facts.properties.key, PlaceInLine::new(facts.properties.priority, seq));
+        let key = facts.properties.key;
+        let place = PlaceInLine::new(facts.properties.priority, seq);
         let holder = self.keys.holder(key);
         if holder == Some(seq) {
             return;
         }
+
         let slot = self.lanes.find_or_add(facts.properties.lane, context);
         self.lanes.pin(slot);
         self.lanes.take(slot, place, true);
         if self.lanes.get(slot).new.contains(place) {
             self.lanes.take(slot, place, false);
         }
+
         self.lanes.arrange(slot);
         if holder.is_none() {
             self.keys.lock(key, seq);

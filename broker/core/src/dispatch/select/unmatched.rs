@@ -187,6 +187,7 @@ impl Dispatch {
         if live.filter.as_ref().is_some_and(|former| former.next != Seq::MAX) {
             live.formerly_judged_below = queue.next_seq();
         }
+
         self.restart_filter(context);
         if queue.options.mode == Mode::Stream {
             return;
@@ -199,6 +200,7 @@ impl Dispatch {
         if group.filter().is_some() {
             handover.judging.insert(group.id, queue.next_seq());
         }
+
         let first_seq = queue.first_seq();
         for id in
             queue.groups().keys().filter(|id| handover.judging.keys().any(|judging| judging != *id))
@@ -231,6 +233,7 @@ impl Dispatch {
             }
             handover.judging.pop_first();
         }
+
         if handover.proposed > 0 {
             return;
         }
@@ -253,11 +256,13 @@ impl Dispatch {
         proposals: &mut Vec<Proposal>,
     ) {
         let Context { queue, group, .. } = context;
-        let (mut settled, mut dropped) = (seqs.to_vec(), 0);
-        let (mut rerouted, mut elsewhere) = (BTreeMap::<Vec<GroupId>, Vec<Seq>>::new(), Vec::new());
+        let mut settled = seqs.to_vec();
+        let mut dropped = 0;
+        let mut rerouted = BTreeMap::<Vec<GroupId>, Vec<Seq>>::new();
+        let mut elsewhere = Vec::new();
         for seq in self.without_group(state, context, seqs) {
-            let (takers, history) =
-                (self.takers(state, context, seq), self.routing.queues.get(&queue.id));
+            let takers = self.takers(state, context, seq);
+            let history = self.routing.queues.get(&queue.id);
             let is_kept = history.is_some_and(|history| history.kept.contains(seq));
             if self.routing.may_reroute && (!takers.is_empty() || queue.is_dlq()) {
                 rerouted.entry(takers).or_default().push(seq);
@@ -272,6 +277,7 @@ impl Dispatch {
             }
             elsewhere.push(seq);
         }
+
         for (to, seqs) in rerouted {
             self.routing.note(queue, |history| history.handed_over.insert_all(&seqs));
             self.routing.handovers.entry(queue.id).or_default().proposed += 1;
@@ -280,6 +286,7 @@ impl Dispatch {
                 to,
             })));
         }
+
         settled.retain(|seq| elsewhere.binary_search(seq).is_err());
         if !settled.is_empty() {
             let group = GroupKey { queue: queue.id, group: group.id };

@@ -158,6 +158,7 @@ impl Chunk {
             self.keys.resize(at, 0);
             self.keys.push(key);
         }
+
         if expires_at != 0 || !self.expiries.is_empty() {
             self.expiries.resize(at, 0);
             self.expiries.push(expires_at);

@@ -27,12 +27,14 @@ impl Chunk {
         for at in 0..self.length {
             put_varint(out, if self.present.has(at) { u64::from(self.size(at)) + 1 } else { 0 });
         }
+
         let mut last = 0;
         for time in (0..self.length).map(|at| self.times.get(self.slot(at))) {
             // Times rise, but for the zeros of a purged beginning.
             put_varint(out, u64::from(time.wrapping_sub(last)));
             last = time;
         }
+
         // Late times stand behind the keys of all messages, where released versions read and ignore
         // them.
         let keys = if self.late.is_empty() { self.positions_of(&self.keys) } else { self.length };
@@ -40,6 +42,7 @@ impl Chunk {
         for key in self.by_position(&self.keys, keys).chain(self.late.iter().copied()) {
             out.extend_from_slice(&key.to_le_bytes());
         }
+
         let expiries = self.positions_of(&self.expiries);
         put_varint(out, expiries as u64);
         self.by_position(&self.expiries, expiries).for_each(|expiry| put_varint(out, expiry));
@@ -50,6 +53,7 @@ impl Chunk {
             });
             out.push(extension::MARK);
         }
+
         if self.last_with_lane_or_priority().is_some() {
             self.encode_lanes_and_priorities(out);
         }
@@ -69,11 +73,13 @@ impl Chunk {
             // 0: it has no message any more.
             sizes.push(from.u32("message size")?.checked_sub(1));
         }
+
         let mut last = 0_u32;
         for size in sizes {
             last = last.wrapping_add(from.u32("message time")?);
             chunk.push_position(size, last);
         }
+
         for _ in 0..from.count("chunk keys")? {
             chunk.keys.push(u64::from_le_bytes(from.array()?));
         }
@@ -81,11 +87,13 @@ impl Chunk {
         if chunk.keys.iter().all(|key| *key == 0) {
             chunk.keys.clear();
         }
+
         for _ in 0..from.count("chunk expiries")? {
             let expiry = from.varint()?;
             chunk.expiries.push(expiry);
             chunk.note_expiry(expiry);
         }
+
         if from.clone().byte() == Ok(extension::MARK) {
             from.byte()?;
             extension::read_all(from, |tag, from| match tag {
@@ -93,6 +101,7 @@ impl Chunk {
                 _ => Ok(false),
             })?;
         }
+
         if !from.is_empty() {
             chunk.decode_lanes_and_priorities(from)?;
         }
@@ -119,7 +128,8 @@ impl Chunk {
 
     /// Reads 8 bytes for each stored message.
     fn decode_find_hashes(&mut self, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
-        let (present, mut last) = (self.present, FindHashes::NONE);
+        let present = self.present;
+        let mut last = FindHashes::NONE;
         for at in 0..self.length {
             // A position without a message repeats its neighbour, because one without hashes would
             // slow down the scan of its chunk.
@@ -160,8 +170,9 @@ impl Chunk {
         let present = self.present;
         let mut stored = present.ranges().flatten().peekable();
         while stored.peek().is_some() {
-            let (messages, lane, priority) =
-                (from.varint()?, u64::from_le_bytes(from.array()?), Priority::decode(from)?);
+            let messages = from.varint()?;
+            let lane = u64::from_le_bytes(from.array()?);
+            let priority = Priority::decode(from)?;
             for _ in 0..messages {
                 let at = stored
                     .next()

@@ -382,6 +382,7 @@ impl Scenario {
                 Err(other) => panic!("a publish is not refused with {other:?}"),
             }
         }
+
         if writer.is_empty() {
             return;
         }
@@ -390,6 +391,7 @@ impl Scenario {
         else {
             panic!("a publish is a publish")
         };
+
         let (delayed, live): (Vec<_>, Vec<_>) =
             names.into_iter().partition(|(_, is_delayed)| *is_delayed);
         self.names.extend((first..).zip(live).map(|(seq, (name, _))| ((QUEUE, seq), name)));
@@ -417,6 +419,7 @@ impl Scenario {
         for (name, head) in items {
             writer.item(&mut payload, head.clone(), |out| out.extend_from_slice(name.as_bytes()));
         }
+
         let Applied::Moved { to, first, moved, .. } = self.commit_payload(MOVED_KIND, payload)
         else {
             return;
@@ -437,10 +440,8 @@ impl Scenario {
 
     fn dead_letter(&mut self, dead_letter: &DeadLetter) {
         let DeadLetter { queue, group, seq, reason, attempts, .. } = *dead_letter;
-        let (name, source) = (
-            self.names[&(queue, seq)].clone(),
-            self.state.queue(queue).expect("it holds the message"),
-        );
+        let name = self.names[&(queue, seq)].clone();
+        let source = self.state.queue(queue).expect("it holds the message");
         let whose = group.map_or("nobody", |group| source.groups()[&group].name.as_str());
         let text = format!("{name} {} of {whose} after {attempts}", reason.word());
         let properties =
@@ -473,7 +474,8 @@ impl Scenario {
             .rev()
             .find(|dead_letter| dead_letter.name == name)
             .expect("a letter of the scenario");
-        let (seqs, group) = (vec![dead_letter.seq], dead_letter.group);
+        let seqs = vec![dead_letter.seq];
+        let group = dead_letter.group;
         let from = self.queue("q.dlq").expect("it holds the letter").id;
         let (to, only) = match how {
             [] => (QUEUE, group),
@@ -490,7 +492,9 @@ impl Scenario {
     // Consumers come, and go.
 
     fn consume(&mut self, visibility_timeout_ms: u64, more: &[&str]) {
-        let (mut messages, mut group, mut queue) = (100, "g", QUEUE);
+        let mut messages = 100;
+        let mut group = "g";
+        let mut queue = QUEUE;
         for word in more {
             if let Some(name) = word.strip_prefix('@') {
                 queue = self.queue(name).expect("a queue of the scenario").id;
@@ -501,6 +505,7 @@ impl Scenario {
                 }
             }
         }
+
         if self.state.queue(queue).expect("looked up").group(group).is_none() {
             self.commit(self.state.create_group(queue, group, 0));
         }
@@ -580,6 +585,7 @@ impl Scenario {
         {
             self.delivered(&delivery);
         }
+
         while let Some(reading) = self.dispatch.next_reading(&self.state, &mut |_, _| true) {
             let skipped = if reading.skipped == 0 {
                 String::new()
@@ -602,8 +608,9 @@ impl Scenario {
             format!(" skipped {}", delivery.skipped)
         };
         self.seen.push(format!("deliver {name} #{}{from}{skipped}", delivery.attempt));
-        let (attempt, session, id) =
-            (delivery.attempt, delivery.subscription.session, delivery.lease_id);
+        let attempt = delivery.attempt;
+        let session = delivery.subscription.session;
+        let id = delivery.lease_id;
         let receipt = Receipt::of(GroupKey { queue: delivery.queue, group: GroupId(0) }, delivery);
         self.leases.push(Lease { name, attempt, session, id, receipt });
     }
@@ -673,7 +680,8 @@ impl Scenario {
             "drop" => Intervention::Drop,
             other => panic!("no operator can {other}"),
         };
-        let (key, seq) = (self.group(QUEUE, group), self.seq(name));
+        let key = self.group(QUEUE, group);
+        let seq = self.seq(name);
         match self.dispatch.intervene(&self.state, self.now, key, seq, asked) {
             Ok(proposal) => self.propose(proposal),
             Err(why) => self.seen.push(format!("{why:?}")),

@@ -10,7 +10,8 @@ impl Scenario {
     pub(super) fn receipt_step(&mut self, words: &[&str]) {
         match words {
             [verb @ ("receive" | "poll"), timeout, max, more @ ..] => {
-                let (group, visibility_timeout_ms) = (self.group(QUEUE, "g"), millis(timeout));
+                let group = self.group(QUEUE, "g");
+                let visibility_timeout_ms = millis(timeout);
                 let subscribe =
                     Subscribe { group, bounds: most(max), concurrency: 1, visibility_timeout_ms };
                 self.newest = SubscriptionKey::pull(self.new_session(), 1);

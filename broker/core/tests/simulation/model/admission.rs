@@ -24,7 +24,8 @@ impl Model {
     ) -> Result<Admission, Rejection> {
         let queue = &self.queues[&id];
         let pending: Vec<_> = pending.iter().filter(|item| item.queue == id).collect();
-        let (name, options) = (queue.name.clone(), &queue.options);
+        let name = queue.name.clone();
+        let options = &queue.options;
         if message.size > u64::from(options.max_message_bytes) {
             return Err(Rejection::MessageTooLarge {
                 queue: name,
@@ -32,6 +33,7 @@ impl Model {
                 max: options.max_message_bytes,
             });
         }
+
         if !message.idempotency_key.is_empty() {
             let live = || queue.keys.iter().filter(|known| known.until > now);
             if let Some(first) = live().find(|known| known.key == message.idempotency_key) {
@@ -47,6 +49,7 @@ impl Model {
                 return Err(Rejection::DedupFull { queue: name, max: options.dedup_max_keys });
             }
         }
+
         if options.on_full == OnFull::Reject {
             let holder = queue
                 .groups

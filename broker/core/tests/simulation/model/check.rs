@@ -73,12 +73,14 @@ impl Queue {
             (self.messages(), self.bytes()),
             "what limits of {name} count"
         );
+
         let messages = queue.messages();
         assert_eq!(
             (messages.count(), messages.bytes()),
             (u64::try_from(self.stored.len()).unwrap(), self.live_bytes()),
             "{name}"
         );
+
         let listed: Vec<_> =
             std::iter::successors(messages.next_at(0), |seq| messages.next_at(seq + 1)).collect();
         assert_eq!(
@@ -99,6 +101,7 @@ impl Queue {
                 (stored.lane, stored.priority),
                 "{name} {seq}"
             );
+
             // Looked up by time: the first one of its time.
             if seq % 61 == 0 {
                 let first = self
@@ -109,6 +112,7 @@ impl Queue {
                 assert_eq!(messages.first_since(stored.at), first, "{name} since {}", stored.at);
             }
         }
+
         let delayed = self
             .delayed
             .iter()
@@ -144,6 +148,7 @@ fn check_group(
             "whether {name} settled {seq}"
         );
     }
+
     let floor = (0..expected_queue.next_seq)
         .find(|seq| !expected.settled.contains(seq))
         .unwrap_or(expected_queue.next_seq);
@@ -158,6 +163,7 @@ fn check_group(
         u64::try_from(expected_queue.unsettled(expected).count()).unwrap(),
         "lag of {name}"
     );
+
     let attempts: Vec<_> = group
         .attempts()
         .iter()

@@ -35,11 +35,15 @@ impl Model {
     /// What is due, not expired, not leased, waits for no retry, and is the first of its ordering
     /// key; in order.
     pub(super) fn heads(&self, key: GroupKey, now: Millis) -> Vec<Head> {
-        let (queue, group) = (&self.queues[&key.queue], self.group(key).unwrap());
+        let queue = &self.queues[&key.queue];
+        let group = self.group(key).unwrap();
         let leased: BTreeSet<_> =
             self.leases.iter().filter(|lease| lease.group == key).map(|lease| lease.seq).collect();
-        let (paused, last_settled) = (queue.is_paused(group), group.settled.last().copied());
-        let (mut taken, mut expired, mut found) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        let paused = queue.is_paused(group);
+        let last_settled = group.settled.last().copied();
+        let mut taken = BTreeSet::new();
+        let mut expired = BTreeSet::new();
+        let mut found = Vec::new();
         for (seq, stored) in queue.unsettled(group) {
             if stored.is_expired(now) && !leased.contains(&seq) {
                 expired.insert(stored.key);
@@ -125,6 +129,7 @@ impl Model {
                 next.seq,
             ))
         });
+
         // A lane whose message is on the disk lets the others of its priority go ahead.
         turns
             .filter(|(.., seq)| self.is_on_disk.is_none_or(|is_on_disk| !is_on_disk(*seq, now)))

@@ -49,7 +49,8 @@ impl Model {
 
 impl Queue {
     pub(super) fn limits(&self, group: &Group, lane: Option<u64>) -> Limits {
-        let (options, own) = (&self.options, group.controls.options);
+        let options = &self.options;
+        let own = group.controls.options;
         let (narrowest_first, max_in_flight, rate, burst) = match lane {
             None => {
                 ([Some(own.limits), None, None], options.max_in_flight, options.rate, options.burst)

@@ -32,6 +32,7 @@ impl Model {
         if group.attempts.get(&seq).is_some_and(|attempt| attempt.not_before > now) {
             return Some("is backing off");
         }
+
         let mut earlier = queue.unsettled(group).take_while(|(earlier, _)| *earlier < seq);
         // An expired one that nobody holds is passed over.
         let blocks = |earlier: Seq, is_expired: bool| !is_expired || self.is_leased(key, earlier);
@@ -42,6 +43,7 @@ impl Model {
         {
             return Some("waits for an earlier one of its key");
         }
+
         if group.class(seq) == Class::Fresh && queue.pauses(group, seq) {
             return Some("is beyond max_unsettled");
         }
@@ -67,6 +69,7 @@ impl Model {
         if let Some(objection) = self.objection(key, seq, now) {
             panic!("{seq} of {key:?} was delivered and {objection}");
         }
+
         let suspect = is_suspect(&self.queues[&queue], self.group(key).unwrap(), seq);
         self.check_consumer(now, delivery, suspect, thorough, asked);
         assert_eq!(
@@ -76,6 +79,7 @@ impl Model {
         );
         assert_eq!(lease_id.epoch, self.epoch, "a lease is of the current epoch");
         assert!(self.leases.iter().all(|lease| lease.id != lease_id), "a lease id is given once");
+
         let group = self.group(key).unwrap();
         let ended = group.attempts.get(&seq).map_or(0, |attempt| attempt.ended);
         assert_eq!(attempt, ended + 1, "the attempt of {seq} is one more than have ended");
@@ -87,10 +91,13 @@ impl Model {
             skipped, group.skipped,
             "{key:?} is told how many messages went before it saw them"
         );
-        let (class, lane) = (group.class(seq), self.queues[&queue].stored[&seq].lane);
+
+        let class = group.class(seq);
+        let lane = self.queues[&queue].stored[&seq].lane;
         if thorough && !suspect {
             self.check_choice(key, seq, now);
         }
+
         assert_eq!(
             lease_ms, subscription.visibility_timeout_ms,
             "a lease lasts as long as the subscription asked for"
@@ -145,6 +152,7 @@ impl Model {
             "{:?} holds {mine}, and is beyond its bounds, silent or alone with a suspect",
             to.key
         );
+
         let size = self.queues[&delivery.queue].stored[&delivery.seq].size;
         let frame = bytes + u64::from(size) + u64::from(mine + 1) * FRAME_BYTES;
         assert!(
@@ -160,6 +168,7 @@ impl Model {
                 "{:?} holds {mine}, which is enough for its adaptive prefetch",
                 to.key
             );
+
             let kept = usize::from(!thorough || self.may_keep_one(to.group, now));
             let failed_on = self.group(to.group).unwrap().failed_on.get(&delivery.seq);
             let may_be_passed = |other: &Subscription| {
@@ -205,13 +214,15 @@ impl Model {
         key: GroupKey,
         now: Millis,
     ) {
-        let (queue, group) = (&self.queues[&key.queue], self.group(key).unwrap());
+        let queue = &self.queues[&key.queue];
+        let group = self.group(key).unwrap();
         let waiting: Vec<_> = queue
             .unsettled(group)
             .filter(|(seq, _)| !group.waiting.contains(seq) && !self.is_leased(key, *seq))
             .collect();
         let found = state.queue(key.queue).unwrap();
         let given = dispatch.waiting_since(found, &found.groups()[&key.group]);
+
         // Those that have expired may count or not.
         let alive =
             waiting.iter().find(|(_, stored)| !stored.is_expired(now)).map(|(_, stored)| stored.at);
@@ -233,6 +244,7 @@ impl Model {
             if willing.is_empty() {
                 continue;
             }
+
             let suspects = self.waiting_suspects(key, now);
             assert!(
                 suspects == 0 || !willing.contains(&0),

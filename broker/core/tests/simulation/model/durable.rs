@@ -128,7 +128,8 @@ impl Model {
 
     fn publish(&mut self, publish: &Publish, payload: &[u8]) -> Applied {
         let Some(queue) = self.queues.get_mut(&publish.queue) else { return Applied::Nothing };
-        let (first, first_delayed) = (queue.next_seq, queue.next_delayed);
+        let first = queue.next_seq;
+        let first_delayed = queue.next_delayed;
         for item in &publish.items {
             let message = message_of(payload, item);
             self.ledger.accepted(message);
@@ -145,6 +146,7 @@ impl Model {
                 queue.keys.push(Remembered { key: key.clone(), id: *id, seq, until });
             }
         }
+
         let live = || publish.items.iter().filter(|item| item.due == 0);
         Applied::Published {
             queue: publish.queue,
@@ -177,6 +179,7 @@ impl Model {
                 }
             }
         }
+
         self.end_leases(|lease| lease.group == key && settle.seqs.contains(&lease.seq));
         self.remove_settled(settle.queue, settle.seqs.clone());
         Applied::Settled(settle.clone())

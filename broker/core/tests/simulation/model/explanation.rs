@@ -18,7 +18,8 @@ impl Model {
         seq: Seq,
     ) -> Obstacle {
         let given = dispatch.explain_message(state, now, key, seq);
-        let (queue, group) = (&self.queues[&key.queue], self.group(key).unwrap());
+        let queue = &self.queues[&key.queue];
+        let group = self.group(key).unwrap();
         let lease = self.leases.iter().find(|lease| lease.group == key && lease.seq == seq);
         let stored = queue.stored.get(&seq);
         let lane = |scope: &Scope| {
@@ -93,6 +94,7 @@ impl Model {
             _ => lease.is_none() && self.consumers(key) > 0,
         };
         assert!(is_so, "{seq} of {key:?} does not move because of {given:?}, which is not so");
+
         let is_unmoved = !group.settled.contains(&seq) && stored.is_some() && lease.is_none();
         let is_unstopped =
             matches!(given, Obstacle::Ready | Obstacle::NoConsumer | Obstacle::NoCredit(_));
@@ -100,6 +102,7 @@ impl Model {
             !is_unstopped || self.opens_at(key, stored.unwrap().lane) <= now,
             "a limit or pause stops {seq} of {key:?}, not {given:?}"
         );
+
         let must = is_unmoved && stored.is_some_and(|stored| stored.is_expired(now));
         assert!(
             !must || given == Obstacle::Expired,

@@ -17,10 +17,11 @@ impl Model {
         seq: Seq,
         asked: Intervention<'_>,
     ) -> Result<Expected, Inapplicable> {
-        let (queue, group) = (&self.queues[&key.queue], self.group(key).unwrap());
+        let queue = &self.queues[&key.queue];
+        let group = self.group(key).unwrap();
         let lease = self.leases.iter().position(|lease| lease.group == key && lease.seq == seq);
-        let (running, earlier) =
-            (lease.map(|at| self.leases[at].attempt), group.attempts.get(&seq).copied());
+        let running = lease.map(|at| self.leases[at].attempt);
+        let earlier = group.attempts.get(&seq).copied();
         let retry = |attempts, not_before| Proposal::AttemptEnded {
             group: key,
             ended: Ended { seq, attempts, cause: Cause::Nack, not_before, began_at: 0 },
@@ -56,6 +57,7 @@ impl Model {
         if let Some(at) = lease {
             self.leases[at].settling = true;
         }
+
         Ok(match proposal {
             Proposal::AttemptEnded { group, ended } => {
                 Expected::retry(group, ended, ended.not_before..=ended.not_before)
@@ -86,6 +88,7 @@ impl Model {
         else {
             return false;
         };
+
         let holder = &self.subscriptions[at];
         let is_silent = dispatch
             .consumers()

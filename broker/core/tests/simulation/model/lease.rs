@@ -124,6 +124,7 @@ impl Model {
         if lease.attempt >= queue.max_deliveries(&queue.groups[&lease.group.group]) {
             return self.fail(id, Reason::MaxDeliveries, cause, now, not_before, error);
         }
+
         lease.settling = true;
         Expected::retry(
             lease.group,

@@ -105,7 +105,8 @@ impl Model {
     /// From when on nothing stops the messages of a lane, unless a lease ends or an operator acts
     /// before.
     pub(super) fn opens_at(&self, key: GroupKey, lane: u64) -> Millis {
-        let (queue, group) = (&self.queues[&key.queue], self.group(key).unwrap());
+        let queue = &self.queues[&key.queue];
+        let group = self.group(key).unwrap();
         let opens_at = |lane| match queue.limits(group, lane).max_in_flight {
             max if max != 0 && self.in_flight(key, lane) >= max => Millis::MAX,
             _ => queue.paused_until(group, lane).max(self.rate_allows_at(key, lane)),
@@ -125,8 +126,10 @@ impl Model {
         let Some((rate, burst)) = pace(self.queues[&key.queue].limits(group, lane)) else {
             return (0, 0);
         };
-        let (count, span) = (u64::from(rate.count), rate.span_ms);
-        let (ms, interval) = (100 * count, 101 * span);
+        let count = u64::from(rate.count);
+        let span = rate.span_ms;
+        let ms = 100 * count;
+        let interval = 101 * span;
         let tolerance = span * count + u64::from(burst) * interval;
         let mut due = if group.rates.at_start.contains(&rate) {
             self.started_at * ms + interval + tolerance
@@ -139,7 +142,8 @@ impl Model {
             .get(&lane)
             .filter(|(of, _)| *of == (rate, burst))
             .map_or(&[][..], |(_, all)| all);
-        let (mut saved, mut full_until) = (0, 0);
+        let mut saved = 0;
+        let mut full_until = 0;
         for (index, Counted { at, room, is_saved, .. }) in all.iter().copied().enumerate() {
             if is_saved {
                 saved -= 1;
@@ -169,6 +173,7 @@ impl Model {
         else {
             return false;
         };
+
         let unused_from = |paced: &Paced| {
             paced.next_at + rate.span_ms.div_ceil(rate.count.into()) + rate.span_ms / 100
         };
@@ -224,8 +229,10 @@ impl Model {
     /// knows nothing of the algorithm above.
     fn check_promises(&mut self, key: GroupKey, lane: u64, now: Millis, room: u32) {
         for lane in [None, Some(lane)] {
-            let (queue, group) = (&self.queues[&key.queue], self.group(key).unwrap());
-            let (limits, in_flight) = (queue.limits(group, lane), self.in_flight(key, lane));
+            let queue = &self.queues[&key.queue];
+            let group = self.group(key).unwrap();
+            let limits = queue.limits(group, lane);
+            let in_flight = self.in_flight(key, lane);
             assert!(
                 queue.paused_until(group, lane) <= now,
                 "{key:?} delivers while lane {lane:?} is paused"
@@ -234,8 +241,10 @@ impl Model {
                 limits.max_in_flight == 0 || in_flight <= limits.max_in_flight,
                 "{key:?}, {lane:?}: {in_flight} exceed {limits:?}"
             );
+
             let Some((rate, burst)) = pace(limits) else { continue };
-            let (is_saved, epoch) = (now < self.next_times(key, lane).0, self.epoch);
+            let is_saved = now < self.next_times(key, lane).0;
+            let epoch = self.epoch;
             let rates = &mut self
                 .queues
                 .get_mut(&key.queue)
@@ -251,6 +260,7 @@ impl Model {
                 }
                 all.get_mut(&lane).unwrap().1.push(Counted { at, room, is_saved, epoch });
             }
+
             let in_span = rates.ever[&lane]
                 .1
                 .iter()

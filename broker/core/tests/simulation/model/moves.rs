@@ -22,6 +22,7 @@ impl Model {
         {
             return Applied::Nothing;
         }
+
         let taken = self.take(origin);
         if taken.is_empty() {
             return Applied::Nothing;
@@ -50,6 +51,7 @@ impl Model {
             if let Origin::Failed { group, .. } = origin {
                 queue.stored.get_mut(&seq).unwrap().dead_letter_of = *group;
             }
+
             if let Origin::Due { .. } = origin {
                 let keys = queue.keys.iter_mut().filter(|known| known.id == id_of(message));
                 keys.for_each(|known| known.seq = Some(seq));
@@ -176,6 +178,7 @@ impl Model {
             let stored = self.take_of_all(id, *seq).unwrap();
             self.ledger.let_go(stored.message);
         }
+
         self.queues
             .get_mut(&id)
             .unwrap()
@@ -204,14 +207,17 @@ impl Model {
             let message = self.take_delayed(id, *key).unwrap();
             self.ledger.let_go(message);
         }
+
         let queue = self.queues.get_mut(&id).unwrap();
-        let (stored, none_is_delayed) = (&queue.stored, queue.delayed.is_empty());
+        let stored = &queue.stored;
+        let none_is_delayed = queue.delayed.is_empty();
         queue.keys.retain(|known| {
             !known.seq.map_or(none_is_delayed, |seq| seq < to && stored.contains_key(&seq))
         });
         let Applied::Floored { to, messages, .. } = self.floor(id, to) else {
             unreachable!("the queue is there")
         };
+
         let groups = self.queues.get_mut(&id).unwrap().groups.values_mut();
         groups.zip(before).for_each(|(group, before)| (group.skipped, group.missed) = before);
         let messages = messages + u64::try_from(delayed.len()).unwrap();
@@ -226,6 +232,7 @@ impl Model {
         let Some(seeking) = queue.groups.get_mut(&group) else { return Applied::Nothing };
         seeking.begin_anew(settled);
         queue.stored.range(..to).for_each(|(_, stored)| self.ledger.let_go(stored.message));
+
         // Where nobody else reads, the messages that it passes are as good as purged.
         if queue.options.mode == Mode::Queue && queue.groups.len() == 1 {
             let stored = &queue.stored;
@@ -233,6 +240,7 @@ impl Model {
                 known.seq.is_none_or(|seq| seq >= to || !stored.contains_key(&seq))
             });
         }
+
         let key = GroupKey { queue: id, group };
         let stored = queue.stored.keys().copied().collect();
         self.end_leases(|lease| lease.group == key);

@@ -80,6 +80,7 @@ impl Model {
             "what {:?} reads",
             reader.key
         );
+
         let size = self.queues[&reading.queue].stored[&reading.seq].size;
         let reader = &mut self.readers[at];
         reader.next = reading.seq + 1;

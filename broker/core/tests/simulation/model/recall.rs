@@ -30,6 +30,7 @@ impl Model {
         if !holder.open || holder.pull.is_some() || !may_be_idle {
             return Some(Vec::new());
         }
+
         let is_sure =
             self.willing(holder.group, now).any(is_idle) && !self.may_keep_one(holder.group, now);
         is_sure.then(|| waiting[if holder.stalled { 0 } else { waiting.len() / 2 }..].to_vec())
@@ -42,6 +43,7 @@ impl Model {
         else {
             return;
         };
+
         assert_eq!(lease.owner, Some(session), "only the holder is asked for a message");
         let keeps_some = self
             .leases

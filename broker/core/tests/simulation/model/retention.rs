@@ -27,6 +27,7 @@ impl Model {
                 "{} lets go of {more:?}, which it has room and time for; proposed: {given:?}",
                 queue.name
             );
+
             let less: Vec<_> = surplus.difference(&gone).collect();
             // While some are going, the next ones are looked at once those are gone.
             let is_all = less.is_empty() || queue.lets_go() || gone.len() >= PER_LOOK_MAX;
@@ -64,7 +65,8 @@ impl Model {
             queue.max_age_ms().is_some_and(|age| stored.at + times * age <= now)
         };
         let newest = queue.newest_that_fit();
-        let (mut left, mut only_leased) = (queue.stored.clone(), Vec::new());
+        let mut left = queue.stored.clone();
+        let mut only_leased = Vec::new();
         for (seq, stored) in
             queue.stored.iter().filter(|(seq, stored)| !newest.contains(seq) || is_old(stored, 1))
         {
@@ -74,6 +76,7 @@ impl Model {
                 left.remove(seq);
             }
         }
+
         for seq in only_leased {
             let (messages, bytes) = queue.held(left.values());
             if !queue.has_room(messages, bytes, 2) {

@@ -92,7 +92,10 @@ impl Model {
         let serial = self.next_serial;
         self.next_serial += 1;
         let Subscribe { group, bounds, concurrency, visibility_timeout_ms } = *subscribe;
-        let (open, silent, stalled, skipped_until) = (true, false, false, None);
+        let open = true;
+        let silent = false;
+        let stalled = false;
+        let skipped_until = None;
         self.subscriptions.push(Subscription {
             key,
             serial,
@@ -124,7 +127,8 @@ impl Model {
     pub(crate) fn unsubscribe(&mut self, key: SubscriptionKey, keep_leases: bool) -> bool {
         let Some(subscription) = self.open_mut(key) else { return self.close_reader(key) };
         subscription.open = false;
-        let (serial, group) = (subscription.serial, subscription.group);
+        let serial = subscription.serial;
+        let group = subscription.group;
         self.use_changed(group);
         if !keep_leases {
             self.leases.retain(|lease| lease.serial != serial || lease.settling);
@@ -195,8 +199,8 @@ impl Model {
     /// handles at once, or as it settled in 100 ms.
     pub(super) fn has_enough(&self, subscription: &Subscription, now: Millis) -> bool {
         let Some(settled_at) = &subscription.settled_at else { return false };
-        let (queue, group) =
-            (&self.queues[&subscription.group.queue], self.group(subscription.group).unwrap());
+        let queue = &self.queues[&subscription.group.queue];
+        let group = self.group(subscription.group).unwrap();
         let settled =
             u32::try_from(settled_at.iter().filter(|at| now - **at < 100).count()).unwrap();
         (queue.has_had_turns || queue.has_limits(group))

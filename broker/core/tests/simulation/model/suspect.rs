@@ -38,7 +38,8 @@ impl Model {
     /// Whether a consumer may be kept for a suspect: for one that waits, or one that has expired
     /// meanwhile and was not looked at yet.
     pub(super) fn may_keep_one(&self, key: GroupKey, now: Millis) -> bool {
-        let (queue, group) = (&self.queues[&key.queue], self.group(key).unwrap());
+        let queue = &self.queues[&key.queue];
+        let group = self.group(key).unwrap();
         let is_unnoticed = |(seq, stored): (Seq, Stored)| {
             stored.is_expired(now) && !group.leaving.contains(&seq) && is_suspect(queue, group, seq)
         };
@@ -55,6 +56,7 @@ impl Model {
         let older =
             self.can_go(key, now).into_iter().find(|head| head.is_suspect && head.seq < seq);
         assert!(older.is_none(), "the suspect {seq} went before {older:?}");
+
         let not_before = self.group(key).unwrap().attempts[&seq].not_before;
         let patience = self
             .subscriptions

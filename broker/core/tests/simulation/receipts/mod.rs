@@ -138,8 +138,8 @@ impl World {
             has_receipts,
             takes_runs: has_receipts && !self.dice.one_in(4),
         };
-        let (max, visibility_timeout_ms) =
-            (self.dice.within_u32(1, 6), self.dice.within(u64::from(!has_receipts), 4) * 8);
+        let max = self.dice.within_u32(1, 6);
+        let visibility_timeout_ms = self.dice.within(u64::from(!has_receipts), 4) * 8;
         let subscribe = Subscribe {
             group: GROUP,
             bounds: Bounds { messages: max, bytes: u64::MAX },
@@ -150,7 +150,10 @@ impl World {
             true => self.dispatch.open_pull_with_receipts(pull.key, &subscribe, pull.takes_runs),
             false => self.dispatch.open_pull(pull.key, &subscribe, true),
         }
-        let (waits, mut keys, given) = (self.dice.one_in(3), Vec::new(), self.receipts.len());
+
+        let waits = self.dice.one_in(3);
+        let mut keys = Vec::new();
+        let given = self.receipts.len();
         while let Some(delivery) = match waits {
             true => self.dispatch.next_delivery(&self.state, self.now, &mut |_, _| true),
             false => self.dispatch.pull(&self.state, self.now, pull.key),
@@ -166,6 +169,7 @@ impl World {
                 message.first_at.is_none_or(|at| Some(at) == tried.map(|tried| tried.first_at)),
                 "the first time is kept"
             );
+
             message.lease = Some(Lease {
                 pull,
                 began_at: self.now,
@@ -183,6 +187,7 @@ impl World {
                 self.lease_ids.push(delivery.lease_id)
             }
         }
+
         if has_receipts && keys.len() < max as usize {
             self.model.check_nothing_is_withheld(self.now, pull);
         }
@@ -212,6 +217,7 @@ impl World {
         if is_alone {
             self.commit();
         }
+
         let refuse_late = self.dice.one_in(3);
         let is_there = |(of, queue, seq): &&(Receipt, QueueId, Seq)| {
             *of == receipt
@@ -238,6 +244,7 @@ impl World {
                 self.commit_alone(Body::Removed { queue, seqs: vec![seq] })
             };
         }
+
         let is_lost = self
             .model
             .messages
@@ -255,6 +262,7 @@ impl World {
             "{receipt:?} is {outcome:?}, not {expected:?}"
         );
         assert!(outcome == Redeemed::Done || proposal.is_none(), "{outcome:?} changes nothing");
+
         self.note(&format!("{outcome:?}"), true);
         self.note(
             "done after a crash",
@@ -266,6 +274,7 @@ impl World {
             if let Redemption::Hide { for_ms } = redemption {
                 message.hidden_until = message.hidden_until.min(self.now + for_ms);
             }
+
             match (redemption, &mut message.lease, &proposal) {
                 (Redemption::Settle, _, Some(Proposal::Settle { .. })) => {}
                 (
@@ -296,6 +305,7 @@ impl World {
                 other => panic!("{receipt:?} leads to {other:?}"),
             }
         }
+
         proposal.into_iter().for_each(|proposal| self.propose(proposal));
         if is_alone {
             self.commit();
@@ -456,10 +466,9 @@ impl World {
         match body {
             Some(body) => self.enter(body),
             None => {
-                let (mut payload, origin) = (
-                    Vec::new(),
-                    Origin::Failed { queue: QUEUE, group: Some(GROUP.group), seqs: vec![seq] },
-                );
+                let mut payload = Vec::new();
+                let origin =
+                    Origin::Failed { queue: QUEUE, group: Some(GROUP.group), seqs: vec![seq] };
                 let head =
                     ItemHead { size: 10, properties: Properties::PLAIN, due: 0, dedup: None };
                 ItemWriter::begin_moved(&mut payload, self.now, &origin).item(
@@ -473,7 +482,8 @@ impl World {
     }
 
     fn enter(&mut self, body: Body) {
-        let (kind, mut payload) = (body.kind(), Vec::new());
+        let kind = body.kind();
+        let mut payload = Vec::new();
         Entry { now: self.now, body }.encode(&mut payload);
         self.batch.push((kind, payload));
     }
@@ -532,15 +542,15 @@ impl World {
                         .dead_lettered
                         .extend(message.last.map(|receipt| (receipt, *to, *first)));
                 }
+
                 assert_eq!(
                     stored_form(&moved.items[0].stored),
                     self.stored[&seqs[0]],
                     "a dead letter keeps its attachment"
                 );
-                let (target, name) = (
-                    self.state.queue(*to).expect("it has got the message"),
-                    self.model.dead_letter_queue(),
-                );
+
+                let target = self.state.queue(*to).expect("it has got the message");
+                let name = self.model.dead_letter_queue();
                 assert_eq!((&*target.name, target.messages().get(*first).is_some()), (name, true));
                 self.note(name, true);
                 self.note(

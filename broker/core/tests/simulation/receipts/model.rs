@@ -101,7 +101,8 @@ impl Model {
 
     /// A message goes only when it is free. The same pull has all earlier ones of its key.
     pub(super) fn check_delivery(&self, now: Millis, pull: Pull, receipt: &Receipt) {
-        let (seq, message) = (receipt.seq, &self.messages[&receipt.seq]);
+        let seq = receipt.seq;
+        let message = &self.messages[&receipt.seq];
         assert!(
             message.hidden_until <= now,
             "{seq} is delivered at {now}, before its deadline: {message:?}"

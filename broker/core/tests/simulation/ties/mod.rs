@@ -99,6 +99,7 @@ impl World {
                 _ => world.crash(),
             }
         }
+
         world.commit();
         world.now += 1_000;
         world.fall_due();
@@ -140,6 +141,7 @@ impl World {
             );
             world.commit();
         }
+
         for (queue, name) in [(WORK, GROUPS[0]), (WORK, GROUPS[1]), (DEAD, GROUPS[0])] {
             world.enter(world.state.create_group(queue, name, 0));
             world.commit();
@@ -168,7 +170,8 @@ impl World {
     }
 
     fn enter(&mut self, body: Body) {
-        let (kind, mut payload) = (body.kind(), Vec::new());
+        let kind = body.kind();
+        let mut payload = Vec::new();
         Entry { now: self.now, body }.encode(&mut payload);
         self.write(kind, payload);
     }
@@ -185,7 +188,9 @@ impl World {
 
     fn publish_waiting(&mut self) {
         self.names += 1;
-        let (now, name, opens) = (self.now, self.names, self.dice.one_in(2));
+        let now = self.now;
+        let name = self.names;
+        let opens = self.dice.one_in(2);
         let delay_key = if opens { self.any(&["a", "a", "b"]) } else { self.any(&["b", "c", "c"]) };
         let parts = opens.then(|| {
             self.any(&[
@@ -198,10 +203,8 @@ impl World {
         });
         let max_delay_ms = (!opens && self.dice.one_in(2)).then(|| self.dice.within(1, 60));
         let wanted = now + self.dice.within(1, if opens { 200 } else { 60 });
-        let (holder, expected) = (
-            self.queue(REPORTS).tied_holder(&self.pending, now, delay_key),
-            self.model.holder(delay_key, now),
-        );
+        let holder = self.queue(REPORTS).tied_holder(&self.pending, now, delay_key);
+        let expected = self.model.holder(delay_key, now);
 
         let repeated =
             expected.as_ref().filter(|old| opens && old.parts == parts).map(|old| id_of(old.name));
@@ -213,6 +216,7 @@ impl World {
         if repeated.is_some() {
             return self.note("a set is opened twice", true);
         }
+
         let inherited = expected.as_ref().and_then(|old| old.latest);
         self.note(
             "a replacement is held to the first max_delay",
@@ -222,6 +226,7 @@ impl World {
         if let Some(old) = expected {
             self.model.remove(old.name);
         }
+
         let latest = inherited.or(max_delay_ms.map(|ms| now + ms));
         // A set without a roster stands for one that version 0.1.1 has stored.
         let has_roster = opens && !self.dice.one_in(3);
@@ -243,6 +248,7 @@ impl World {
             set.has_roster = has_roster;
             set.requires_success = requires_success;
         }
+
         let replaced = self.queue(REPORTS).holder_of(&self.pending, now, delay_key);
         let message = DelayedMessage { size: 1, properties: head(name, due).properties };
         self.pending.pass_delay_key(REPORTS, delay_key, replaced, Some((due, message)));
@@ -264,6 +270,7 @@ impl World {
             "a publish is a duplicate exactly while a message with its key waits, and no group \
              has begun it"
         );
+
         self.note("a duplicate of a stored message", stored.is_some());
         self.note("a duplicate of a pending message", stored.is_none() && first.is_some());
         if first.is_none() {
@@ -281,10 +288,8 @@ impl World {
 
     fn cancel(&mut self) {
         let delay_key = self.any(&["a", "b", "c"]);
-        let (gone, expected) = (
-            self.queue(REPORTS).holder_of(&self.pending, self.now, delay_key),
-            self.model.holder(delay_key, self.now),
-        );
+        let gone = self.queue(REPORTS).holder_of(&self.pending, self.now, delay_key);
+        let expected = self.model.holder(delay_key, self.now);
         assert_eq!(
             gone.map(|gone| gone.properties.key),
             expected.as_ref().map(|gone| gone.name),
@@ -303,10 +308,8 @@ impl World {
         // No lease runs out, so this only ends the waits for retries.
         assert_eq!(self.dispatch.tick(&self.state, self.now), []);
         self.names += 1;
-        let (key, group) = (
-            SubscriptionKey::pull(SESSION, self.names),
-            GroupKey { queue: WORK, group: GroupId(self.any(&[0, 0, 1])) },
-        );
+        let key = SubscriptionKey::pull(SESSION, self.names);
+        let group = GroupKey { queue: WORK, group: GroupId(self.any(&[0, 0, 1])) };
         let bounds = Bounds { messages: 1, bytes: u64::MAX };
         self.dispatch.open_pull(
             key,
@@ -436,7 +439,8 @@ impl World {
 
     /// The shard moves what the state has, although a pending entry may remove it.
     fn fall_due(&mut self) {
-        let (now, state) = (self.now, self.state.clone());
+        let now = self.now;
+        let state = self.state.clone();
         let expected: BTreeSet<_> = self
             .durable
             .waiting
@@ -448,13 +452,14 @@ impl World {
             expected.is_empty() || state.next_due().is_some_and(|at| at <= now),
             "the shard wakes for {expected:?}"
         );
+
         let mut moved = BTreeSet::new();
         for (queue, (key, message)) in state
             .due_queues(now)
             .flat_map(|queue| queue.falling_due(now).map(move |due| (queue, due)))
         {
-            let (name, (_, tally)) =
-                (message.properties.key, queue.fall_due(&mut self.pending, now, key, message));
+            let name = message.properties.key;
+            let (_, tally) = queue.fall_due(&mut self.pending, now, key, message);
             assert_eq!(
                 tally,
                 self.durable
@@ -464,6 +469,7 @@ impl World {
                     .and_then(Waiting::tally),
                 "its headers"
             );
+
             self.note(
                 "a set is complete",
                 key.due > now && tally.is_some_and(|tally| tally.count > 1),
@@ -482,6 +488,7 @@ impl World {
                 is_unmet, must_fail,
                 "a message that requires success runs exactly if all parts were acknowledged"
             );
+
             self.note("a last step becomes a dead letter", is_unmet);
             let origin = if is_unmet {
                 Origin::PartsFailed { queue: queue.id, keys }
@@ -490,6 +497,7 @@ impl World {
             };
             self.moved(&origin, name);
         }
+
         assert_eq!(
             moved, expected,
             "a message comes when all its parts have ended or its time has come, and no sooner"
@@ -511,6 +519,7 @@ impl World {
             if let Applied::Moved { origin: Origin::PartsFailed { .. }, to, .. } = &applied {
                 assert_eq!(&*self.queue(*to).name, "reports.dlq");
             }
+
             if let (Applied::Published { first, .. }, Some((key, name))) = (applied, unique) {
                 self.unique_keys.stored(
                     self.state.queue(WORK).expect("it was created"),
@@ -519,6 +528,7 @@ impl World {
                     first,
                 );
             }
+
             self.journal.push((kind, payload));
             self.durable = after;
             self.check();
@@ -555,6 +565,7 @@ impl World {
             self.journal.push((kind, payload));
             self.durable = after;
         }
+
         self.state = State::default();
         self.rows.iter().for_each(|(key, value)| {
             self.state.load(key, value).expect("a row that was written can be read")
@@ -563,6 +574,7 @@ impl World {
         for (kind, payload) in &self.journal {
             self.state.apply(Entry::decode(*kind, payload).expect("it was written"));
         }
+
         (self.dispatch, self.model) = (Dispatch::new(&self.state, 1), self.durable.clone());
         (self.pending, self.unique_keys, self.untouched, self.held) = Default::default();
         self.check();

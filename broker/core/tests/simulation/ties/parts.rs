@@ -19,6 +19,7 @@ impl World {
             expected.as_ref().map(|message| id_of(message.name)),
             "which message waits under `{delay_key}`"
         );
+
         let Some((set, waiting)) = set.filter(|set| set.tally().count > 0).zip(expected) else {
             return;
         };
@@ -171,6 +172,7 @@ impl World {
             let Some((roster, (count, _))) = waiting.roster.as_ref().zip(waiting.parts) else {
                 continue;
             };
+
             let mut missing = MissingParts::default();
             for index in (0..count).filter(|index| !waiting.has_ended(*index)) {
                 match (roster.contains_key(&index), self.is_queued(waiting, index)) {
@@ -179,6 +181,7 @@ impl World {
                     (true, false) => missing.lost += 1,
                 }
             }
+
             assert_eq!(
                 MissingParts::of(&self.state, reports, place),
                 Some(missing),

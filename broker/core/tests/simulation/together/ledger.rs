@@ -187,6 +187,7 @@ impl Ledger {
                     .then_some((*to, *first)),
             );
         }
+
         if let Meaning::Ended { place: (WORK, seq, _), outcome: Outcome::DeadLettered, .. } =
             *meaning
         {
@@ -195,6 +196,7 @@ impl Ledger {
                 "the dead letter of {seq} arrives"
             );
         }
+
         let before = std::mem::replace(&mut self.stored, stored(work).collect());
         if matches!(meaning, Meaning::Taken) {
             self.delayed
@@ -210,6 +212,7 @@ impl Ledger {
                 gone.filter(|(seq, _)| !is_ended(*seq)).map(|(_, name)| name).collect();
             self.check_dropped(work, &lost, meaning);
         }
+
         self.note("a handover", matches!(applied, Applied::Rerouted(_)));
         let is_unmatched =
             matches!(applied, Applied::Moved { origin: Origin::Failed { group: None, .. }, .. });
@@ -253,6 +256,7 @@ impl Ledger {
             stored(work).eq(self.stored.iter().map(|(seq, name)| (*seq, *name))),
             "the stored messages"
         );
+
         let tally = |key| work.ties().get(key).and_then(|tie| tie.set).map(|set| set.tally());
         let delayed: BTreeMap<_, _> = work
             .delayed()
@@ -269,6 +273,7 @@ impl Ledger {
             "the delayed messages, their times, and the parts that the group of their set has \
              ended"
         );
+
         let number = |stream: &Queue, seq| {
             stream.messages().get(seq).expect("no record goes").properties.key
         };

@@ -124,8 +124,8 @@ impl World {
             names: 0,
             serial: 0,
         };
-        let (keep_finished_ms, receipt_key) =
-            (world.any(&[0, 1 << 40, 1 << 40]), world.any(&[None, Some([1; 16])]));
+        let keep_finished_ms = world.any(&[0, 1 << 40, 1 << 40]);
+        let receipt_key = world.any(&[None, Some([1; 16])]);
         let options = world.options(QueueOptions {
             keep_finished_ms,
             receipt_key,
@@ -232,6 +232,7 @@ impl World {
                 0
             };
         }
+
         if !delay_key.is_empty() && !self.take_delay_key(delay_key, &mut new, &mut tie) {
             return;
         }
@@ -262,8 +263,9 @@ impl World {
                 Holder { latest: tie.latest, set: tie.set.clone() },
             );
         }
-        let (mut payload, head) =
-            (Vec::new(), ItemHead { size: new.name, properties, due, dedup: None });
+
+        let mut payload = Vec::new();
+        let head = ItemHead { size: new.name, properties, due, dedup: None };
         let mut writer = ItemWriter::begin_publish(&mut payload, self.now, WORK, 1);
         writer.item_of_publish(
             &mut payload,
@@ -296,8 +298,8 @@ impl World {
     }
 
     fn is_duplicate(&mut self, key: u64) -> bool {
-        let (work, pending) =
-            (self.queue(WORK), self.pending.unique(WORK, [key, 0]).map(|(id, _)| id));
+        let work = self.queue(WORK);
+        let pending = self.pending.unique(WORK, [key, 0]).map(|(id, _)| id);
         let first = pending.or(self
             .unique_keys
             .waiting(&self.dispatch, work, self.now, [key, 0])
@@ -320,10 +322,8 @@ impl World {
 
     fn pull(&mut self) {
         let queue = self.any(&[WORK, WORK, WORK, WORK, FAILED]);
-        let (group, has_receipts) = (
-            self.group(queue),
-            self.queue(queue).options.receipt_key.is_some() && self.dice.one_in(3),
-        );
+        let group = self.group(queue);
+        let has_receipts = self.queue(queue).options.receipt_key.is_some() && self.dice.one_in(3);
         let deliveries = self.fetch(group, has_receipts);
         if !has_receipts {
             return self.held.extend(deliveries);
@@ -339,15 +339,14 @@ impl World {
 
     fn fetch(&mut self, group: GroupKey, has_receipts: bool) -> Vec<Delivery> {
         self.serial += 1;
-        let (key, bounds) = (
-            SubscriptionKey::pull(SESSION, self.serial),
-            Bounds { messages: self.dice.within_u32(1, 3), bytes: u64::MAX },
-        );
+        let key = SubscriptionKey::pull(SESSION, self.serial);
+        let bounds = Bounds { messages: self.dice.within_u32(1, 3), bytes: u64::MAX };
         let subscribe = Subscribe { group, bounds, concurrency: 1, visibility_timeout_ms: 80 };
         match has_receipts {
             true => self.dispatch.open_pull_with_receipts(key, &subscribe, false),
             false => self.dispatch.open_pull(key, &subscribe, true),
         }
+
         let deliveries: Vec<_> =
             std::iter::from_fn(|| self.dispatch.pull(&self.state, self.now, key)).collect();
         self.dispatch.close_pull(key);
@@ -371,7 +370,8 @@ impl World {
             return;
         };
         self.held.retain(|held| held.lease_id != id);
-        let (state, now) = (&self.state, self.now);
+        let state = &self.state;
+        let now = self.now;
         let proposed = match self.dice.below(12) {
             0 => self.dispatch.nack(state, now, SESSION, id, None, ""),
             1..4 => self.dispatch.reject(state, now, SESSION, id, ""),
@@ -394,6 +394,7 @@ impl World {
         else {
             return;
         };
+
         let is_alone = self.dispatch.standing(&self.state, &receipt) != Standing::Leased;
         if is_alone {
             self.commit();
@@ -429,17 +430,20 @@ impl World {
         else {
             return;
         };
+
         let Some(seq) =
             self.message(from).filter(|seq| from != FAILED || !self.strays.contains(seq))
         else {
             return;
         };
+
         let chosen = (to == WORK && self.dice.one_in(2)).then(|| self.group(WORK).group);
         let only = if self.dice.one_in(2) { self.acks.group_of(from, seq) } else { chosen };
         if to == FAILED {
             self.strays.insert(self.queue(FAILED).next_seq());
             self.ledger.note("a dead letter of a dead letter is redriven", true);
         }
+
         let facts = self.queue(from).messages().get(seq).expect("it was just chosen");
         // The copy of another group is a new message for the books, because it is no part.
         self.names += 1;
@@ -458,7 +462,8 @@ impl World {
 
     fn administer(&mut self) {
         self.commit();
-        let (GroupKey { queue, group }, lane) = (self.group(WORK), self.any(&LANES));
+        let GroupKey { queue, group } = self.group(WORK);
+        let lane = self.any(&LANES);
         let body = match self.dice.below(12) {
             0..5 => Body::FilterSet {
                 queue,
@@ -546,11 +551,13 @@ impl World {
                 }
             }
         }
+
         assert_eq!(Vec::from_iter(stored(self.queue(WORK))), [], "each message ends");
         assert!(
             !self.is_duplicate(0) && !self.is_duplicate(1),
             "a unique key outlives its message"
         );
+
         self.checkpoint();
         self.crash();
         assert!(self.queue(WORK).ties().is_empty(), "a tie outlives its message");

@@ -56,7 +56,8 @@ impl World {
     }
 
     pub(super) fn enter(&mut self, body: Body, meaning: Meaning) {
-        let (kind, mut payload) = (body.kind(), Vec::new());
+        let kind = body.kind();
+        let mut payload = Vec::new();
         Entry { now: self.now, body }.encode(&mut payload);
         self.write(kind, payload, meaning);
     }
@@ -150,8 +151,8 @@ impl World {
         self.serial += 1;
         let facts = self.queue(queue).messages().get(seq).expect("what ends is stored");
         let record = (self.queue(queue).keeps_records() && self.has_room).then_some(self.serial);
-        let (meaning, seqs) =
-            (Meaning::Ended { place: (queue, seq, Some(group)), outcome, record }, vec![seq]);
+        let meaning = Meaning::Ended { place: (queue, seq, Some(group)), outcome, record };
+        let seqs = vec![seq];
         let dead_letter =
             (outcome == Outcome::DeadLettered).then(|| facts.properties.of_dead_letter());
         match (self.state.needs_outcome(queue, seq), dead_letter) {
@@ -295,6 +296,7 @@ impl World {
                     *first,
                 );
             }
+
             self.ledger.after(&self.state, &meaning, &applied);
             self.acks.applied(&meaning, &applied);
             self.journal.push((kind, payload));
@@ -333,11 +335,13 @@ impl World {
             self.unique_keys,
             self.untouched,
         ) = Default::default();
+
         // Sometimes the last checkpoint is that of an older release, which lacks the rows of
         // handled messages. Only those begin with `F` here.
         if self.dice.one_in(4) {
             self.rows.retain(|key, _| !key.starts_with(b"F"));
         }
+
         self.state = State::default();
         self.rows
             .iter()
@@ -346,6 +350,7 @@ impl World {
         for (kind, payload) in &self.journal {
             self.state.apply(Entry::decode(*kind, payload).expect("it was written"));
         }
+
         self.ledger.check(&self.state);
         self.commit_alone(Body::Epoch { epoch: self.state.epoch() + 1 });
         self.dispatch = Dispatch::beginning_at(&self.state, 1, self.now);

@@ -95,10 +95,10 @@ impl World {
 
     pub(super) fn purge(&mut self) {
         let Some(queue) = self.any_queue() else { return };
-        let (next_seq, next_delayed) =
-            (self.model.queues[&queue].next_seq, self.model.queues[&queue].next_delayed);
-        let (to, delayed_to) =
-            (self.dice.within(0, next_seq + 1), self.dice.within(0, next_delayed + 1));
+        let next_seq = self.model.queues[&queue].next_seq;
+        let next_delayed = self.model.queues[&queue].next_delayed;
+        let to = self.dice.within(0, next_seq + 1);
+        let delayed_to = self.dice.within(0, next_delayed + 1);
         say!(self, "purge {queue:?} below {to}, of what is delayed below {delayed_to}");
         self.enter(Body::Purged { queue, to, delayed_to });
         self.covered.purges += 1;

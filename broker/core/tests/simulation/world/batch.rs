@@ -58,7 +58,8 @@ impl World {
         say!(self, "commit {} entries", entries.len());
         for waiting in entries {
             let entry = self.journalled(waiting);
-            let (now, body) = (entry.now, entry.body.clone());
+            let now = entry.now;
+            let body = entry.body.clone();
             let foretold = Foretold::of(&self.state, &body);
             let applied = self.state.apply(entry);
             if let Some(foretold) = foretold {

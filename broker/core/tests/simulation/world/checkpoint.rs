@@ -20,6 +20,7 @@ impl World {
         let expected = self.removed.iter().filter(|(at, queue, ..)| fresh(at) && stays(queue));
         let expected = expected.map(|(_, queue, space, number)| (*queue, *space, *number));
         assert_eq!(removed, expected.collect(), "a checkpoint is told of the messages that went");
+
         let expected: Vec<_> =
             self.dropped.iter().filter(|(at, _)| fresh(at)).map(|(_, queue)| *queue).collect();
         assert_eq!(dropped, expected, "a checkpoint is told of the queues that went");
@@ -50,11 +51,13 @@ impl World {
             let entry = self.journalled(waiting);
             self.model_applies(entry.now, &entry.body);
         }
+
         self.admission = Pending::default();
         self.admitted.clear();
         if self.dice.one_in(2) {
             self.finish_checkpoint();
         }
+
         self.checkpoint = None;
         self.recover();
         self.restart();
@@ -69,6 +72,7 @@ impl World {
         for (key, value) in &self.rows {
             loaded.load(key, value).expect("a row that was written can be read");
         }
+
         loaded.loaded();
         let loaded = self.replayed(loaded, self.rows_at);
         self.model.check_state(&loaded);
@@ -111,6 +115,7 @@ impl World {
         if self.state.epoch() + 1 == self.packs_in_epoch {
             self.enter(Body::RowsPacked);
         }
+
         if self.dice.one_in(4) {
             let ahead_ms = i64::try_from(self.dice.below(9_000_000)).expect("few") - 4_500_000;
             self.enter(Body::WallClock { ahead_ms });
@@ -122,6 +127,7 @@ impl World {
         if self.dice.one_in(2) {
             self.dispatch.set_step(self.dice.within(1, 5));
         }
+
         if !self.dice.one_in(4) {
             self.tick();
         }

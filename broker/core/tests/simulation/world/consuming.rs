@@ -56,7 +56,8 @@ impl World {
     }
 
     pub(super) fn unsubscribe(&mut self) {
-        let (key, keep_leases) = (self.any_subscription(), self.dice.one_in(2));
+        let key = self.any_subscription();
+        let keep_leases = self.dice.one_in(2);
         say!(self, "unsubscribe {key:?}, keep leases: {keep_leases}");
         assert_eq!(
             self.dispatch.unsubscribe(key, keep_leases),
@@ -65,7 +66,8 @@ impl World {
     }
 
     pub(super) fn credit(&mut self) {
-        let (key, bounds) = (self.any_subscription(), self.any_bounds());
+        let key = self.any_subscription();
+        let bounds = self.any_bounds();
         say!(self, "credit {key:?} {bounds:?}");
         assert_eq!(self.dispatch.credit(key, bounds), self.model.credit(key, bounds));
     }
@@ -97,7 +99,8 @@ impl World {
     /// Some payloads come from the disk first. That holds up only their lanes, and the lower
     /// priorities.
     pub(super) fn deliver(&mut self) {
-        let (now, mut awaited) = (self.now, Vec::new());
+        let now = self.now;
+        let mut awaited = Vec::new();
         self.model.is_on_disk = Some(is_on_disk);
         self.deliver_ready(&mut |queue, seq| {
             let is_ready = !is_on_disk(seq, now);
@@ -198,12 +201,14 @@ impl World {
         while self.dispatch.is_sorting(&self.state, self.now, key) {
             self.dispatch.next_step();
         }
+
         let mut taken = 0;
         while let Some(delivery) = self.dispatch.pull(&self.state, self.now, key) {
             assert_eq!(delivery.subscription, key, "a pull is answered with its own deliveries");
             self.delivered(&delivery, true);
             taken += 1;
         }
+
         if taken == 0 {
             self.model.check_nothing_can_go(group, self.now);
         }

@@ -27,6 +27,7 @@ impl World {
             self.enter(body);
             self.commit();
         }
+
         let session = self.any_session();
         let mut idle = 0;
         while self.is_anything_left() {
@@ -46,6 +47,7 @@ impl World {
             self.tick();
             self.check();
         }
+
         self.model.check_state(&self.state);
         for queue in self
             .state

@@ -84,8 +84,9 @@ impl World {
         if !self.flow.limits || self.dice.one_in(3) {
             return options;
         }
-        let (max_in_flight, lane_max_in_flight) =
-            (2 * self.any_max_in_flight(), self.any_max_in_flight());
+        let max_in_flight = 2 * self.any_max_in_flight();
+        let lane_max_in_flight = self.any_max_in_flight();
+
         // No lane reaches this limit. It makes the queue count its lanes, and an invariant compares
         // the counts with the messages.
         let lane_max_messages = lane_max_in_flight * 1_000_000;
@@ -102,7 +103,8 @@ impl World {
     }
 
     fn any_own_limits(&mut self) -> OwnLimits {
-        let (max_in_flight, rate) = (self.any_max_in_flight(), self.any_rate());
+        let max_in_flight = self.any_max_in_flight();
+        let rate = self.any_rate();
         OwnLimits {
             max_in_flight: self.dice.one_in(2).then_some(max_in_flight),
             rate: self.dice.one_in(2).then_some(rate),

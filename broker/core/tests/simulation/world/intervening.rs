@@ -25,6 +25,7 @@ impl World {
                 Err(Inapplicable::Settling)
             );
         }
+
         self.commit();
         let Some(key) = self.any_group() else { return };
         self.model.check_holdings(&self.dispatch, key);

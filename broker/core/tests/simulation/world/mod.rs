@@ -174,6 +174,7 @@ impl World {
         ended.sort_unstable();
         self.covered.ended_subscriptions += count(ended.len());
         assert_eq!(ended, self.model.take_ended(), "subscriptions end with their group");
+
         let mut ended = self.dispatch.take_ended_readers();
         ended.sort_unstable();
         self.covered.ended_readers += count(ended.len());
@@ -185,6 +186,7 @@ impl World {
                 self.dispatch.next_deadline()
             );
         }
+
         assert_eq!(
             self.state.next_due(),
             self.model.next_due(),

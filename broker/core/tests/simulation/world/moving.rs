@@ -51,6 +51,7 @@ impl World {
                 self.model.queues[&queue].due(self.now),
                 "what is due in {queue:?}, in order"
             );
+
             let due = &due[..due.len().min(usize::try_from(most).expect("few"))];
             say!(self, "due in {queue:?}: {due:?}");
             let items = due.iter().map(|(key, delayed)| {
@@ -65,7 +66,8 @@ impl World {
                     ItemHead { size: delayed.size, properties: delayed.properties, due: 0, dedup };
                 (head, stored_form(message))
             });
-            let (items, keys) = (items.collect(), due.iter().map(|(key, _)| *key).collect());
+            let items = items.collect();
+            let keys = due.iter().map(|(key, _)| *key).collect();
             self.enter_moved(&Origin::Due { queue, keys }, items);
         }
     }

@@ -46,6 +46,7 @@ impl World {
                 self.model.admit(queue, &self.admitted, self.now, &message),
                 "admission of {message:?} to {queue:?}"
             );
+
             say!(
                 self,
                 "publish {size} bytes to {queue:?}, key {ordering_key:?}, idempotency key \
@@ -89,6 +90,7 @@ impl World {
                 Err(other) => panic!("a publish is not refused with {other:?}"),
             }
         }
+
         if !writer.is_empty() {
             let body = Body::Publish(Publish { queue, items: writer.finish() });
             self.batch.push(PendingEntry {

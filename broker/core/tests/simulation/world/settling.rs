@@ -17,6 +17,7 @@ impl World {
         if self.dice.one_in(5) {
             ids = self.granted.iter().rev().take(60).copied().collect();
         }
+
         let Some(&(mut session, mut id)) = self.dice.pick(&ids) else { return };
         match self.dice.below(30) {
             0 => session = self.any_session(),
@@ -25,6 +26,7 @@ impl World {
             3 => id.epoch += 1,
             _ => {}
         }
+
         match self.dice.below(24) {
             0..9 if self.large => {
                 let mine: Vec<_> = ids.into_iter().filter(|(owner, _)| *owner == session).collect();
@@ -146,6 +148,7 @@ impl World {
             expected.as_ref().is_none_or(|expected| *expected == given),
             "the rules recall {expected:?}"
         );
+
         self.model.recalled(self.now, session, &given);
         for id in given {
             self.covered.recalled += 1;
@@ -178,6 +181,7 @@ impl World {
                 at.unwrap_or_else(|| panic!("the rules ask for {expected:?}, proposed: {given:?}"));
             left.swap_remove(at);
         }
+
         assert!(left.is_empty(), "nobody asked for {left:?}; by the rules: {expected:?}");
         let mut dead_letters = Vec::new();
         for proposal in given {

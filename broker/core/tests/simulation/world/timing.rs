@@ -29,6 +29,7 @@ impl World {
             }
             given.extend(self.dispatch.tick(&self.state, self.now));
         }
+
         say!(self, "tick: {given:?}");
         let expected = self.model.tick(self.now);
         let is_retention = |proposal: &Proposal| {
@@ -55,6 +56,7 @@ impl World {
                 | Proposal::Reroute(_) => {}
             }
         }
+
         for proposal in &retention {
             match proposal {
                 Proposal::Remove { seqs, .. } => {
@@ -63,6 +65,7 @@ impl World {
                 _ => self.covered.room_made_below += 1,
             }
         }
+
         self.propose_all(rest, &expected);
         retention.into_iter().for_each(|proposal| self.propose(proposal));
         self.fall_due();

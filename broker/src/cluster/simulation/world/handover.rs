@@ -49,7 +49,8 @@ impl World {
     /// Starts a transfer to a random voter. Returns the leader and the successor.
     fn begin_transfer(&mut self) -> Option<(u64, u64)> {
         let node = &self.nodes[self.leader()?];
-        let (leader, term) = (node.id, node.shown().serving?);
+        let leader = node.id;
+        let term = node.shown().serving?;
         let end = self.net.end(leader)?;
         if self.changing.swap(true, Ordering::Relaxed) {
             return None;
@@ -59,7 +60,8 @@ impl World {
         let successor = dice(|rng| rng.pick(&others));
         self.ledger.note(leader, format!("transfers its leadership to node {successor}"));
         let transport = Sender { node: leader, net: self.net.clone() };
-        let (ledger, done) = (self.ledger.clone(), Finish(Arc::clone(&self.changing)));
+        let ledger = self.ledger.clone();
+        let done = Finish(Arc::clone(&self.changing));
         spawn_on(leader, async move {
             let _done = done;
             let transfer = Transfer {

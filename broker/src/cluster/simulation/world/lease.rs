@@ -40,6 +40,7 @@ fn while_the_lease_holds(happens: impl Fn(&mut World, usize)) {
             world.part(leader, world.nodes[*at].id);
             happens(&mut world, *at);
         }
+
         let has_successor =
             |world: &World| followers.iter().any(|at| world.nodes[*at].shown().serving.is_some());
         world.pass(LEADER_LEASE - LEADER_HEARTBEAT);
@@ -47,6 +48,7 @@ fn while_the_lease_holds(happens: impl Fn(&mut World, usize)) {
             !has_successor(&world),
             "seed {seed}: another node serves while the lease of node {leader} holds"
         );
+
         world.pass(3 * A_WHILE);
         assert!(has_successor(&world), "seed {seed}: no other node leads");
         world.nodes.iter_mut().for_each(|node| node.crash(false));

@@ -84,6 +84,7 @@ pub(super) fn run(seed: u64, prints: bool, fails: bool) -> (Covered, Vec<String>
     if seed % 3 == 2 {
         world.ledger.enlarge();
     }
+
     if fails && seed % 4 == 1 {
         spawn_on(WORLD, world.clients.clone().run_long_jobs());
     }
@@ -94,6 +95,7 @@ pub(super) fn run(seed: u64, prints: bool, fails: bool) -> (Covered, Vec<String>
             world.fill_up();
         }
     }
+
     world.recover();
     world.check();
     let outcome = (world.ledger.covered(), world.ledger.trace());
@@ -139,12 +141,14 @@ impl World {
             node.start();
             world.nodes.push(node);
         }
+
         let publishers = dice(|rng| 2 + rng.below(3));
         for publisher in 0..u64::try_from(publishers).expect("few") {
             let count = dice(|rng| u64::try_from(8 + rng.below(25)).expect("few"));
             world.clients.publishing.fetch_add(1, Ordering::Relaxed);
             spawn_on(WORLD, world.clients.clone().publish(publisher + 1, publisher * 1_000, count));
         }
+
         for _ in 0..dice(|rng| 2 + rng.below(2)) {
             spawn_on(WORLD, world.clients.clone().consume());
         }
@@ -297,6 +301,7 @@ impl World {
         {
             return self.lose_what_is_not_synced(slow);
         }
+
         match dice(|rng| rng.below(120)) {
             0..15 => self.cut(id),
             15..18 => {
@@ -378,8 +383,10 @@ impl World {
         if others.len() < 2 {
             return;
         }
+
         let first = dice(|rng| rng.below(others.len()));
-        let (slow, away) = (others[first], others[(first + 1) % others.len()]);
+        let slow = others[first];
+        let away = others[(first + 1) % others.len()];
         let id = self.nodes[slow].id;
         self.ledger.note(id, "has a slow disk, and the leader needs it");
         self.ledger.count(|covered| &mut covered.slow_disks);
@@ -425,6 +432,7 @@ impl World {
         if others.is_empty() || self.is_weakened() {
             return self.net.set_faults(NetworkFaults::fair());
         }
+
         let emptied = others[dice(|rng| rng.below(others.len()))];
         self.ledger.count(|covered| &mut covered.old_leaders);
         self.nodes[next].crash(false);
@@ -474,6 +482,7 @@ impl World {
                 faults.cut.insert((id, other));
             }
         }
+
         if clients {
             faults.cut.extend([(WORLD, id), (id, WORLD)]);
         }
@@ -512,6 +521,7 @@ impl World {
         else {
             return;
         };
+
         let Some(end) = self.net.end(leader) else { return };
         let voters = voters::unsettled(&end.raft)
             .unwrap_or_else(|| self.voters(leader).into_iter().collect());
@@ -535,8 +545,9 @@ impl World {
             format!("changes the members at node {leader}: {joins:?} joins, {leaves:?} leaves"),
         );
         self.changing.store(true, Ordering::Relaxed);
-        let (ledger, removed, done) =
-            (self.ledger.clone(), Arc::clone(&self.removed), Finish(Arc::clone(&self.changing)));
+        let ledger = self.ledger.clone();
+        let removed = Arc::clone(&self.removed);
+        let done = Finish(Arc::clone(&self.changing));
         spawn_on(leader, async move {
             // However it ends.
             let _done = done;
@@ -586,6 +597,7 @@ impl World {
                 .filter(|node| node.id == leader)
                 .for_each(|node| node.hangs = true),
         }
+
         self.ledger.note(leader, format!("must be replaced: {faults:?}"));
         self.ledger.count(|covered| &mut covered.sieges);
         self.net.set_faults(faults);
@@ -613,6 +625,7 @@ impl World {
         while low.len() > needed {
             low.remove(dice(|rng| rng.below(low.len())));
         }
+
         self.clients.publishing.fetch_add(1, Ordering::Relaxed);
         spawn_on(WORLD, self.clients.clone().publish(FILL_UP, FILL_UP * 1_000, 30));
         self.ledger.note(WORLD, format!("fills the disks of nodes {low:?}"));
@@ -625,8 +638,10 @@ impl World {
         let serving = |world: &World| {
             world.leader().map(|at| (world.nodes[at].id, world.nodes[at].shown().serving))
         };
-        let (before, stored) = (serving(self), self.ledger.stored());
+        let before = serving(self);
+        let stored = self.ledger.stored();
         self.pass(up_to(1_000, 3_000));
+
         // A disk that was to fail may have done so, and another leader has to hear of it first.
         if before.is_some() && before == serving(self) {
             assert_eq!(
@@ -727,6 +742,7 @@ impl World {
         {
             return false;
         }
+
         let Some(members) = self.members() else { return false };
         // Of changes that were cut short.
         let strangers = self.nodes.iter().map(|node| node.id).filter(|id| !members.contains(id));

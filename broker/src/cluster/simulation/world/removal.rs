@@ -34,6 +34,7 @@ impl World {
             assert!(runtime::now() < until, "node {next} is not elected");
             self.pass(A_MOMENT);
         }
+
         self.net.set_faults(NetworkFaults::fair());
         assert!(
             voters::unsettled(&self.net.end(next).expect("the node runs").raft).is_some(),

@@ -74,6 +74,7 @@ impl Planner<'_> {
         if versions.is_empty() {
             return Progress::Done(Checked::default());
         }
+
         let readers = self.reading_clients(queue, known, now);
         let wanted = readers.wanted();
         let mut rolled_back = self.rolled_back_versions(queue);
@@ -90,6 +91,7 @@ impl Planner<'_> {
                 wanted,
             );
         };
+
         let mut findings = verdict.findings(&versions, rule);
         // Only the value rules of the active version hold for publishers today.
         findings.retain(|finding| !is_stricter_rule(finding) || finding.version == versions[0]);
@@ -111,6 +113,7 @@ impl Planner<'_> {
                 Checked { refused: false, trusted, ..checked }
             }
         };
+
         // A request that begins to enforce the rules asks for these refusals of publishers.
         if rules == Rules::Enforce && queue.options.rules == Rules::Enforce {
             for finding in checked.findings.iter_mut().filter(|finding| is_stricter_rule(finding)) {
@@ -206,6 +209,7 @@ pub(in crate::shard::admin) fn refusal(
         text.push_str("\n  ");
         text.push_str(&describe(finding));
     }
+
     if breaks.len() > SPELLED_OUT_MAX {
         text.push_str(&format!("\n  and {} more", breaks.len() - SPELLED_OUT_MAX));
     }
@@ -215,6 +219,7 @@ pub(in crate::shard::admin) fn refusal(
             printable::line(&checked.untrusted_because)
         ));
     }
+
     if let Some(clients) = clients {
         text.push_str(&format!("\n  it would hit: {}", printable::line(&clients)));
     }

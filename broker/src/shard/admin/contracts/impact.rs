@@ -51,6 +51,7 @@ impl Planner<'_> {
             (seen, Reader { version, replies: false, fields })
         };
         let has_reply = active.reply_type.is_some();
+
         // A publisher may wait for the result of its message.
         let reads_results =
             |seen: &Seen| active.result_type.is_some() && seen.what.role == Role::Publish;
@@ -130,12 +131,14 @@ impl ReadingClients {
         for (place, finding) in findings.iter().enumerate() {
             places.entry(key(finding)).or_insert(place);
         }
+
         // Clients that read the same fields of the same version are one kind, and are checked once.
         let kinds = self.wanted();
         let kind_of = |reader: &Reader| {
             kinds.binary_search(reader).expect("the kinds are those of these readers")
         };
         let clients: Vec<usize> = self.0.iter().map(|(_, reader)| kind_of(reader)).collect();
+
         // For each finding: the kinds that it breaks, sorted.
         let mut hit: Vec<Vec<usize>> = vec![Vec::new(); findings.len()];
         let mut broken_kinds = BTreeSet::new();
@@ -161,6 +164,7 @@ impl ReadingClients {
                 }
             }
         }
+
         let named_max = (NAMED_IN_ALL_MAX / findings.len().max(1)).clamp(1, NAMED_MAX);
         let mut sides: HashMap<&[usize], Sides> = HashMap::new();
         for (finding, hit) in findings.iter_mut().zip(&hit) {
@@ -175,6 +179,7 @@ impl ReadingClients {
             finding.further_clients = sides.further;
             finding.clients = named;
         }
+
         findings.sort_by_key(|finding| !is_break(finding));
         let broken = self.0.iter().zip(&clients).filter(|(_, kind)| broken_kinds.contains(*kind));
         broken.map(|((seen, _), _)| seen.client.clone()).collect()
@@ -301,6 +306,7 @@ mod tests {
                 finding.path
             );
         }
+
         let answer = wire::SchemaResponse { findings, ..wire::SchemaResponse::default() };
         assert!(
             answer.encoded_len() < MAX_FRAME_BYTES as usize / 2,

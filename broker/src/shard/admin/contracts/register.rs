@@ -48,6 +48,7 @@ impl Committer<'_> {
         {
             return Err(ErrorCode::SchemaInvalid.with(breach.to_string()).into());
         }
+
         let found = self.state().queue_named(&command.queue);
         let options = found.map_or(&self.parts().config.queue_defaults, |queue| &queue.options);
         let rules = command.rules.unwrap_or(options.rules);
@@ -56,6 +57,7 @@ impl Committer<'_> {
         if is_new {
             check_new_queue(&command.queue)?;
         }
+
         self.formats().check_options(&options)?;
         if command.contract.result_type().is_some() {
             self.formats().check(Format::V0_1_1, "a result type")?;
@@ -69,17 +71,19 @@ impl Committer<'_> {
                 rules,
             ));
         }
+
         if is_new {
             self.commit_alone(self.state().create_queue(&command.queue, options))?;
         }
         let queue = self.state().queue_named(&command.queue).expect("just found or created");
         let id = queue.id;
-        let (message_type, fingerprint) =
-            (command.contract.message_type(), command.contract.fingerprint());
+        let message_type = command.contract.message_type();
+        let fingerprint = command.contract.fingerprint();
         let without_effect = self.planner().check_predefined(queue, &command.contract, rules)?;
         let keeps_text = without_effect.is_some();
         let known =
             version_with(&self.parts().registry, queue, fingerprint).map(|record| record.version);
+
         // `force` does not pass these. A dry run without it lists them as findings.
         if !command.dry_run || command.force {
             check_keeps_fields(queue, &command.contract)?;
@@ -92,6 +96,7 @@ impl Committer<'_> {
                 command.force,
             )?;
         }
+
         let checked =
             match self.planner().check(queue, known, command.protected, rules, &command.check) {
                 Progress::Done(checked) => checked,
@@ -138,6 +143,7 @@ impl Committer<'_> {
                 ..response
             });
         }
+
         if let Some(error) = refused.filter(|_| !command.force) {
             return Err(error.into());
         }
@@ -173,6 +179,7 @@ impl Committer<'_> {
             },
             ..self.planner().new_record(queue, command)
         };
+
         // The version was stored with unsorted options. Clients declare its fingerprint, and locks
         // check that against its descriptors, so only the text can be refreshed.
         let keeps_descriptors = record.fingerprint != known.fingerprint;
@@ -188,6 +195,7 @@ impl Committer<'_> {
             self.push_files(command)?;
             self.push_change(Body::SchemaRefreshed { queue: id, record });
         }
+
         if !is_active {
             self.push_change(Body::SchemaActive { queue: id, version });
         }
@@ -195,6 +203,7 @@ impl Committer<'_> {
         if is_refreshed && !keeps_descriptors {
             self.planner().install(command, version, false);
         }
+
         self.planner().follow_policy(&command.queue);
         if !is_active {
             self.follow_active(id, version);
@@ -297,6 +306,7 @@ impl Planner<'_> {
             self.view.parts.policies.set(&queue.name, Some(&queue.options));
             stored.extend(queue.schemas().versions().iter().map(|record| (queue, &**record)));
         }
+
         stored.sort_by(|(_, a), (_, b)| a.files.cmp(&b.files));
         let mut compiled: FxHashMap<Fingerprint, (&[[u8; 32]], Contract)> = FxHashMap::default();
         let mut linked: Option<(&[[u8; 32]], StoredFiles)> = None;
@@ -393,7 +403,8 @@ mod tests {
         queue: &str,
         contract: Contract,
     ) -> Result<u32, String> {
-        let (contract, check) = (Arc::new(contract), Check::default());
+        let contract = Arc::new(contract);
+        let check = Check::default();
         let command = RegisterCommand {
             requester: CLIENT,
             queue: queue.to_owned(),
@@ -409,6 +420,7 @@ mod tests {
         while broker.is_silent() {
             broker.turn();
         }
+
         let frame = broker.frames().await.pop().expect("an answer");
         if frame.opcode == Opcode::Error as u8 {
             return Err(wire::Error::decode(frame.payload).expect("an error").message);

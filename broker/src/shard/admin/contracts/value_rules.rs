@@ -25,6 +25,7 @@ impl Planner<'_> {
         let Some(active) = contract.as_ref().and_then(|contract| contract.active()) else {
             return Ok(());
         };
+
         check_rules_are_valid(&queue.name, &active.contract, rules)?;
         let findings = self.schedules_broken_by(queue, &active.contract, rules);
         let Some(first) = findings.first() else { return Ok(()) };
@@ -74,6 +75,7 @@ impl Planner<'_> {
         else {
             return Ok(None);
         };
+
         let Some(rule) = new.predefined_rule_changed_since(&known.contract) else {
             return Ok(None);
         };
@@ -88,6 +90,7 @@ impl Planner<'_> {
             let text = format!("{change} of `{}`, which cannot change; {instead}", queue.name);
             return Err(ErrorCode::SchemaInvalid.with(text).detail("queue", &queue.name));
         }
+
         Ok(Some(format!(
             "{change}. The change has no effect, and the broker keeps the old text; {instead}"
         )))

@@ -20,7 +20,8 @@ impl Committer<'_> {
         &mut self,
         mut command: ActivateCommand,
     ) -> Handled<wire::SchemaResponse> {
-        let (wanted, select) = (command.check.wanted.take(), &command.select);
+        let wanted = command.check.wanted.take();
+        let select = &command.select;
         let queue = queue_of(self.state(), &select.queue)?;
         let version = queue
             .schemas()
@@ -56,7 +57,9 @@ impl Committer<'_> {
         {
             return Err(error.into());
         }
-        let (id, mut response) = (queue.id, checked.on_wire(queue));
+
+        let id = queue.id;
+        let mut response = checked.on_wire(queue);
         if let Some(version) = self
             .parts()
             .registry
@@ -66,6 +69,7 @@ impl Committer<'_> {
         {
             response = with_rules(response, &version.contract, queue.options.rules);
         }
+
         if queue.schemas().active().is_none_or(|active| active.version != select.version) {
             self.commit_alone(Body::SchemaActive { queue: id, version: select.version })?;
             self.follow_active(id, select.version);
@@ -98,6 +102,7 @@ impl Committer<'_> {
         let Some(active) = queue.schemas().active().filter(|_| !listeners.is_empty()) else {
             return;
         };
+
         let changed = wire::SchemaChanged { version: Some(version_on_wire(queue, active)) };
         for session in listeners {
             self.notify(session, |out| encode_frame(out, Opcode::SchemaChanged, None, &changed));
@@ -108,7 +113,8 @@ impl Committer<'_> {
         &mut self,
         select: &wire::SchemaSelect,
     ) -> Handled<wire::SchemaResponse> {
-        let (queue, version) = (queue_of(self.state(), &select.queue)?, select.version);
+        let queue = queue_of(self.state(), &select.queue)?;
+        let version = select.version;
         queue.schemas().version(version).ok_or_else(|| no_such_version(queue, version))?;
         if queue.schemas().active().is_some_and(|active| active.version == version) {
             let text = format!(

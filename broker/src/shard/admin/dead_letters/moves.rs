@@ -45,6 +45,7 @@ impl Committer<'_> {
             }
             self.planner().redrive_target(&step.to)?;
         }
+
         let end = self.planner().found(from).next_seq().min(step.end_seq.unwrap_or(Seq::MAX));
         let max = if step.max == 0 { u64::MAX } else { step.max.into() };
         let next_at = |admin: &Self, seq| {
@@ -55,8 +56,9 @@ impl Committer<'_> {
             end_seq: Some(end),
             ..wire::Redriven::default()
         };
-        let (mut by_destination, mut bytes, began) =
-            (BTreeMap::<_, (Vec<_>, Vec<_>)>::new(), 0, runtime::now());
+        let mut by_destination = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
+        let mut bytes = 0;
+        let began = runtime::now();
         for read in 0..LISTED_MAX {
             let Some(seq) = outcome.next_seq.filter(|_| outcome.redriven < max) else { break };
             bytes += self
@@ -68,6 +70,7 @@ impl Committer<'_> {
             if read > 0 && (bytes > LISTED_BYTES_MAX || runtime::since(began) >= RULES_TIME) {
                 break;
             }
+
             outcome.next_seq = next_at(self, seq + 1);
             if self.planner().is_held(from, seq) {
                 continue;
@@ -79,6 +82,7 @@ impl Committer<'_> {
             else {
                 continue;
             };
+
             match self.admin().admit_moving(requester, from, seq, &message, &step.to)? {
                 Ok((to, (only, message))) => {
                     let (seqs, messages) = by_destination.entry((to, only)).or_default();
@@ -92,6 +96,7 @@ impl Committer<'_> {
                 }
             }
         }
+
         for ((to, only), (seqs, messages)) in by_destination {
             self.admin().push_moved(Origin::Redriven { from, seqs, to, only }, messages);
         }
@@ -139,6 +144,7 @@ impl Admin<'_> {
             Ok(to) => to,
             Err(error) => return Ok(Err(error)),
         };
+
         // A source that was created again has no group yet, and keeps the message for its first
         // one.
         let for_all_groups = source != Some(&self.planner().found(to).name)

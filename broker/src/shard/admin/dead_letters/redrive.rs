@@ -171,8 +171,9 @@ impl Admin<'_> {
         for (_, _, dead_letter) in &chosen.dead_letters {
             let [reason, error, at] = [REASON, ERROR, FAILED_AT]
                 .map(|name| header(dead_letter, name).unwrap_or_default());
-            let (reason, error, at_ms) =
-                (reason.to_owned(), error.to_owned(), timestamp::parse_ms(at).unwrap_or_default());
+            let reason = reason.to_owned();
+            let error = error.to_owned();
+            let at_ms = timestamp::parse_ms(at).unwrap_or_default();
             tally.add(wire::DeadLetterKind {
                 reason,
                 example: error.clone(),
@@ -182,6 +183,7 @@ impl Admin<'_> {
                 last_ms: at_ms,
             });
         }
+
         Ok(wire::DeadLetterKinds {
             kinds: tally.finish().0,
             next_seq: chosen.next,
@@ -212,15 +214,14 @@ impl Admin<'_> {
         else {
             return Ok(());
         };
+
         if !source.remembers_keys() {
             return Ok(());
         }
-        let (name, since) = (
-            source.name.to_string(),
-            self.view.clock.now().saturating_sub(source.options.dedup_window_ms),
-        );
-        let (mut next, mut messages) =
-            (dead_letters.messages().first_since(since), BTreeSet::new());
+        let name = source.name.to_string();
+        let since = self.view.clock.now().saturating_sub(source.options.dedup_window_ms);
+        let mut next = dead_letters.messages().first_since(since);
+        let mut messages = BTreeSet::new();
         for _ in 0..LETTERS_LOOKED_AT_MAX {
             let Some(seq) = next else { break };
             next = self.view.state.queue(dlq).expect("just looked up").messages().next_at(seq + 1);
@@ -310,7 +311,8 @@ impl Admin<'_> {
         let schema_version = self.planner().check_dead_letter(queue, dead_letter)?;
         let warning =
             self.planner().check_values(queue, &dead_letter.payload, schema_version, now_ms)?;
-        let (mut lane, priority) = (dead_letter.lane.clone(), priority_of(dead_letter.priority));
+        let mut lane = dead_letter.lane.clone();
+        let priority = priority_of(dead_letter.priority);
         assign_lane(self.view.parts, queue, schema_version, &dead_letter.payload, &mut lane)?;
         check_lane(self.planner().formats, queue, &lane, priority)?;
         let kept = || dead_letter.headers.iter().filter(|header| is_kept(&header.name));
@@ -360,6 +362,7 @@ impl Admin<'_> {
             };
             self.view.parts.metrics.note_broken_rules(sent, &[(&warning, &dead_letter.payload)]);
         }
+
         let size = u32::try_from(
             size + attachment.len() + contract.map_or(0, |(name, queue)| name.len() + queue.len()),
         )
@@ -408,6 +411,7 @@ impl Admin<'_> {
                 .with(format!("name the queue that the letters come from: `{source}`"))
                 .into());
         }
+
         // A queue without dead letters has none to choose from.
         let (dlq, base) = self
             .view
@@ -417,6 +421,7 @@ impl Admin<'_> {
         let mut search = (!wanted.filter.is_empty())
             .then(|| self.reader.begin_search(source, &wanted.filter))
             .transpose()?;
+
         // A scan that comes from the named queue gets a new end here.
         let end = dlq.map_or(0, Queue::next_seq).min(end.checked_sub(base).unwrap_or(Seq::MAX));
         let is_shared = dlq.is_some_and(|dlq| !dlq.is_dlq());
@@ -425,8 +430,9 @@ impl Admin<'_> {
             .filter(|seq| *seq < end);
         let max = if wanted.max == 0 { usize::MAX } else { wanted.max as usize };
         let kind = wanted.error.as_deref().map(ErrorKind::of);
-        let (mut dead_letters, mut looked_at, mut bytes) =
-            (Vec::<(_, _, wire::Delivered)>::new(), 0, 0);
+        let mut dead_letters = Vec::<(_, _, wire::Delivered)>::new();
+        let mut looked_at = 0;
+        let mut bytes = 0;
         while let Some(seq) = next.filter(|_| {
             looked_at < LISTED_MAX && bytes < LISTED_BYTES_MAX && dead_letters.len() < max
         }) {
@@ -437,6 +443,7 @@ impl Admin<'_> {
             {
                 break;
             }
+
             next = messages.next_at(seq + 1).filter(|seq| *seq < end);
             looked_at += 1;
             let dead_letter = self.reader.read_message((id, Space::Live), seq, |stored| {
@@ -452,6 +459,7 @@ impl Admin<'_> {
                     .then_some(dead_letter)
             })?;
             let dead_letter = dead_letter.flatten();
+
             // A rare kind of error would otherwise let one step read a thousand large payloads.
             if dead_letter.is_some() || kind.is_some() || is_shared {
                 bytes += facts.size as usize;
@@ -459,6 +467,7 @@ impl Admin<'_> {
             dead_letters
                 .extend(dead_letter.map(|dead_letter| (seq, facts.properties, dead_letter)));
         }
+
         // Clients read dead letters with the contract of their source.
         let typed = self
             .view
@@ -470,6 +479,7 @@ impl Admin<'_> {
                 message.schema_version = version_in(source, holder, message.schema_version)
             });
         }
+
         let searched =
             search.map(|search| self.reader.end_search(search, next.map_or(0, |next| end - next)));
         let next_holder = self
@@ -550,6 +560,7 @@ impl Committer<'_> {
         if end_seq.is_some() {
             chosen.next = chosen.next_page;
         }
+
         let end = chosen.end;
         let outcome = self.redrive_all(redrive, to, chosen)?;
         self.admin().save_cursor(cursor, outcome.next_seq, end);
@@ -623,6 +634,7 @@ impl Committer<'_> {
                 }
             }
         }
+
         for (only, (seqs, messages)) in by_group {
             self.admin()
                 .push_moved(Origin::Redriven { from: chosen.queue, seqs, to, only }, messages);
@@ -640,6 +652,7 @@ impl Committer<'_> {
                     format!("of {id} replaced by {} bytes", payload.len()),
                 ));
             }
+
             self.push_record(wire::AuditRecord {
                 action: Action::Redrive.name().to_owned(),
                 queue: redrive

@@ -25,6 +25,7 @@ impl<'a> Planner<'a> {
         {
             return Ok(());
         }
+
         let refused = |why: String| {
             let text = format!("`{target}` cannot be the dead letter queue of `{name}`: {why}");
             Err(ErrorCode::InvalidArgument.with(text).detail("field", "dead_letter_queue"))
@@ -35,11 +36,13 @@ impl<'a> Planner<'a> {
                     .to_owned(),
             );
         }
+
         if self.view.state.closes_circle(name, target) {
             return refused(
                 "its dead letters would come back to it in a circle; name another queue".to_owned(),
             );
         }
+
         let found = queue_of(self.view.state, target)?;
         if found.options.mode == Mode::Stream {
             return refused("it is a stream; name a queue".to_owned());
@@ -84,7 +87,8 @@ impl<'a> Planner<'a> {
         let (source, target, other) = pairs.find(|(.., other)| {
             !agrees(&self.view.parts.registry, other, queue, message_type, fingerprint)
         })?;
-        let (source, target) = (&source.name, &target.name);
+        let source = &source.name;
+        let target = &target.name;
         Some(wire::SchemaFinding {
             rule: DEAD_LETTER_RULE.to_owned(),
             path: format!("queue {}", other.name),
@@ -137,7 +141,8 @@ impl<'a> Planner<'a> {
         queue: &Queue,
     ) -> Result<(), wire::Error> {
         let Some(target) = self.typed_target(queue) else { return Ok(()) };
-        let (name, target) = (&queue.name, &target.name);
+        let name = &queue.name;
+        let target = &target.name;
         let text = format!(
             "the dead letters of `{name}` go to `{target}`, which has a contract; delete that one \
              first, or run `qwer-q queue update {name} --dead-letter-queue none`"

@@ -83,7 +83,8 @@ impl Planner<'_> {
                 .ok()
                 .is_none_or(|matcher| matcher.lets_pass(stored))
         };
-        let (name, mut groups) = (&queue.name, queue.groups().values());
+        let name = &queue.name;
+        let mut groups = queue.groups().values();
         let text = match only.map(|id| &queue.groups()[&id]) {
             Some(group) if takes(group) => return Ok(()),
             None if queue.options.mode == Mode::Stream
@@ -158,7 +159,8 @@ impl Planner<'_> {
                 .cloned()
                 .unwrap_or_else(|| contract.filter_error_after(before, expression));
             let error = error.filter(|error| !(force && error.can_be_forced))?;
-            let (group, of) = (&group.name, &of.name);
+            let group = &group.name;
+            let of = &of.name;
             Some(wire::SchemaFinding {
                 rule: FILTER_RULE.to_owned(),
                 path: if *of == queue.name {
@@ -194,7 +196,8 @@ impl Planner<'_> {
         let line = |finding: &wire::SchemaFinding| {
             format!("\n  {}: {}", finding.path, printable::line(&finding.after))
         };
-        let (name, lines) = (&queue.name, findings.iter().map(line).collect::<String>());
+        let name = &queue.name;
+        let lines = findings.iter().map(line).collect::<String>();
         let text = match force || !self.filters_broken_by(queue, contract, known, true).is_empty() {
             true => format!(
                 "the contract of `{name}` must fit the filters of its groups, even with \
@@ -235,7 +238,8 @@ impl Planner<'_> {
         queue: &Queue,
     ) -> Result<(), wire::Error> {
         let Some((of, group, _)) = self.filtered_groups(queue).next() else { return Ok(()) };
-        let (group, of) = (&group.name, &of.name);
+        let group = &group.name;
+        let of = &of.name;
         let text = format!(
             "the filter of group `{group}` needs the contract of `{}`; remove the filter first: \
              `qwer-q group update {group} -q {of} --where none`",
@@ -255,10 +259,8 @@ pub(in crate::shard::admin) fn check_filters_together(
         return Ok(None);
     }
     let others = queue.groups().values().filter(|group| !changed.contains_key(&group.id));
-    let (name, mut all) = (
-        &queue.name,
-        others.map(|group| expression_of(Some(group))).chain(changed.values().copied()),
-    );
+    let name = &queue.name;
+    let mut all = others.map(|group| expression_of(Some(group))).chain(changed.values().copied());
     if all.clone().map(str::len).sum::<usize>() > GROUP_FILTERS_BYTES_MAX {
         let text = format!(
             "the filters of the groups of `{name}` may have {GROUP_FILTERS_BYTES_MAX} bytes \
@@ -266,6 +268,7 @@ pub(in crate::shard::admin) fn check_filters_together(
         );
         return Err(ErrorCode::InvalidArgument.with(text).detail("limit", GROUP_FILTERS_BYTES_MAX));
     }
+
     let drops = queue.options.mode == Mode::Queue
         && queue.options.on_unmatched == OnUnmatched::Drop
         && !queue.is_dlq();

@@ -100,6 +100,7 @@ impl Committer<'_> {
             );
             return Err(ErrorCode::WrongMode.with(text).into());
         }
+
         if commit.offset >= queue.next_seq() {
             let text = format!(
                 "position {} is beyond the end of `{}`, which is {}",

@@ -58,6 +58,7 @@ impl Committer<'_> {
             };
             return Err(refusal(name, &before, why).into());
         };
+
         let error = error_of(asked, &before);
         let (intervention, action, after) = match asked {
             Intervention::Retry => (asked, Action::MessageRetry, "due"),
@@ -69,6 +70,7 @@ impl Committer<'_> {
         if let Err(why) = self.propose_intervention(key, seq, intervention)? {
             return Err(refusal(name, &before, why).into());
         }
+
         if asked == Intervention::Retry {
             self.note_attempt(key, seq, "operator", "");
         }
@@ -78,7 +80,9 @@ impl Committer<'_> {
             values
                 .extend((!reason.is_empty()).then(|| value("reason", "", secret::hidden(&error))));
         }
-        let (action, queue) = (action.name().to_owned(), name.queue.clone());
+
+        let action = action.name().to_owned();
+        let queue = name.queue.clone();
         self.push_record(wire::AuditRecord {
             action,
             queue,
@@ -98,7 +102,8 @@ impl Planner<'_> {
             _ if !name.group.is_empty() => group_of(self.view.state, &name.queue, &name.group)?.1,
             Some(only) if queue.groups().len() == 1 => *only,
             _ => {
-                let (name, groups) = (&queue.name, queue.groups().len());
+                let name = &queue.name;
+                let groups = queue.groups().len();
                 let text = match groups {
                     0 => format!(
                         "queue `{name}` has no group; create one with `qwer-q group create GROUP \
@@ -140,7 +145,8 @@ fn refusal(
     message: &wire::MessageState,
     why: Inapplicable,
 ) -> wire::Error {
-    let (queue, wire::MessageState { group, seq, .. }) = (&name.queue, message);
+    let queue = &name.queue;
+    let wire::MessageState { group, seq, .. } = message;
     let flags = format!("{queue} -g {group} --seq {seq}");
     let (state, text) = match why {
         Inapplicable::NotFound => return not_found(name),

@@ -100,6 +100,7 @@ impl Committer<'_> {
         let Some(mut step) = self.admin().begin_purge(request)? else {
             return Ok(wire::MessagesPurged::default());
         };
+
         self.admin().choose_delayed(&mut step)?;
         self.admin().choose_queued(&mut step)?;
         let queue = self.planner().purged_queue(&step);
@@ -124,6 +125,7 @@ impl Committer<'_> {
             let format = if remembers_keys { Format::V0_1_1 } else { Format::FLOW_CONTROL };
             self.formats().check(format, "a purge of some delayed messages")?;
         }
+
         let (action, noun) = if request.finished {
             (Action::RecordsPurge, "records")
         } else {
@@ -141,12 +143,14 @@ impl Committer<'_> {
                 ids: delayed.iter().filter_map(|(_, id)| *id).collect(),
             });
         }
+
         for (key, _) in delayed {
             self.push(Body::Cancelled { queue, which: Cancelled::At(key) });
         }
         if remembers_keys && !seqs.is_empty() {
             self.push(Body::KeysForgotten { queue, seqs: seqs.clone() });
         }
+
         if !seqs.is_empty() {
             self.push(Body::Removed { queue, seqs });
         }
@@ -205,6 +209,7 @@ impl Admin<'_> {
                 step.cursor.until_seq = Some(queue.next_seq());
                 break;
             };
+
             (step.cursor.after_due, step.cursor.after_number) = (key.due, key.number);
             if !step.is_in_lane(message.properties.lane) || key.number >= step.cursor.end_delayed {
                 continue;
@@ -231,6 +236,7 @@ impl Admin<'_> {
                 step.cursor.from_seq = until;
                 break;
             };
+
             step.cursor.from_seq = seq + 1;
             if step.queue.is_records() {
                 step.read += 1;
@@ -241,12 +247,15 @@ impl Admin<'_> {
                 step.seqs.extend(is_chosen.then_some(seq));
                 continue;
             }
+
             if !step
                 .is_in_lane(messages.get(seq).expect("a stored message has facts").properties.lane)
             {
                 continue;
             }
-            let (was_queued, began_ms) = (seq < step.cursor.end_seq, step.cursor.began_ms);
+
+            let was_queued = seq < step.cursor.end_seq;
+            let began_ms = step.cursor.began_ms;
             let is_chosen = was_queued && step.search.is_none()
                 || self.reader.read_message((step.queue, Space::Live), seq, |stored| {
                     (was_queued

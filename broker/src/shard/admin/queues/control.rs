@@ -69,8 +69,8 @@ struct Plan {
 /// The request for one group among several.
 fn request_for(queue: &str, update: &wire::GroupUpdate) -> Result<wire::Control, wire::Error> {
     check_name("group", &update.group)?;
-    let (change, create_at) =
-        (Some(Change::Update(update.update.clone().unwrap_or_default())), update.create_at);
+    let change = Some(Change::Update(update.update.clone().unwrap_or_default()));
+    let create_at = update.create_at;
     Ok(wire::Control {
         queue: queue.to_owned(),
         group: update.group.clone(),
@@ -134,9 +134,13 @@ impl Planner<'_> {
             .map(|update| request_for(queue, update))
             .collect::<Result<Vec<_>, _>>()?;
         let queue = queue_of(self.view.state, queue)?;
-        let (mut plans, mut notes, mut names) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut plans = Vec::new();
+        let mut notes = Vec::new();
+        let mut names = BTreeSet::new();
+
         // The filter that each changed or new group has afterwards.
-        let (mut filters, mut created) = (BTreeMap::new(), 0);
+        let mut filters = BTreeMap::new();
+        let mut created = 0;
         for request in first.into_iter().chain(&others) {
             if !names.insert(&request.group) {
                 return Err(ErrorCode::InvalidArgument.with(format!(
@@ -163,16 +167,19 @@ impl Planner<'_> {
         filter: Option<&str>,
         request: &wire::Control,
     ) -> Result<Plan, wire::Error> {
-        let (lane, now) = (request.lane.as_deref(), self.view.clock.now());
+        let lane = request.lane.as_deref();
+        let now = self.view.clock.now();
         if let Some(lane) = lane {
             check_lane(queue, lane)?;
         }
+
         let none = Controls::default();
         let controls = queue.controls(group).unwrap_or(&none);
         let before = Own::of(controls, lane, now);
         let after = changed(queue, request, before, now)?;
         let mut notes = self.notes(queue, request, before);
-        let (mut bodies, mut record) = (Vec::new(), self.record_of_control(request, before, after));
+        let mut bodies = Vec::new();
+        let mut record = self.record_of_control(request, before, after);
         if after != before {
             bodies.push(Body::Controlled {
                 queue: queue.id,
@@ -180,6 +187,7 @@ impl Planner<'_> {
                 control: self.control_of(controls, request, before, after)?,
             });
         }
+
         if let (Some(expression), Some(id)) = (filter, group) {
             bodies.push(Body::FilterSet {
                 queue: queue.id,
@@ -193,6 +201,7 @@ impl Planner<'_> {
             ));
             notes.extend(self.warnings_of_filter(queue, expression));
         }
+
         let reply =
             wire::Controlled { pause: self.view.pause_on_wire(&request.group, after.pause), notes };
         Ok(Plan { creation: None, change: (!bodies.is_empty()).then_some((bodies, record)), reply })
@@ -231,10 +240,12 @@ impl Planner<'_> {
         request: &wire::Control,
         earlier: u32,
     ) -> Result<(Option<GroupId>, Option<Body>), wire::Error> {
-        let (name, of) = (&request.group, &queue.name);
+        let name = &request.group;
+        let of = &queue.name;
         if name.is_empty() && request.create_at.is_none() {
             return Ok((None, None));
         }
+
         check_name("group", name)?;
         match (queue.group(name), &request.create_at) {
             (Some(group), None) => Ok((Some(group.id), None)),
@@ -394,7 +405,8 @@ fn check_lane(queue: &Queue, lane: &str) -> Result<(), wire::Error> {
     if lane.len() <= LANE_BYTES_MAX {
         return Ok(());
     }
-    let (bytes, queue) = (lane.len(), &queue.name);
+    let bytes = lane.len();
+    let queue = &queue.name;
     Err(ErrorCode::InvalidArgument.with(format!(
         "the name of a lane has at most {LANE_BYTES_MAX} bytes, this one {bytes}; `qwer-q lane \
          list {queue}` shows the names"

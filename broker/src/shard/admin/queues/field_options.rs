@@ -72,8 +72,9 @@ impl Planner<'_> {
         option: &FieldOption,
         path: &str,
     ) -> Result<(), wire::Error> {
-        let (name, contract, what) =
-            (&queue.name, self.view.parts.registry.get(&queue.name), option.name);
+        let name = &queue.name;
+        let contract = self.view.parts.registry.get(&queue.name);
+        let what = option.name;
         let Some(active) = contract.as_ref().and_then(|contract| contract.active()) else {
             // The path that the queue was created with may be corrected before the first version
             // comes.
@@ -86,6 +87,7 @@ impl Planner<'_> {
             );
             return Err(ErrorCode::ContractRequired.with(text).detail("queue", name));
         };
+
         active.contract.lane_field(path).map(drop).map_err(|wrong| {
             let text = format!(
                 "{what} cannot be `{path}`: {}; {}",
@@ -153,6 +155,7 @@ pub(in crate::shard::admin) fn check_keeps_fields(
     else {
         return Ok(());
     };
+
     let name = &queue.name;
     let text = format!(
         "queue `{name}` {does} `{path}`, so its contract must have that field, even with \

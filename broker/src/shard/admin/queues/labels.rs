@@ -26,6 +26,7 @@ impl Committer<'_> {
             let text = format!("queue `{0}` exists; see `qwer-q queue info {0}`", change.name);
             return Err(ErrorCode::QueueExists.with(text).detail("queue", &change.name).into());
         }
+
         let options = merged(&self.parts().config.queue_defaults, &change.options, true)?;
         self.planner().check_dead_letter_queue(&change.name, &options.dead_letter_queue)?;
         // The first fetch with receipts would need a commit for the key.
@@ -48,10 +49,8 @@ impl Committer<'_> {
         let options = self
             .planner()
             .with_labels(self.planner().plan_update(queue, &change.options)?, &change.labels)?;
-        let (updated, extended) = (
-            Body::QueueUpdated { queue: queue.id, options },
-            self.planner().plan_ttl_extension(queue, change)?,
-        );
+        let updated = Body::QueueUpdated { queue: queue.id, options };
+        let extended = self.planner().plan_ttl_extension(queue, change)?;
         extended.into_iter().for_each(|body| self.push(body));
         self.commit_change(updated)?;
         self.planner().follow_policy(&change.name);
@@ -125,8 +124,8 @@ pub(in crate::shard::admin) fn changed_labels(
 }
 
 fn check_labels(labels: &Labels) -> Result<(), wire::Error> {
-    let (count, bytes) =
-        (labels.len(), labels.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>());
+    let count = labels.len();
+    let bytes = labels.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
     if count <= LABELS_MAX && bytes <= LABEL_BYTES_MAX {
         return Ok(());
     }

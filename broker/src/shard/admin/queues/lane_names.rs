@@ -35,16 +35,20 @@ impl Planner<'_> {
 
     /// `None`: the request needs no other lane and no note.
     fn stored_lane(&self, request: &wire::Control) -> Option<(String, String)> {
-        let (name, queue) =
-            (request.lane.as_deref()?, self.view.state.queue_named(&request.queue)?);
-        let (path, contract) = (&queue.options.lane_by, self.view.parts.registry.get(&queue.name)?);
+        let name = request.lane.as_deref()?;
+        let queue = self.view.state.queue_named(&request.queue)?;
+        let path = &queue.options.lane_by;
+        let contract = self.view.parts.registry.get(&queue.name)?;
         let field = contract.active()?.contract.lane_field(path).ok()?;
-        let (lane, shown) = (field.lane_named(name), excerpt(name));
+        let lane = field.lane_named(name);
+        let shown = excerpt(name);
+
         // An exception may be older than `lane_by`, and must stay removable.
         let removes = |lane: &str| self.removes_something(queue, request, lane);
         if removes(name) && !lane.as_deref().is_some_and(removes) {
             return None;
         }
+
         match lane {
             Some(lane) if lane == name => None,
             Some(lane) if lane.is_empty() => Some((

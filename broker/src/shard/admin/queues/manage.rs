@@ -78,7 +78,8 @@ impl Committer<'_> {
         // before it.
         self.commit()?;
         let queue = queue_of(self.state(), name)?;
-        let (id, messages) = (queue.id, queue.stored_messages());
+        let id = queue.id;
+        let messages = queue.stored_messages();
         let body =
             Body::Purged { queue: id, to: queue.next_seq(), delayed_to: queue.next_delayed() };
         self.admin().forget_keys_of_dead_letters(id)?;
@@ -154,6 +155,7 @@ impl Planner<'_> {
             }
             self.check_mode_can_change(queue)?;
         }
+
         if queue.is_dlq()
             && (given.on_failure.is_some()
                 || given.message_ttl_ms.is_some()
@@ -164,6 +166,7 @@ impl Planner<'_> {
                     message_ttl and delay do not apply to it",
             ));
         }
+
         if let Some(source) = queue.source_name().filter(|_| has_lane_options(&options)) {
             let text = format!(
                 "a dead letter queue ignores lanes; set the lane options on `{source}`, where \
@@ -171,6 +174,7 @@ impl Planner<'_> {
             );
             return Err(ErrorCode::InvalidArgument.with(text));
         }
+
         if let Some(source) = queue.source_name().filter(|_| options.keep_finished_ms != 0) {
             let text = format!(
                 "a dead letter queue keeps no records; set keep_finished on `{source}`, which \
@@ -178,6 +182,7 @@ impl Planner<'_> {
             );
             return Err(ErrorCode::InvalidArgument.with(text));
         }
+
         self.check_field_options(queue, &options)?;
         self.check_rules(queue, options.rules)?;
         self.formats.check_options(&options)?;

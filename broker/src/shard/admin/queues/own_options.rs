@@ -20,8 +20,8 @@ pub(in crate::shard::admin) fn changed(
     changes: &wire::OptionChanges,
     queue_backoff_ms: (u64, u64),
 ) -> Result<GroupOptions, wire::Error> {
-    let (mut options, mut set) =
-        (own_options_on_wire(before), changes.set.clone().unwrap_or_default());
+    let mut options = own_options_on_wire(before);
+    let mut set = changes.set.clone().unwrap_or_default();
     for name in &changes.inherit {
         let option = scope
             .options()
@@ -29,12 +29,14 @@ pub(in crate::shard::admin) fn changed(
             .ok_or_else(|| unknown(scope, name))?;
         option.transfer(&mut options, &mut wire::QueueOptions::default());
     }
+
     if options.retry_backoff_first_ms.is_none() || options.retry_backoff_max_ms.is_none() {
         (options.retry_backoff_first_ms, options.retry_backoff_max_ms) = (None, None);
     }
     for option in scope.options() {
         option.transfer(&mut set, &mut options);
     }
+
     if let Some((option, _)) = given(&set).first() {
         return Err(unknown(scope, option.name));
     }
@@ -43,10 +45,12 @@ pub(in crate::shard::admin) fn changed(
             ErrorCode::InvalidArgument.with("visibility_timeout and max_deliveries are at least 1")
         );
     }
+
     let limits = |max_in_flight, rate: &Option<String>, burst| -> Result<OwnLimits, wire::Error> {
         Ok(OwnLimits { max_in_flight, rate: rate.as_deref().map(read_rate).transpose()?, burst })
     };
-    let (first, max) = (options.retry_backoff_first_ms, options.retry_backoff_max_ms);
+    let first = options.retry_backoff_first_ms;
+    let max = options.retry_backoff_max_ms;
     Ok(GroupOptions {
         limits: limits(options.max_in_flight, &options.rate, options.burst)?,
         lane_limits: limits(options.lane_max_in_flight, &options.lane_rate, options.lane_burst)?,

@@ -39,8 +39,10 @@ impl Planner<'_> {
         {
             return Vec::new();
         }
+
         let unknown = self.view.parts.policies.unknown(&queue.name);
-        let (began, now_ms) = (runtime::now(), self.view.clock.wall());
+        let began = runtime::now();
+        let now_ms = self.view.clock.wall();
         let findings =
             self.view.state.schedules().of(queue.id, "").filter_map(|((_, name), schedule)| {
                 let payload = &schedule.definition.message.payload;

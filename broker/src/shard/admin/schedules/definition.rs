@@ -89,6 +89,7 @@ fn check_jitter(definition: &Definition) -> Result<(), wire::Error> {
     if definition.jitter.max_ms <= shortest {
         return Ok(());
     }
+
     let [jitter, shortest] = [definition.jitter.max_ms, shortest].map(duration::format_ms);
     Err(invalid(
         "jitter_ms",

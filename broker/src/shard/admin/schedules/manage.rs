@@ -28,7 +28,9 @@ impl Committer<'_> {
         if self.state().queue_named(&set.queue).is_none() {
             self.create_queue(&set.queue)?;
         }
-        let (queue, name) = (queue_of(self.state(), &set.queue)?, &set.name);
+
+        let queue = queue_of(self.state(), &set.queue)?;
+        let name = &set.name;
         let key = (queue.id, name.as_str().into());
         if let Some(known) = self.state().schedules().get(&key) {
             if set.from_code {
@@ -73,6 +75,7 @@ impl Committer<'_> {
             );
             return Err(ErrorCode::ReservedQueue.with(text).detail("queue", excerpt(&set.queue)));
         }
+
         if self.state().queue_named(&set.queue).is_none() {
             self.may_create_queue(&set.queue)?;
         }
@@ -101,7 +104,8 @@ impl Committer<'_> {
         definition: Definition,
     ) -> Handled<wire::ScheduleInfo> {
         let (key, known) = self.view().schedule_of(&set.queue, &set.name)?;
-        let (wall, before) = (self.clock().wall(), &*known.definition);
+        let wall = self.clock().wall();
+        let before = &*known.definition;
         self.check_schedule_format(&definition)?;
         self.planner().check_room_for_schedule(&definition, Some(before))?;
         check_message(
@@ -194,7 +198,8 @@ impl Committer<'_> {
         values: Vec<wire::AuditValue>,
     ) -> Result<(), Fault> {
         let queue = self.state().queue(*queue).expect("a schedule has its queue").name.to_string();
-        let (action, subject) = (action.name().to_owned(), name.to_string());
+        let action = action.name().to_owned();
+        let subject = name.to_string();
         self.push_record(wire::AuditRecord {
             action,
             queue,
@@ -221,6 +226,7 @@ impl Planner<'_> {
             );
             return Err(ErrorCode::InvalidArgument.with(text).detail("limit", SCHEDULES_MAX));
         }
+
         if schedules.bytes() - replaced.map_or(0, |replaced| replaced.message.bytes())
             + new.message.bytes()
             > SCHEDULES_BYTES_MAX

@@ -47,7 +47,8 @@ pub fn schedule(set: &wire::ScheduleSet) -> Result<Schedule, wire::Error> {
         Timing::Cron(expression) => (Some(expression), None),
         Timing::Every(interval) => (None, Some(interval)),
     };
-    let (message_bytes, warning) = (size_of_run(&item), cron.as_deref().and_then(warning_of));
+    let message_bytes = size_of_run(&item);
+    let warning = cron.as_deref().and_then(warning_of);
     let set = wire::ScheduleSet {
         queue: set.queue.clone(),
         name: set.name.clone(),

@@ -145,7 +145,8 @@ impl Syncers {
         for _ in 0..IN_FLIGHT_MAX {
             let (sender, inbox) = channel::<(u64, AheadOnDisk)>();
             jobs.push(sender);
-            let (done, back) = (done.clone(), back.clone());
+            let done = done.clone();
+            let back = back.clone();
             let work = move || {
                 set_time_slice(SYNC_SLICE);
                 for (number, sync) in inbox {
@@ -344,6 +345,7 @@ impl Shard {
         if !self.may_overlap() {
             return self.commit();
         }
+
         self.answer_independent()?;
         if self.log.is_empty() {
             if let Some(last) = self.leader.pipeline.in_flight.back_mut() {
@@ -351,6 +353,7 @@ impl Shard {
             }
             return Ok(());
         }
+
         if self.leader.pipeline.is_full() {
             self.await_oldest()?;
         }
@@ -390,6 +393,7 @@ impl Shard {
                 free.push(reply);
             }
         }
+
         self.leader.replies = free;
         self.answer()?;
         self.leader.replies = waiting;
@@ -408,11 +412,9 @@ impl Shard {
             self.sync_in_background(sync)?;
             (Target::Disk { appended, synced: None }, entries)
         };
-        let (messages, replies, acks) = (
-            self.leader.pending.depart(),
-            std::mem::take(&mut self.leader.replies),
-            self.traces.take_acks(),
-        );
+        let messages = self.leader.pending.depart();
+        let replies = std::mem::take(&mut self.leader.replies);
+        let acks = self.traces.take_acks();
         let moves_due = entries.iter().any(Logged::moves_due);
         self.leader.pipeline.in_flight.push_back(InFlight {
             target,
@@ -508,6 +510,7 @@ impl Shard {
                 session.awaited -= 1;
             }
         }
+
         let later = std::mem::replace(&mut self.leader.replies, replies);
         self.answer()?;
         self.leader.replies = later;

@@ -116,6 +116,7 @@ fn a_quick_disk_takes_a_window_in_two_parts() {
         !pipeline.ends_batch(FAST / 4, HALF_WINDOW, FAST),
         "a batch interval keeps the batch whole"
     );
+
     pipeline.was_cut_short = true;
     assert!(
         !pipeline.ends_batch(FAST, 100 * HALF_WINDOW, Duration::ZERO),
@@ -133,6 +134,7 @@ async fn publishes_are_answered_and_delivered_in_order_once_everything_before_th
         stepped.publish(number, "orders", item("x"));
         stepped.turn();
     }
+
     assert!(stepped.is_silent(), "nothing is on the disk");
     syncs.run(1);
     stepped.turn();
@@ -141,11 +143,13 @@ async fn publishes_are_answered_and_delivered_in_order_once_everything_before_th
     stepped.turn();
     let frames = heard(&stepped).await;
     assert_eq!(requests(&frames), [Some(1), Some(2)]);
+
     let delivered = frames.iter().filter(|frame| frame.opcode == Opcode::Message as u8);
     let messages = delivered.flat_map(|frame| {
         wire::Deliver::decode(frame.payload.clone()).expect("a MESSAGE").messages
     });
     assert_eq!(messages.map(|message| message.seq).collect::<Vec<_>>(), [1, 2]);
+
     syncs.run(0);
     stepped.turn();
     assert_eq!(requests(&heard(&stepped).await), [Some(3)]);
@@ -178,12 +182,14 @@ async fn a_read_waits_for_the_publishes_of_its_own_connection_only() {
     ));
     stepped.turn();
     assert!(stepped.is_silent() && outbox.waiting_bytes() > 0);
+
     stepped.send(Command::operation(
         CLIENT,
         Operation::QueueInfo(wire::QueueName { name: "orders".to_owned() }),
     ));
     stepped.turn();
     assert!(stepped.is_silent(), "its publish was asked for before that");
+
     syncs.run(0);
     stepped.turn();
     let opcodes: Vec<_> = heard(&stepped).await.into_iter().map(|frame| frame.opcode).collect();
@@ -218,6 +224,7 @@ async fn a_subscription_ends_when_its_unconfirmed_acks_are_on_the_disk() {
     ));
     stepped.turn();
     assert!(stepped.is_silent(), "the ack is not on the disk");
+
     syncs.run(0);
     stepped.turn();
     assert_eq!(
@@ -236,6 +243,7 @@ async fn a_message_that_comes_again_while_the_first_is_under_way_is_answered_wit
         stepped.publish(number, "orders", once.clone());
         stepped.turn();
     }
+
     assert!(stepped.is_silent());
     syncs.run(0);
     stepped.turn();
@@ -269,6 +277,7 @@ async fn a_fast_disk_syncs_a_small_batch_in_its_turn_and_a_large_one_beside_the_
     };
     turn(&mut stepped, 1, "small");
     assert_eq!(requests(&heard(&stepped).await), [Some(1)]);
+
     turn(&mut stepped, 2, &"large".repeat(100_000));
     turn(&mut stepped, 3, "small");
     assert!(stepped.is_silent() && stepped.shard.leader.pipeline.in_flight.len() == 2);
@@ -302,6 +311,7 @@ async fn an_ack_returns_credit_at_once_and_frees_its_ordering_key_when_it_is_on_
             wire::Credit { subscription: 1, prefetch, prefetch_bytes: 0 },
         )
     };
+
     // The consumer holds the first message already.
     stepped.send(credit(2));
     for (number, key) in (1..).zip(["k", "k", "l", "m"]) {
@@ -311,11 +321,13 @@ async fn an_ack_returns_credit_at_once_and_frees_its_ordering_key_when_it_is_on_
             wire::PublishItem { ordering_key: key.to_owned(), ..item("x") },
         );
     }
+
     stepped.turn();
     stepped.shard.await_all().expect("no fault");
     stepped.turn();
     let [first] = &deliveries(&heard(&stepped).await)[..] else { panic!("it has credit for one") };
     let mut syncs = Syncs::of(&mut stepped.shard);
+
     // The second ack is stale, and returns nothing.
     stepped.send(ack(vec![first.lease_id.clone(), first.lease_id.clone()]));
     stepped.turn();
@@ -324,12 +336,14 @@ async fn an_ack_returns_credit_at_once_and_frees_its_ordering_key_when_it_is_on_
         frames.len() == 1 && deliveries(&frames).iter().map(|message| message.seq).eq([3]),
         "{frames:?}"
     );
+
     syncs.run(0);
     stepped.turn();
     assert_eq!(
         heard(&stepped).await.iter().map(|frame| frame.opcode).collect::<Vec<_>>(),
         [Opcode::Settled as u8]
     );
+
     stepped.send(credit(3));
     stepped.turn();
     assert!(deliveries(&heard(&stepped).await).iter().map(|message| message.seq).eq([2]));
@@ -373,6 +387,7 @@ async fn acks_with_records_overlap_also_while_old_records_go() {
         (stepped.shard.leader.pipeline.in_flight.len(), records(&stepped.shard)),
         (3, Some(0))
     );
+
     (0..2).for_each(|_| syncs.run(0));
     // Two records exceed the limit, so this batch also removes one.
     acknowledge(&mut stepped, 3);
@@ -380,6 +395,7 @@ async fn acks_with_records_overlap_also_while_old_records_go() {
         (stepped.shard.leader.pipeline.in_flight.len(), records(&stepped.shard)),
         (2, Some(2))
     );
+
     (0..2).for_each(|_| syncs.run(0));
     stepped.turn();
     assert_eq!(records(&stepped.shard), Some(3));
@@ -405,12 +421,14 @@ async fn nacks_and_due_messages_are_written_beside_other_batches_and_count_once(
     for _ in 0..3 {
         stepped.turn();
     }
+
     assert!(stepped.is_silent() && stepped.shard.leader.pipeline.in_flight.len() == 2);
     assert_ne!(
         stepped.shard.next_timeout(),
         crate::shard::Timeout::Idle(Some(Duration::ZERO)),
         "the shard rests meanwhile"
     );
+
     syncs.run(0);
     syncs.run(0);
     stepped.turn();
@@ -455,7 +473,8 @@ async fn what_was_said_is_true_after_a_crash_at_any_moment() {
     let mut in_flight = 0;
     for seed in 0..10 {
         let data = tempfile::tempdir().expect("a folder");
-        let (mut rng, disk) = (Rng::new(seed), SimFiles::new(seed));
+        let mut rng = Rng::new(seed);
+        let disk = SimFiles::new(seed);
         DiskFiles::simulate(&data.path().join("journal"), disk.clone());
         let mut known = Known::default();
         for life in 0..3 {
@@ -491,6 +510,7 @@ async fn work(stepped: &mut Stepped, rng: &mut Rng, known: &mut Known, life: u32
                 wire::PublishItem { delay_ms, ..item(&payload) },
             );
         }
+
         if rng.percent(10)
             && let Some((lease, _)) = leases.pop()
         {
@@ -501,6 +521,7 @@ async fn work(stepped: &mut Stepped, rng: &mut Rng, known: &mut Known, life: u32
             };
             stepped.send(Command::Settle(CLIENT, Opcode::Nack, nack));
         }
+
         if rng.percent(30) && !leases.is_empty() {
             let (ids, payloads): (Vec<Bytes>, Vec<String>) =
                 std::mem::take(&mut leases).into_iter().unzip();
@@ -508,6 +529,7 @@ async fn work(stepped: &mut Stepped, rng: &mut Rng, known: &mut Known, life: u32
             acking.push_back(payloads);
             stepped.send(ack(ids));
         }
+
         let ended = stepped.shard.turn(true).is_err();
         for frame in heard(stepped).await {
             if frame.opcode == Opcode::PublishAck as u8 {
@@ -523,6 +545,7 @@ async fn work(stepped: &mut Stepped, rng: &mut Rng, known: &mut Known, life: u32
                 }
             }
         }
+
         if ended {
             return;
         }
@@ -532,10 +555,9 @@ async fn work(stepped: &mut Stepped, rng: &mut Rng, known: &mut Known, life: u32
 /// Holds what a start has found against what was said before.
 fn check(shard: &mut Shard, known: &Known, seed: u64) {
     let queue = shard.state.queue_named("orders").expect("it was made");
-    let (id, seqs) = (
-        queue.id,
-        std::iter::successors(queue.messages().next_at(0), |seq| queue.messages().next_at(seq + 1)),
-    );
+    let id = queue.id;
+    let seqs =
+        std::iter::successors(queue.messages().next_at(0), |seq| queue.messages().next_at(seq + 1));
     let delayed = queue.delayed().behind(None).map(|(key, _)| (Space::Delayed, key.number));
     let mut stored = BTreeSet::new();
     for (space, number) in seqs.map(|seq| (Space::Live, seq)).chain(delayed).collect::<Vec<_>>() {
@@ -553,6 +575,7 @@ fn check(shard: &mut Shard, known: &Known, seed: u64) {
             "seed {seed}: a message is there twice"
         );
     }
+
     for payload in
         known.published.union(&known.delivered).filter(|payload| !known.acked.contains(*payload))
     {
@@ -561,6 +584,7 @@ fn check(shard: &mut Shard, known: &Known, seed: u64) {
             "seed {seed}: {payload} was acknowledged or delivered, and is lost"
         );
     }
+
     for payload in &known.settled {
         assert!(
             !stored.contains(payload),

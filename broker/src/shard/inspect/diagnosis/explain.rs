@@ -95,6 +95,7 @@ impl View<'_> {
         } else {
             group_of(self.state, &request.queue, &request.group)?;
         }
+
         let subjects = usize::from(!request.id.is_empty())
             + usize::from(request.seq.is_some())
             + usize::from(!request.ordering_key.is_empty());
@@ -104,6 +105,7 @@ impl View<'_> {
                     not about several",
             ));
         }
+
         if request.ordering_key.len() > KEY_BYTES_MAX {
             let text = format!(
                 "an ordering key has at most {KEY_BYTES_MAX} bytes, this one {}",
@@ -111,6 +113,7 @@ impl View<'_> {
             );
             return Err(ErrorCode::InvalidArgument.with(text));
         }
+
         if !request.id.is_empty() && request.id.len() != MESSAGE_ID_BYTES {
             return Err(ErrorCode::InvalidArgument.with(format!(
                 "a message id has {MESSAGE_ID_BYTES} bytes, this one {}",
@@ -134,8 +137,10 @@ impl View<'_> {
 
     /// What is in the way in each group that is asked about, by the group's name.
     fn heads(&self, id: QueueId, search: &ExplainJob) -> BTreeMap<String, Head> {
-        let (now, state, dispatch, request) =
-            (self.clock.now(), self.state, self.dispatch, &search.request);
+        let now = self.clock.now();
+        let state = self.state;
+        let dispatch = self.dispatch;
+        let request = &search.request;
         let head = |key| match search.seq {
             Some(seq) => {
                 Head { seq: Some(seq), obstacle: dispatch.explain_message(state, now, key, seq) }
@@ -165,6 +170,7 @@ impl View<'_> {
         if let Some(key) = search.delayed {
             return vec![explainer.delayed(key)];
         }
+
         let is_asked = |group: &str| request.group.is_empty() || request.group == group;
         if search.seq.is_none() && !request.id.is_empty() {
             let dead_letters = search
@@ -191,6 +197,7 @@ impl View<'_> {
             }
             return told;
         }
+
         if heads.is_empty() {
             return vec![self.explain_without_group(&explainer, queue, search)];
         }
@@ -280,6 +287,7 @@ impl Reader<'_> {
                 return Ok(Step::Continue(search));
             }
         }
+
         let heads = self.view.heads(id, &search);
         let lanes = self.lanes_of(id, &heads)?;
         let mut explanations = self.view.explanations(id, &search, &heads, &lanes);
@@ -294,6 +302,7 @@ impl Reader<'_> {
                 explanation,
             );
         }
+
         Ok(Step::Done(reply::frame(
             search.requester,
             Opcode::Explained,
@@ -348,13 +357,16 @@ impl Reader<'_> {
         else {
             return Ok(Cursor::Done);
         };
-        let (source, queue) = (source.name.to_string(), dlq.name.to_string());
+
+        let source = source.name.to_string();
+        let queue = dlq.name.to_string();
         let Some(seq) = dlq.messages().next_at(from - base) else {
             return Ok(self
                 .view
                 .next_holder_at(&source, from)
                 .map_or(Cursor::Done, Cursor::DeadLetters));
         };
+
         let decode = |stored: &[u8]| {
             let may_match = search.is_match(stored) || search.seq.is_some();
             may_match
@@ -372,7 +384,8 @@ impl Reader<'_> {
             if header(SOURCE_QUEUE) == Some(source)
                 && (search.seq.is_none() || source_seq == search.seq)
             {
-                let (group, reason) = (header(GROUP), header(REASON).unwrap_or_default());
+                let group = header(GROUP);
+                let reason = header(REASON).unwrap_or_default();
                 search.dead_letters.push(DeadLetter {
                     queue,
                     seq,

@@ -109,6 +109,7 @@ impl<'a> Explainer<'a> {
             told.text.push_str(&format!("; it gets only messages where `{filter}`"));
             told.details.insert("where".to_owned(), filter);
         }
+
         let figures = [
             ("lag", lag),
             ("in_flight", stats.in_flight),
@@ -232,7 +233,8 @@ impl<'a> Explainer<'a> {
     }
 
     fn message_text(&self, group: &str, seq: Seq, obstacle: &Obstacle) -> String {
-        let (text, most) = (self.obstacle_text(group, seq, obstacle), self.max_deliveries(group));
+        let text = self.obstacle_text(group, seq, obstacle);
+        let most = self.max_deliveries(group);
         match (self.has_one_attempt_left(group, seq, obstacle), obstacle) {
             (false, _) => text,
             (true, Obstacle::Leased { .. }) => {
@@ -281,7 +283,8 @@ impl<'a> Explainer<'a> {
                     if *waits { "; it waits in that client, and has not begun" } else { "" };
                 let how = if *is_detached { "detached by" } else { "by" };
                 let alone = if *is_alone { ", alone since it is a suspect" } else { "" };
-                let (who, remaining) = (self.who(*session), duration(*remaining_ms));
+                let who = self.who(*session);
+                let remaining = duration(*remaining_ms);
                 format!(
                     "message {seq} is leased {how} {who} with {remaining} remaining, \
                      {}{alone}{waits}",
@@ -409,8 +412,8 @@ impl<'a> Explainer<'a> {
 /// How a message has ended, by its record.
 pub(in crate::shard) fn finished(record: &wire::Tracked) -> wire::Explanation {
     let wire::Tracked { group, outcome, attempt, error, .. } = record;
-    let (seq, ended_ms) =
-        (record.message.as_ref().map_or(0, |message| message.seq), record.ended_at_ms());
+    let seq = record.message.as_ref().map_or(0, |message| message.seq);
+    let ended_ms = record.ended_at_ms();
     let place = if group.is_empty() { String::new() } else { format!(" in group `{group}`") };
     let attempts =
         if *attempt == 1 { "1 attempt".to_owned() } else { format!("{attempt} attempts") };

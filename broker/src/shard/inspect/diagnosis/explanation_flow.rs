@@ -14,7 +14,8 @@ impl Explainer<'_> {
         seq: Seq,
         obstacle: &Obstacle,
     ) -> Option<(String, Details)> {
-        let (queue, lane) = (&self.queue.name, self.lanes.get(&seq).map_or("", String::as_str));
+        let queue = &self.queue.name;
+        let lane = self.lanes.get(&seq).map_or("", String::as_str);
         let the_lane =
             if lane.is_empty() { "the unnamed lane".to_owned() } else { format!("lane `{lane}`") };
         // Who it is, the name for programs, and the command that does something to it.
@@ -65,8 +66,8 @@ impl Explainer<'_> {
             }
             Obstacle::OverRate { scope, rate, remaining_ms } => {
                 let (who, scope, command) = subject(scope, "update");
-                let (rate, next) =
-                    (qwerq_proto::rate::format(rate.count, rate.span_ms), duration(remaining_ms));
+                let rate = qwerq_proto::rate::format(rate.count, rate.span_ms);
+                let next = duration(remaining_ms);
                 (
                     format!(
                         "the rate {rate} of {who} allows the next delivery in {next}; `{command} \
@@ -80,10 +81,8 @@ impl Explainer<'_> {
                 )
             }
             Obstacle::LowerPriority { priority, ahead } => {
-                let (priority, at_least) = (
-                    priority.number(),
-                    if ahead < AHEAD_COUNTED_MAX as u64 { "" } else { "at least " },
-                );
+                let priority = priority.number();
+                let at_least = if ahead < AHEAD_COUNTED_MAX as u64 { "" } else { "at least " };
                 let go = if ahead == 1 {
                     "message with a higher one goes"
                 } else {

@@ -44,6 +44,7 @@ impl Reader<'_> {
         let Some(entry) = self.read_at(id, hit.place, read)?.flatten() else {
             return Ok(Vec::new());
         };
+
         let entry = wire::Tracked { matched: hit.matched.to_owned(), ..entry };
         let queue = self.view.state.queue(id).expect("the caller has found it");
         Ok(match hit.place {
@@ -87,6 +88,7 @@ impl View<'_> {
                 if queue.options.mode == Mode::Stream { state::STORED } else { state::WAITING };
             return vec![wire::Tracked { state: word.to_owned(), attempt: 1, ..entry }];
         }
+
         let in_group = |group: &Group| {
             self.in_group(GroupKey { queue: queue.id, group: group.id }, seq, entry.clone())
         };
@@ -129,8 +131,8 @@ fn progress_of(set: &Set) -> (Option<u32>, String) {
 
 /// An entry that has only its message.
 fn of_message(mut message: wire::Delivered) -> wire::Tracked {
-    let (payload_bytes, payload_left_out) =
-        (message.payload.len() as u64, message.payload.len() > PAYLOAD_BYTES_MAX);
+    let payload_bytes = message.payload.len() as u64;
+    let payload_left_out = message.payload.len() > PAYLOAD_BYTES_MAX;
     if payload_left_out {
         message.payload = Bytes::new();
     }
@@ -168,6 +170,7 @@ fn of_dead_letter(source: &Queue, holder: &Queue, mut entry: wire::Tracked) -> w
         ..entry
     };
     let seq = header(SOURCE_SEQ).parse().unwrap_or(0);
+
     // A queue with a contract of its own has other numbers for the versions.
     let schema_version = if holder.schemas().active().is_some() {
         version_in(source, holder, message.schema_version)

@@ -65,6 +65,7 @@ impl View<'_> {
             );
             return Err(ErrorCode::InvalidArgument.with(text).detail("field", "value").into());
         }
+
         let max = if find.max == 0 { FOUND_DEFAULT } else { (find.max as usize).min(LISTED_MAX) };
         let job = FindJob::for_value(
             requester,
@@ -103,6 +104,7 @@ impl View<'_> {
                 )
             });
         };
+
         let reach = match info.oldest_ms {
             Some(oldest) => {
                 format!("the records of `{name}` reach back to {}", timestamp::format_ms(oldest))
@@ -151,7 +153,10 @@ impl Reader<'_> {
     ) -> Handled<wire::Found> {
         let mut hits = job.hits.clone();
         hits.sort_by_key(|hit| std::cmp::Reverse(hit.published_at));
-        let (mut entries, mut more, mut bytes, mut read) = (Vec::new(), job.has_more, 0, 0);
+        let mut entries = Vec::new();
+        let mut more = job.has_more;
+        let mut bytes = 0;
+        let mut read = 0;
         for (at, hit) in hits.iter().enumerate() {
             // A dead letter and its record have the same time, and belong together.
             let is_older = at > 0 && hits[at - 1].published_at != hit.published_at;
@@ -168,6 +173,7 @@ impl Reader<'_> {
             meter.count(hit.bytes);
             entries.extend(new);
         }
+
         let mut messages = merged(entries);
         messages.sort_by(|one, other| {
             place_in_time(one).cmp(&place_in_time(other)).then_with(|| one.group.cmp(&other.group))
@@ -181,7 +187,8 @@ impl Reader<'_> {
         messages.drain(..surplus);
         let queue = queue_of(self.view.state, &job.name)?;
         let notes = if messages.is_empty() { self.view.why_not_found(queue) } else { Vec::new() };
-        let (records, find_by) = (self.view.records_info(queue), queue.options.find_by.clone());
+        let records = self.view.records_info(queue);
+        let find_by = queue.options.find_by.clone();
         Ok(wire::Found { messages, more: more || surplus > 0, records, find_by, notes })
     }
 }

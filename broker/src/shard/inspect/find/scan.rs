@@ -191,6 +191,7 @@ impl FindJob {
         {
             return None;
         }
+
         let has_id = self.id.is_some_and(|id| fields.id() == Some(id.0));
         match &self.purpose {
             Purpose::Find { .. } if has_id => Some("id"),
@@ -318,7 +319,8 @@ impl Reader<'_> {
         after: Option<DelayedKey>,
         meter: &mut Meter,
     ) -> Result<(), Fault> {
-        let (mut last, mut candidate) = (None, None);
+        let mut last = None;
+        let mut candidate = None;
         for (key, message) in self
             .view
             .state
@@ -334,6 +336,7 @@ impl Reader<'_> {
                 break;
             }
         }
+
         job.count(meter, 0);
         if let Some((key, hashes)) = candidate {
             self.examine(job, Place::Delayed(key), hashes, meter)?;
@@ -404,6 +407,7 @@ impl Reader<'_> {
             job.go_to(at + 1);
             return Ok(());
         };
+
         job.count(meter, 0);
         for seq in candidates.into_iter().rev() {
             let facts = self.view.state.queue(id).and_then(|queue| queue.messages().get(seq));
@@ -453,6 +457,7 @@ impl Reader<'_> {
                 Place::Stored(_, queue, seq) => self.id_cache.learn((queue, Space::Live), seq, id),
             }
         }
+
         if let Some(hit) = hit {
             job.keep(hit);
         }
@@ -489,7 +494,8 @@ impl Reader<'_> {
 impl<'a> View<'a> {
     /// The queue that is a shelf now, if there is one.
     fn shelf(&self, job: &FindJob, shelf: Shelf) -> Option<&'a Queue> {
-        let (state, queue) = (self.state, self.state.queue(job.queue)?);
+        let state = self.state;
+        let queue = self.state.queue(job.queue)?;
         match shelf {
             Shelf::Queue => Some(queue),
             Shelf::NamedDeadLetters => state.named_dead_letter_queue(queue),

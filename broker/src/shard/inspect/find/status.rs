@@ -82,11 +82,13 @@ impl Reader<'_> {
             entries.extend(self.entries(job.queue, hit, Groups::One(&group))?);
             meter.count(hit.bytes);
         }
+
         // Releases before 0.1.2 wrote dead letters without a group even for messages that some
         // group had acknowledged.
         if entries.iter().any(|entry| entry.outcome == outcome::ACKNOWLEDGED) {
             entries.retain(|entry| entry.state != state::DEAD_LETTER || !entry.group.is_empty());
         }
+
         // A redrive for another group makes a copy that this group has settled from the start. So
         // an entry that says more goes first. After a seek a group has one position again. Then
         // what has not ended goes first, and else the last ending.
@@ -109,6 +111,7 @@ impl Reader<'_> {
         if request.waits && entry.result.is_some() {
             sees_results.clone()?;
         }
+
         let status = response(entry, group, note, sees_results.is_ok());
         if request.waits {
             check_may_succeed(queue, id_of(request)?, &status)?;
@@ -195,8 +198,8 @@ fn check_may_succeed(
     id: MessageId,
     status: &wire::MessageStatusResponse,
 ) -> Result<(), wire::Error> {
-    let (name, wire::MessageStatusResponse { group, note, reason, error, .. }) =
-        (&queue.name, status);
+    let name = &queue.name;
+    let wire::MessageStatusResponse { group, note, reason, error, .. } = status;
     let not_found = |text: String| Err(ErrorCode::MessageNotFound.with(text).detail("queue", name));
     let end = match (status.state.as_str(), status.outcome.as_str()) {
         (state::UNKNOWN, _) => {

@@ -70,7 +70,8 @@ impl Dumps {
             self.0.iter().position(|dump| dump.session == session).and_then(|at| self.0.remove(at));
         let mut dump = match (after, former) {
             (None, _) => {
-                let (end_seq, end_delayed) = (queue.next_seq(), queue.next_delayed());
+                let end_seq = queue.next_seq();
+                let end_delayed = queue.next_delayed();
                 Dump {
                     session,
                     queue: queue.id,
@@ -96,6 +97,7 @@ impl Dumps {
             dump.positions = dump.positions.split_off(&key);
             dump.positions.remove(&key);
         }
+
         if self.0.len() == DUMPS_MAX {
             self.0.pop_front();
         }

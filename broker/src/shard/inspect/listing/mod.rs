@@ -96,7 +96,9 @@ impl Page {
         places: impl Iterator<Item = (Cursor, Option<Listed>)>,
         max: usize,
     ) -> Page {
-        let (mut messages, mut bytes, mut last) = (Vec::new(), 0, None);
+        let mut messages = Vec::new();
+        let mut bytes = 0;
+        let mut last = None;
         for (count, (cursor, listed)) in places.enumerate() {
             bytes += listed.as_ref().map_or(0, |listed| u64::from(listed.size));
             if count == max || (bytes > PAGE_BYTES && !messages.is_empty()) {
@@ -134,6 +136,7 @@ impl Reader<'_> {
             else {
                 continue;
             };
+
             let (seq, due_at_ms) = match cursor {
                 Cursor::Live(seq) => (seq, None),
                 Cursor::Delayed(key) => (0, Some(self.view.clock.wall_at(key.due))),
@@ -143,10 +146,8 @@ impl Reader<'_> {
                 (Space::Delayed, Cursor::Delayed(key)) => key,
                 _ => DelayedKey::of_position(number),
             };
-            let (message, tie) = (
-                Some(wire::Delivered { seq, ..message }),
-                self.view.listed_tie(page.queue, place).unwrap_or_default(),
-            );
+            let message = Some(wire::Delivered { seq, ..message });
+            let tie = self.view.listed_tie(page.queue, place).unwrap_or_default();
             messages.push(wire::StoredMessage {
                 message,
                 due_at_ms,
@@ -168,11 +169,13 @@ impl View<'_> {
             Some(Cursor::Delayed(key)) => Some(key),
             Some(Cursor::Live(_)) => return Err(no_cursor(&peek.after)),
         };
-        let (delayed, max) = (queue.delayed(), (peek.max as usize).clamp(1, LISTED_MAX));
+        let delayed = queue.delayed();
+        let max = (peek.max as usize).clamp(1, LISTED_MAX);
         let place = |(key, message)| (Cursor::Delayed(key), Some(Listed::delayed(key, message)));
         if peek.delay_key.is_empty() {
             return Ok(Page::of(queue.id, delayed.behind(after).map(place), max));
         }
+
         let holder = delayed
             .holder(&peek.delay_key, self.clock.now())
             .and_then(|key| Some((key, delayed.get(key)?)));
@@ -188,7 +191,8 @@ impl View<'_> {
         let part = part.filter(|part| !part.is_dead_letter || holder.is_dlq());
         let parts = set.as_ref().map(wire_parts);
         let part = part.and_then(|part| {
-            let (set, waits_in) = (self.state.set_of(&part)?, self.state.queue(part.queue)?);
+            let set = self.state.set_of(&part)?;
+            let waits_in = self.state.queue(part.queue)?;
             Some(wire::Part {
                 queue: if waits_in.id == queue { String::new() } else { waits_in.name.to_string() },
                 delay_key: waits_in.delayed().delay_key(part.waiting).to_owned(),

@@ -122,7 +122,9 @@ impl Prefetch {
         queue: QueueId,
         messages: impl Iterator<Item = (Seq, usize)>,
     ) -> bool {
-        let (mut parts, mut last, mut all_bytes) = (Vec::<Request>::new(), 0, 0);
+        let mut parts = Vec::<Request>::new();
+        let mut last = 0;
+        let mut all_bytes = 0;
         for (seq, size) in messages {
             if !self.known.is_cached(queue, seq) {
                 match parts
@@ -187,6 +189,7 @@ impl Prefetch {
         if self.wanted.is_empty() {
             return;
         }
+
         if self.worker.is_none() {
             self.worker = Worker::start(self.store.clone(), self.back.clone()).ok();
         }
@@ -195,6 +198,7 @@ impl Prefetch {
             Some(worker) => worker.ask(wanted).err(),
             None => Some(wanted),
         };
+
         // If no thread can be started, the shard reads by itself.
         for Request { queue, from, .. } in refused.into_iter().flatten() {
             let parts = vec![Part { seqs: from..from + WORD, bytes: 0, is_ahead: false }];
@@ -235,8 +239,8 @@ impl Known {
     fn add(&mut self, queue: QueueId, Part { seqs, bytes, is_ahead }: Part) {
         let last = seqs.end - 1;
         for number in seqs.start / WORD..=last / WORD {
-            let (low, high) =
-                (bit(seqs.start.max(number * WORD)), bit(last.min(number * WORD + WORD - 1)));
+            let low = bit(seqs.start.max(number * WORD));
+            let high = bit(last.min(number * WORD + WORD - 1));
             self.words.entry((queue, number)).or_default().cached |= high | (high - low);
         }
         // After a jump nobody knows whether the reader goes on, so it must read half of the part
@@ -327,6 +331,7 @@ mod tests {
             };
             stepped.send(Command::Consume(CLIENT, Box::new(consume)));
         }
+
         credit(&stepped, 0);
         (0..2).for_each(|number| stepped.publish(number, "old", message(10)));
         handle_all(&mut stepped);
@@ -341,6 +346,7 @@ mod tests {
             1,
             "no lease runs while the disk is read"
         );
+
         stepped.shard.leader.dispatch.check_invariants(&stepped.shard.state);
         await_prefetch(&mut stepped);
         assert_eq!(delivered(&stepped).await, [(1, 0), (1, 1), (2, 0), (2, 1)]);
@@ -405,6 +411,7 @@ mod tests {
                 Opcode::QueueInfoResponse as u8,
                 "the replies keep their order"
             );
+
             let messages = if frames[0].opcode == Opcode::ConsumeAck as u8 {
                 assert!(
                     !wire::ConsumeAck::decode(frames[0].payload.clone())
@@ -449,6 +456,7 @@ mod tests {
             while stored(&stepped) != Some(count.into()) {
                 stepped.turn();
             }
+
             stepped.checkpoint();
             let queue = stepped.shard.state.queue_named("old").expect("it was made").id;
             let (back, outcomes) = channel();
@@ -494,6 +502,7 @@ mod tests {
                     "{read} bytes at {seq}"
                 );
             }
+
             assert!(!backlog.is_ready(1_000_000));
             backlog.finish();
             assert!(

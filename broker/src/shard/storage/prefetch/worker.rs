@@ -49,7 +49,8 @@ impl Drop for Worker {
 }
 
 fn work(store: &StoreReader, inbox: &Receiver<Vec<Request>>, back: &Sender<Command>) {
-    let (mut waiting, mut turns) = (BTreeMap::<QueueId, VecDeque<Request>>::new(), VecDeque::new());
+    let mut waiting = BTreeMap::<QueueId, VecDeque<Request>>::new();
+    let mut turns = VecDeque::new();
     loop {
         match if turns.is_empty() {
             inbox.recv().map_err(TryRecvError::from)
@@ -80,13 +81,15 @@ fn work(store: &StoreReader, inbox: &Receiver<Vec<Request>>, back: &Sender<Comma
 /// Reads for one turn. Parts that touch each other become one, so that lanes which are stored mixed
 /// count as one reader in order.
 fn read(store: &StoreReader, requests: &mut VecDeque<Request>) -> Prefetched {
-    let (began, mut done) = (Instant::now(), Prefetched::default());
+    let began = Instant::now();
+    let mut done = Prefetched::default();
     while let Some(Request { queue, from, bytes, is_ahead }) = requests.pop_front() {
         done.requests += 1;
         if done.parts.last().is_some_and(|last| last.seqs.contains(&from)) {
             continue;
         }
         let first = MessageKey { queue: queue.0, space: MessageKey::LIVE, number: from };
+
         // A damaged or missing message counts as prefetched, so that the shard reads it and finds
         // the damage itself.
         let (seqs, bytes) = store.prefetch(first, bytes).unwrap_or((from..from + 1, 0));
@@ -96,6 +99,7 @@ fn read(store: &StoreReader, requests: &mut VecDeque<Request>) -> Prefetched {
             }
             _ => done.parts.push(Part { seqs, bytes, is_ahead }),
         }
+
         if began.elapsed() >= TURN_TIME {
             break;
         }

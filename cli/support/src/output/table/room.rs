@@ -42,6 +42,7 @@ pub(super) fn fit(natural: &[usize], ways: &[(usize, Way)], room: usize) -> Vec<
         };
         gone += 1;
     }
+
     for (column, _) in ways[..gone].iter().rev() {
         let spare = room.saturating_sub(total(&shown));
         if let Some(shown) = &mut shown[*column] {

@@ -233,7 +233,8 @@ impl App {
         self.handles_signals = true;
         let mut signals = Signals::listen().map_err(AppError::Signals)?;
         let (stopper, stop) = Stopper::new();
-        let (control, grace) = (stopper.clone(), self.grace);
+        let control = stopper.clone();
+        let grace = self.grace;
         let told = async move {
             signals.next().await;
             control.stop();
@@ -252,7 +253,8 @@ impl App {
     /// See [`App::run`].
     pub async fn run_until(self, stop: impl Future<Output = ()>) -> Result<(), AppError> {
         let (stopper, heard) = Stopper::new();
-        let (control, grace) = (stopper.clone(), self.grace);
+        let control = stopper.clone();
+        let grace = self.grace;
         let told = async move {
             stop.await;
             control.stop();
@@ -282,7 +284,8 @@ impl App {
 
     async fn work(mut self, stopper: Stopper, stop: Stop) -> Result<(), AppError> {
         self.check()?;
-        let (client, owns_client) = (self.client.clone(), self.owns_client);
+        let client = self.client.clone();
+        let owns_client = self.owns_client;
         let handles_signals = self.handles_signals;
         let registration = client.users().register_app();
         let ready = self.ready.take();
@@ -340,15 +343,18 @@ impl App {
             if let Some(timeout) = worker.timeout.or(self.timeout) {
                 worker = worker.timeout_ms(millis(timeout));
             }
-            let (name, queue) = (worker.name, worker.queue);
+            let name = worker.name;
+            let queue = worker.queue;
             let failed = move |source: Error| AppError::Worker { worker: name, queue, source };
             let running =
                 Running::open(&self.client, worker, Arc::clone(&states)).await.map_err(failed)?;
             let stop = stop.clone();
             parts.push(Box::pin(async move { running.run(stop).await.map_err(failed) }));
         }
+
         for (method, options) in self.methods {
-            let (service, queue) = (method.service(), method.queue());
+            let service = method.service();
+            let queue = method.queue();
             let failed = move |source: Error| AppError::Service { service, queue, source };
             let at_once = options.at_once();
             let responder =

@@ -79,6 +79,7 @@ impl Leases {
                 notes.push((Note { say, leases: leases.to_vec(), outcome: None }, subscription));
             }
         }
+
         for note in state.notes.drain(..) {
             let claim = note.say.settlement().map(|_| 0);
             notes.push((note, claim));

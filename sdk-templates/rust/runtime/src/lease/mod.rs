@@ -360,7 +360,8 @@ impl Leases {
                     state.sweep_due = earlier(state.sweep_due, now + renew_part(length_ms));
                 }
                 state.granted += 1;
-                let (order, stage) = (state.granted, Stage::Waiting);
+                let order = state.granted;
+                let stage = Stage::Waiting;
                 let held = Held {
                     lease,
                     subscription,
@@ -437,6 +438,7 @@ impl Leases {
         if state.sweep_due.is_none_or(|due| now < due) {
             return ran_out;
         }
+
         let mut due: Vec<(u64, Say, LeaseId)> = Vec::new();
         let mut over: Vec<u32> = Vec::new();
         let mut next: Option<Instant> = None;
@@ -449,6 +451,7 @@ impl Leases {
                 }
                 continue;
             }
+
             if !held.renew {
                 continue;
             }
@@ -469,6 +472,7 @@ impl Leases {
                 }
                 held.renew = !is_last;
             }
+
             if is_last {
                 next = if held.renew { earlier(next, held.ends_at()) } else { next };
                 continue;
@@ -484,6 +488,7 @@ impl Leases {
             }
             next = earlier(next, now + part);
         }
+
         state.sweep_due = next;
         over.into_iter().for_each(|slot| state.lose_slot(slot));
         due.sort_unstable_by_key(|(order, ..)| *order);
@@ -662,7 +667,9 @@ impl State {
             // A closing client may be waiting for this message.
             return true;
         };
-        let (lease, order) = (held.lease, held.order);
+
+        let lease = held.lease;
+        let order = held.order;
         match held.stage {
             _ if held.keep == Keep::Detached => {
                 self.free(slot);
@@ -699,6 +706,7 @@ impl State {
                 None => eldest.push((number, held.order)),
             }
         }
+
         let mut counted = std::mem::take(&mut self.counted);
         counted.retain(|number| eldest.iter().any(|(known, _)| known == number));
         self.end_all(which, |held| {

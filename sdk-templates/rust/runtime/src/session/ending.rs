@@ -41,6 +41,7 @@ impl Session {
         if self.resumable.shutdown.as_ref().is_some_and(|shutdown| shutdown.is_over(now)) {
             return Some(Exit::Unconfirmed);
         }
+
         match &mut self.phase {
             Phase::Running => None,
             Phase::Draining { until, leader, given_back } => {
@@ -67,6 +68,7 @@ impl Session {
         if !claims {
             lose_leases(&self.shared, &self.leases);
         }
+
         let mut sent: Vec<Sent> = self.sent.into_values().collect();
         sent.sort_by_key(|sent| sent.end);
         // Either a caller receives an error below, or an acknowledged message may be redelivered.
@@ -102,6 +104,7 @@ impl Session {
                 What::Note(note) => fail_note(note, &Error::Disconnected { maybe_stored }),
             }
         }
+
         if claims {
             let mut repeats = self.recent.into_repeats(now);
             repeats.extend(self.leases.suspend(extensions));
@@ -109,6 +112,7 @@ impl Session {
             self.resumable.carried =
                 Some(Carried { leases: self.leases, repeats, awaits_confirmation });
         }
+
         for (_, later) in self.later {
             match later {
                 Later::Publish(publish_queue, batch) => batches.push((publish_queue, batch)),
@@ -118,12 +122,14 @@ impl Session {
                 Later::Consume(_) => {}
             }
         }
+
         put_back(batches, &mut self.resumable.publish_queues);
         // These commands refer to state that ended with the connection.
         self.resumable.commands.retain(|command| !matches!(command, Command::Post { .. }));
         if let Some(shutdown) = self.resumable.shutdown.as_mut().filter(|_| unconfirmed) {
             shutdown.lose();
         }
+
         for (_, ended) in self.resumable.open.extract_if(.., |_, opened| opened.ending) {
             ended.open.buffer.end(None);
         }
@@ -142,6 +148,7 @@ impl Session {
         for note in carried.repeats {
             self.say_claiming(note, Some(0));
         }
+
         for (note, claim) in self.leases.resume(now) {
             self.say_claiming(note, claim);
         }
@@ -225,6 +232,7 @@ impl Session {
         if !shutdown.ends_work(Instant::now(), self.shared.is_busy(), expecting) {
             return;
         }
+
         self.shared.close();
         let (commands, publish_queues) = self.shared.take();
         self.resumable.commands.extend(commands);
@@ -247,6 +255,7 @@ impl Session {
         {
             return;
         }
+
         if self.unconfirmed {
             // An empty confirmed ack acts as a barrier for all earlier settlements.
             self.say(Note {

@@ -160,8 +160,8 @@ impl Session {
         shared.set_frame_room(
             agreed.max_frame_bytes.saturating_sub(FRAME_OVERHEAD_BYTES).max(1024) as usize,
         );
-        let (held, has_0_1_1) =
-            (Arc::clone(&shared.messages_held), agreed.features.has(Feature::V0_1_1));
+        let held = Arc::clone(&shared.messages_held);
+        let has_0_1_1 = agreed.features.has(Feature::V0_1_1);
         let leases = Arc::new(Leases::new(
             Arc::clone(&shared.wake_up),
             shared.settings.max_lease,
@@ -199,6 +199,7 @@ impl Session {
         for number in numbers {
             session.send_consume(number);
         }
+
         if session.agreed.cluster && !session.shared.settings.any_node {
             session.ask_who_is_there();
         }
@@ -302,6 +303,7 @@ impl Session {
                 self.agreed.silence
             )));
         }
+
         if let Phase::Draining { until, given_back: given_back @ false, .. } = &mut self.phase
             && now >= *until
         {
@@ -309,6 +311,7 @@ impl Session {
             // Release explicitly, because a plain disconnect would count as a failed attempt.
             self.leases.release_all(self.agreed.claims);
         }
+
         self.sweep_leases(now);
         self.time_publishes(now);
         self.shared.log.flush();
@@ -326,6 +329,7 @@ impl Session {
                 Later::Consume(number) => self.send_consume(number),
             }
         }
+
         if self.asks_at().is_some_and(|due| due <= now) {
             self.ask_who_is_there();
         }
@@ -359,6 +363,7 @@ impl Session {
                 reason: SNOOZED_AND_COUNTED.to_owned(),
             });
         }
+
         let id = note.outcome.is_some().then(|| self.shared.next_request());
         let before = self.out.len();
         note.encode(&mut self.out, id, claim);
@@ -366,6 +371,7 @@ impl Session {
         if note.say.settlement().is_some() {
             self.settled = self.queued;
         }
+
         if id.is_some() {
             (self.unconfirmed, self.unconfirmed_ack) = (false, false);
         } else {
@@ -445,12 +451,14 @@ impl Session {
             drop(request.reply.send(Err(Error::Closed)));
             return;
         }
+
         if let Some(needed) =
             request.needed.filter(|needed| !self.agreed.features.has(needed.feature))
         {
             drop(request.reply.send(Err(feature::unsupported(needed.what, false))));
             return;
         }
+
         if request.payload.len() + 4 > self.agreed.max_frame_bytes as usize {
             let text = format!(
                 "a request of {} bytes is over the broker's frame limit",

@@ -102,6 +102,7 @@ impl Session {
             resolve_all(&self.shared, &batch, &Error::local(ErrorCode::MessageTooLarge, text));
             return;
         }
+
         let id = self.shared.next_request();
         let before = self.out.len();
         publish_frame::encode(&mut self.out, id, &publish_queue, &batch, bytes);
@@ -119,12 +120,14 @@ impl Session {
         now: Instant,
     ) -> Result<(), Error> {
         if ack.results.len() != batch.entries.len() {
-            let (got, wanted) = (ack.results.len(), batch.entries.len());
+            let got = ack.results.len();
+            let wanted = batch.entries.len();
             resolve_all(&self.shared, &batch, &Error::Disconnected { maybe_stored: true });
             return Err(Error::protocol(format_args!(
                 "PUBLISH_ACK has {got} results for {wanted} messages"
             )));
         }
+
         if ack.contract_unknown {
             self.shared.log.contract_unknown(&publish_queue.queue);
         }
@@ -140,6 +143,7 @@ impl Session {
             }
             return Ok(());
         }
+
         let again = batch.refused < OVERLOADED_RETRIES_MAX && !batch.atomic;
         let retried = |result: &Result<_, Error>| {
             again && matches!(result, Err(error) if is_overloaded(error))

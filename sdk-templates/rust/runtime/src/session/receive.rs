@@ -107,6 +107,7 @@ impl Session {
                         lease.error.map_or_else(Error::stale_lease, Error::from),
                     );
                 }
+
                 if let Some(error) = refused.get(&0) {
                     self.log_refused_result(&note, error);
                 }
@@ -144,6 +145,7 @@ impl Session {
             self.depose(&error);
             return Ok(());
         }
+
         let Some(sent) = self.forget(id) else {
             return Ok(());
         };

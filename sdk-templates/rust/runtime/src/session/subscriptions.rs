@@ -39,6 +39,7 @@ impl Session {
                 Instant::now(),
             );
         }
+
         if matches!(&opened.open.buffer, AnyBuffer::Deliveries(buffer) if buffer.returns_results)
             && !self.agreed.features.has(Feature::V0_1_1)
         {
@@ -48,6 +49,7 @@ impl Session {
                 Instant::now(),
             );
         }
+
         let credit = match &opened.open.buffer {
             AnyBuffer::Deliveries(buffer) => buffer.credit(),
             AnyBuffer::Calls(_) => None,
@@ -107,12 +109,14 @@ impl Session {
             answer(reply, Ok(()));
             return;
         };
+
         opened.ending = true;
         if let AnyBuffer::Deliveries(buffer) = &opened.open.buffer {
             // Call buffers stay open until the broker confirms, so that calls in transit are
             // answered.
             buffer.end(None);
         }
+
         // Return leases individually, because only some of them use up an attempt.
         self.leases.leave_subscription(number, keep_leases);
         let id = self.shared.next_request();
@@ -157,6 +161,7 @@ impl Session {
         if let (Some(buffer), Some(searched)) = (buffer, searched) {
             buffer.add_unevaluated(searched);
         }
+
         let queue = buffer.map_or_else(|| Arc::from(""), |buffer| Arc::clone(&buffer.queue));
         let deliveries = self.leases.deliveries(&queue, arrivals, Some(number), Keep::Renewed, now);
         match buffer.filter(|_| opened.is_some_and(|opened| !opened.ending)) {
@@ -197,6 +202,7 @@ impl Session {
             self.put(Opcode::CallResponse, None, &call::not_started(call.call_id));
             return Ok(());
         }
+
         let call = Call::new(call, Arc::downgrade(&self.shared), now);
         let unwanted = match buffer {
             Some(AnyBuffer::Calls(buffer)) => {

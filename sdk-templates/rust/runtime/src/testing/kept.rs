@@ -168,7 +168,8 @@ impl Kept {
         if let Some(place) = self.original(&outgoing) {
             return wire::PublishResult { duplicate: true, ..self.messages[place].receipt(place) };
         }
-        let (place, options) = (self.messages.len(), &outgoing.message.options);
+        let place = self.messages.len();
+        let options = &outgoing.message.options;
         let part = options.flow().and_then(|flow| flow.part.as_ref());
         let part_of = match part.map(|part| self.bind(&outgoing.queue, part)).transpose() {
             Ok(bound) => bound.flatten(),
@@ -293,6 +294,7 @@ impl Kept {
                         .detail("error", error);
                     return Err(Box::new(failed.detail("attempt", attempts)));
                 }
+
                 (status.attempt, status.error, status.reason) =
                     (*attempts, error.clone(), reason.to_owned());
                 outcome::DEAD_LETTERED.clone_into(&mut status.outcome);

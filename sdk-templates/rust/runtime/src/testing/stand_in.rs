@@ -150,7 +150,8 @@ impl StandIn {
     /// # Panics
     /// Does not panic in practice, because the in-memory connection cannot fail.
     pub async fn connect(self) -> (Client, Outbox) {
-        let (outbox, methods) = (Outbox::default(), Arc::new(self.methods));
+        let outbox = Outbox::default();
+        let methods = Arc::new(self.methods);
         let workers: Arc<[TestWorker]> = self.workers.into();
         let dial = Dial::new({
             let outbox = outbox.clone();
@@ -199,7 +200,8 @@ impl Connection {
             writer.shutdown().await
         };
         let read = async move {
-            let (decoder, mut input) = (FrameDecoder::new(MAX_FRAME_BYTES), BytesMut::new());
+            let decoder = FrameDecoder::new(MAX_FRAME_BYTES);
+            let mut input = BytesMut::new();
             loop {
                 while let Some(frame) = decoder.decode(&mut input).map_err(io::Error::other)? {
                     let opcode = Opcode::from_u8(frame.opcode)
@@ -312,7 +314,8 @@ fn work(outbox: &Outbox, workers: &Arc<[TestWorker]>) {
     for (number, worker) in workers.iter().enumerate() {
         let begun = outbox.0.lock().begin(worker.worker().queue());
         for (place, parcel) in begun {
-            let (outbox, workers) = (outbox.clone(), Arc::clone(workers));
+            let outbox = outbox.clone();
+            let workers = Arc::clone(workers);
             tokio::spawn(async move {
                 // A worker with missing state panics. Report that as the message's failure.
                 let ended = caught(workers[number].deliver_until_settled(parcel)).await;

@@ -184,7 +184,9 @@ impl TestWorker {
     /// # Panics
     /// Same as [`TestWorker::deliver`], and when the handler snoozes the message 1,000 times.
     pub async fn deliver_until_settled(&self, parcel: Parcel) -> (Vec<Handled>, Fate) {
-        let (mut parcel, mut attempts, mut snoozes) = (parcel, Vec::new(), 0);
+        let mut parcel = parcel;
+        let mut attempts = Vec::new();
+        let mut snoozes = 0;
         loop {
             let handled = self.deliver(parcel.clone()).await;
             attempts.push(handled.clone());

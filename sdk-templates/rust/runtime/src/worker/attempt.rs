@@ -138,11 +138,13 @@ pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
         // The handler may block the thread that would write the report.
         let _ = turn::ask(&shared, false).await;
     }
+
     // A signal may have come in that turn.
     if ctx.is_stopping() || !ctx.begin(now) {
         ctx.settle(Say::Settle(Settlement::Release));
         return;
     }
+
     let unfinished = Unfinished(&ctx, &worker);
     if let Some(contract) = &worker.contract {
         oneofs::check(&shared.log, contract, worker.oneofs, ctx.id(), ctx.payload());
@@ -151,6 +153,7 @@ pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
         run(&worker, &shared.settings.hooks, &ctx).await.1.map_err(Failure::with_error_type);
     let result = result_of(&worker, &ctx)
         .map(|result| AckResult { contract: worker.options.contract, ..*result });
+
     // A refused result dead-letters the message even if a hook overrides the failure.
     let is_refused = result.as_ref().is_some_and(|result| result.reason.is_some());
     match if is_refused { Ok(()) } else { ended } {

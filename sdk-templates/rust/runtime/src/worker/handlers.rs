@@ -83,7 +83,8 @@ impl Hasher for IdHasher {
 impl Handlers {
     pub(crate) fn new(worker: Arc<Worker>, shared: Arc<Shared>) -> Handlers {
         stack::note_panics();
-        let (timer, taken_back) = (Box::pin(tokio::time::sleep(YEAR)), shared.add_worker());
+        let timer = Box::pin(tokio::time::sleep(YEAR));
+        let taken_back = shared.add_worker();
         Handlers {
             worker,
             shared,
@@ -195,7 +196,8 @@ impl Handlers {
     }
 
     fn cancel_late(&mut self, now: Instant) {
-        let (worker, mut next) = (&self.worker, now + YEAR);
+        let worker = &self.worker;
+        let mut next = now + YEAR;
         let late = self.running.extract_if(|_, Handler { ctx, .. }| {
             let Some(begun_at) = ctx.begun_at() else {
                 next = next.min(now + LOOK_AGAIN);
@@ -209,6 +211,7 @@ impl Handlers {
                 }
                 return true;
             }
+
             let timeout_at = worker.timeout.map(|timeout| begun_at + timeout);
             let lease_ends_at = ctx.last_lease_ends_at(now);
             let reason = match worker.timeout {
@@ -253,7 +256,9 @@ impl Handlers {
         for (_, (Handler { ctx, task, .. }, _)) in
             self.cancelled.extract_if(|_, (_, stuck_at)| *stuck_at <= now)
         {
-            let (name, queue, id) = (self.worker.name, ctx.queue(), ctx.id());
+            let name = self.worker.name;
+            let queue = ctx.queue();
+            let id = ctx.id();
             self.shared.log.warn(format_args!(
                 "handler {name} of queue {queue} is stuck with message {id}: it still runs \
                  {STUCK_AFTER:?} after it was cancelled"

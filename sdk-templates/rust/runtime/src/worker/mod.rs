@@ -82,7 +82,8 @@ impl Worker {
         check: fn(&States) -> Result<(), MissingState>,
         handle: impl Fn(Ctx) -> Attempting + Send + Sync + 'static,
     ) -> Worker {
-        let (options, place) = (ConsumeOptions::default(), Location::caller());
+        let options = ConsumeOptions::default();
+        let place = Location::caller();
         Worker {
             name,
             place,

@@ -76,6 +76,7 @@ impl Running {
                 () = &mut abandoned => break,
             }
         }
+
         if stop.is_abandoned() {
             handlers.abort();
         }
@@ -113,6 +114,7 @@ impl Running {
                     None => return Ok(()),
                 },
             };
+
             // Fills all free places in one round, which is much cheaper than a round for each.
             while handlers.has_room()
                 && let Some((delivery, slot)) = next.take().or_else(|| self.try_next())

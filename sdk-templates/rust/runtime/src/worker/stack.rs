@@ -45,7 +45,8 @@ pub(crate) fn line(place: &Location<'_>) -> String {
 
 /// The program's frames of the backtrace in an error's debug form; empty if there is none.
 pub(crate) fn frames(debug: &str) -> String {
-    let (mut frames, mut is_wanted) = (String::new(), false);
+    let mut frames = String::new();
+    let mut is_wanted = false;
     for line in debug
         .rsplit_once(BACKTRACE_TITLE)
         .map_or("", |(_, backtrace)| backtrace)

@@ -28,7 +28,8 @@ pub(super) fn type_name<'a>(schema: &'a LinkedFiles, field: &Field) -> Option<&'
 
 pub(super) fn check(found: &mut Findings, schema: &LinkedFiles, field: &Field, syntax: Syntax) {
     let own = |feature: &str| own_feature(&field.options, Options::Field, feature);
-    let (entry, is_repeated) = (entry(schema, field), field.label == Label::Repeated);
+    let entry = entry(schema, field);
+    let is_repeated = field.label == Label::Repeated;
     let is_message = matches!(field.kind, FieldType::Message(_) | FieldType::Group(_));
     let is_string = |field: &Field| field.kind == FieldType::String;
     let has_strings =
@@ -43,7 +44,8 @@ pub(super) fn check(found: &mut Findings, schema: &LinkedFiles, field: &Field, s
         is_implicit(field)
             && matches!(field.kind, FieldType::Enum(at) if schema.enumeration(at).closed)
     };
-    let (presence, encoding) = (own("field_presence"), own("repeated_field_encoding"));
+    let presence = own("field_presence");
+    let encoding = own("repeated_field_encoding");
     let rules = [
         (
             varint(&field.options, PACKED).is_some(),

@@ -83,7 +83,8 @@ pub(crate) fn check(files: &EditionFiles) -> Result<Report, SchemaError> {
     for (at, (raw, linked)) in files.raw_files.iter().zip(&files.schema.files).enumerate() {
         let file = FileDescriptor::decode(raw.clone()).map_err(not_a_set)?;
         let services = Services::decode(raw.clone()).map_err(not_a_set)?.service;
-        let (syntax, found) = (linked.syntax, Findings::default());
+        let syntax = linked.syntax;
+        let found = Findings::default();
         let mut walk = EditionWalk {
             files,
             references: &references,
@@ -130,6 +131,7 @@ impl EditionWalk<'_> {
                 "a file cannot make all fields required; set `LEGACY_REQUIRED` on each field",
             );
         }
+
         if self.syntax.is_edition() && flag(&options, JAVA_STRING_CHECK_UTF8) {
             self.found.add(
                 &[part::OPTIONS, 27],
@@ -137,6 +139,7 @@ impl EditionWalk<'_> {
                 `features.(pb.java).utf8_validation`",
             );
         }
+
         if !file.package.is_empty() {
             self.name(PACKAGE, &file.package, Style::Lower, styled);
         }
@@ -162,11 +165,13 @@ impl EditionWalk<'_> {
     }
 
     fn message(&mut self, scope: &str, message: &MessageDescriptor, styled: bool) {
-        let (full_name, schema) = (join(scope, &message.name), &self.files.schema);
+        let full_name = join(scope, &message.name);
+        let schema = &self.files.schema;
         // A map entry is checked with its field.
         let Some(linked) = schema.find_message(&full_name).map(|at| schema.message(at)) else {
             return;
         };
+
         let styled =
             self.options(part::MESSAGE_OPTIONS, Options::Message, &message.options, styled);
         self.name(part::NAME, &message.name, Style::Title, styled);
@@ -269,6 +274,7 @@ impl EditionWalk<'_> {
         {
             return;
         }
+
         let file = &self.files.schema.files[definer].name;
         if !self.references.imports_types(self.at, file) {
             self.found.add(

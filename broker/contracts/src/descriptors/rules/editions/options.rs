@@ -60,6 +60,7 @@ impl Check<'_> {
                     format!("`{name}` cannot be set on {here}; set it on {}", allowed.join(" or ")),
                 );
             }
+
             self.support(declared.support, || format!("`{name}`"));
             match (declared.kind, field.value) {
                 (
@@ -91,7 +92,8 @@ impl Check<'_> {
     }
 
     fn support(&mut self, support: Support, what: impl Fn() -> String) {
-        let (edition, name) = (u64::from(self.syntax.edition().unsigned_abs()), self.syntax.name());
+        let edition = u64::from(self.syntax.edition().unsigned_abs());
+        let name = self.syntax.name();
         if support.introduced.is_some_and(|introduced| edition < introduced) {
             self.found.add(
                 &[],

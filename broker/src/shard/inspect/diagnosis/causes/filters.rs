@@ -45,6 +45,7 @@ impl View<'_> {
                 .remedy(remedy::filters(&queue.name));
             return;
         };
+
         report
             .in_group(&group.name, true)
             .text(" gets messages that its filter cannot evaluate")

@@ -29,7 +29,8 @@ impl Reader<'_> {
         };
         let (ordering_key, lane) = self.key_and_lane(id, seq)?;
         let queue = self.view.troubled(id);
-        let (group, age_ms) = (&queue.groups()[&group], symptom.age_ms);
+        let group = &queue.groups()[&group];
+        let age_ms = symptom.age_ms;
         report
             .in_group(&group.name, queue.groups().len() > 1)
             .since(self.view.clock.wall_at(symptom.since));
@@ -137,6 +138,7 @@ impl View<'_> {
         if let Some(oldest) = oldest.filter(|oldest| waiting > 1 && *oldest != age(age_ms)) {
             report.text(format!(", the oldest for {oldest}"));
         }
+
         match self.last_consumer(queue, group) {
             Some((last, true)) => report
                 .text(". The last consumer was ")
@@ -146,6 +148,7 @@ impl View<'_> {
                 report.text(". The last consumer was ").client(last).text("; start it again.")
             }
             None => report.text(". The broker knows of none so far; start one."),
+
         };
         report
             .detail("waiting", waiting)
@@ -171,6 +174,7 @@ impl View<'_> {
         if !key.is_empty() {
             report.text(" of key ").name(key).detail("key", key);
         }
+
         report.text(" for ").figure(age(age_ms)).text(", and keeps extending its lease.");
         let behind =
             self.dispatch.waiting_behind(GroupKey { queue: queue.id, group: group.id }, seq);
@@ -182,6 +186,7 @@ impl View<'_> {
                 ))
                 .detail("behind", behind);
         }
+
         report.text(" Restart that consumer, or take the message from it.");
         report.detail("seq", seq);
         for verb in ["retry", "reject", "show"] {
@@ -211,6 +216,7 @@ impl View<'_> {
                 (_, error) => report.text(" with ").quote(error),
             };
         }
+
         report.text(".");
         for verb in ["reject", "retry", "drop"] {
             report.remedy(remedy::message(verb, &queue.name, &group.name, seq));
@@ -247,6 +253,7 @@ fn at_limit(report: &mut Report, queue: &Queue, group: &Group, obstacle: Obstacl
         Scope::Lane | Scope::LaneOfQueue => {
             report.text("the lane ").name(lane).detail("lane", lane)
         }
+
     };
     report.text(format!(" {limit}."));
     if let Some(remedy) =

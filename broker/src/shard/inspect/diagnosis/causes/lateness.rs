@@ -16,6 +16,7 @@ impl View<'_> {
         let span_ms = self.ago_ms(settled.since).max(1);
         let arrived =
             queue.messages().first_since(settled.since).map_or(0, |first| queue.next_seq() - first);
+
         // The broker does not know how many of the new messages are for a group with a filter.
         let has_trend = settled.count > 0 && group.filter().is_none();
         report.text(" has a backlog of ").figure(age(age_ms)).detail("waiting", queue.lag(group));
@@ -26,6 +27,7 @@ impl View<'_> {
                 rate(arrived.abs_diff(settled.count), span_ms)
             ));
         }
+
         report.end_title(": ");
         let is_of_group =
             |consumer: &Consumer| consumer.queue == queue.id && consumer.group == Some(group.id);
@@ -43,6 +45,7 @@ impl View<'_> {
             ))),
             (true, None) => drop(report.text("no consumer has settled a message yet.")),
         }
+
         if self.dispatch.is_held_up_by_keys(key) {
             report
                 .text(" Its messages wait for their ordering keys, so more consumers do not help.");
@@ -52,6 +55,7 @@ impl View<'_> {
                 .text(format!(" It needs {} such consumers.", count(needed)))
                 .detail("consumers_needed", needed);
         }
+
         report.remedy(remedy::explain(&queue.name, &group.name)).remedy(remedy::messages(
             "in-flight",
             &queue.name,
@@ -66,6 +70,7 @@ impl View<'_> {
         else {
             return;
         };
+
         report.client(self.client_name(slowest.subscription.session).unwrap_or_default());
         if consumers.len() > 1 {
             report.at(self.client_address(slowest.subscription.session));
@@ -74,6 +79,7 @@ impl View<'_> {
                 counted(consumers.len() as u64, "consumer", "consumers")
             ));
         }
+
         match slowest.settled.mean_worked_ms() {
             _ if slowest.bounds.messages == 0 => report.text(" asks for no messages."),
             _ if slowest.silent => report.text(" has let a lease expire, and does not answer."),

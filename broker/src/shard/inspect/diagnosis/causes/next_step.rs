@@ -26,10 +26,9 @@ impl Reader<'_> {
     ) -> Result<(), Fault> {
         let queue = self.view.troubled(id);
         let surroundings = Surroundings::of_refusals(&self.view.parts.metrics, &queue.name);
-        let (name, found) = (
-            queue.name.clone(),
-            troubles::troubles(&self.view.queue_stats(queue, true), None, &surroundings).troubles,
-        );
+        let name = queue.name.clone();
+        let found =
+            troubles::troubles(&self.view.queue_stats(queue, true), None, &surroundings).troubles;
         let of_publishers =
             found.iter().find(|trouble| is_about_groups && is_of_publishers(**trouble));
         let of_publishers =
@@ -47,6 +46,7 @@ impl Reader<'_> {
                     .push(trouble);
             }
         }
+
         let mut causes = 0;
         for (at, explanation) in explanations.iter_mut().enumerate() {
             let head = heads
@@ -63,6 +63,7 @@ impl Reader<'_> {
                 _ => None,
             };
             let of_group = of_groups.get(&explanation.group).map_or(&[][..], Vec::as_slice);
+
             // What an operator has set keeps its own next step, whatever else is wrong with the
             // group.
             let other = |head: &Head| {
@@ -79,6 +80,7 @@ impl Reader<'_> {
                     has_trouble = true;
                 }
             }
+
             if let Some(cause) = &of_publishers {
                 if explanation.cause == Obstacle::Idle.name()
                     && cause.kind == Trouble::Refused(0).kind()
@@ -93,6 +95,7 @@ impl Reader<'_> {
                     add(explanation, cause, !has_trouble);
                 }
             }
+
             if let Some(cause) = of_sets.as_ref().filter(|_| at < CAUSES_MAX) {
                 let is_idle = explanation.next.is_none() || explanation.cause == "no-group";
                 add(explanation, cause, is_idle && !has_trouble && of_publishers.is_none());

@@ -26,10 +26,8 @@ const SAMPLE_BYTES_MAX: u64 = 256 << 10;
 impl View<'_> {
     pub(super) fn publishers(&self, report: &mut Report, queue: &Queue, trouble: Trouble) {
         let (option, limit) = nearest_limit(queue);
-        let (refusals, raise) = (
-            self.parts.metrics.refusals_of(&queue.name),
-            remedy::raise(&queue.name, option, limit),
-        );
+        let refusals = self.parts.metrics.refusals_of(&queue.name);
+        let raise = remedy::raise(&queue.name, option, limit);
         describe_publishers(
             report,
             trouble,
@@ -90,6 +88,7 @@ impl View<'_> {
         if pause != Pause::UNTIL_RESUMED {
             report.text(format!(" for another {}", age(pause.0.saturating_sub(now))));
         }
+
         // The time of the pause is not stored. What matters is since when messages wait.
         if let Some(oldest) = oldest.filter(|_| waiting > 0) {
             report.end_title(": ").text(format!(
@@ -99,6 +98,7 @@ impl View<'_> {
             ));
             report.since(self.clock.wall_at(oldest));
         }
+
         report.text(".");
         if let others @ 1.. = group.map_or(0, |_| groups.count() as u64) {
             report.text(format!(
@@ -132,11 +132,13 @@ impl View<'_> {
         if let Some(oldest) = arrival(queue, 0) {
             report.text(format!(" The oldest message is {} old.", age(self.ago_ms(oldest))));
         }
+
         if let Some(newest) =
             arrival(queue, queue.next_seq().saturating_sub(1)).filter(|_| percent >= 100)
         {
             report.since(self.clock.wall_at(newest));
         }
+
         report.remedy(remedy::raise(&queue.name, option, limit)).remedy(remedy::of_queue(
             "explain",
             "Explain",
@@ -158,6 +160,7 @@ impl View<'_> {
             ));
             report.since(self.clock.wall_at(oldest));
         }
+
         report.text(". Start a consumer, or check the name of the queue in its publishers.");
         report.remedy(remedy::peek(&queue.name)).remedy(remedy::of_queue(
             "schema-clients",
@@ -197,6 +200,7 @@ impl View<'_> {
         if let Some((_, key)) = ahead().max_by_key(|(ahead_ms, _)| *ahead_ms) {
             report.text(", and ").name(&key.1).text(" waits for it").detail("schedule", &key.1);
         }
+
         report.text(".");
         if let others @ 1.. = (ahead().count() as u64).saturating_sub(1) {
             report.text(format!(
@@ -204,6 +208,7 @@ impl View<'_> {
                 counted(others, "more schedule rests", "more schedules rest")
             ));
         }
+
         report.text(
             " If the clock is right now, let the schedules begin anew. They may then \
             publish a time again.",
@@ -265,6 +270,7 @@ impl Reader<'_> {
                         count(times),
                         count(read)
                     )),
+
                 };
                 match reason.as_str() {
                     _ if example.is_empty() => report.quote(&reason),
@@ -273,6 +279,7 @@ impl Reader<'_> {
                 };
             }
         }
+
         report
             .text(".")
             .remedy(remedy::dead_letters_by_error(&name))
@@ -308,12 +315,14 @@ impl Reader<'_> {
             messages.next_at(seq + 1)
         });
         let seqs: Vec<_> = seqs.zip(0..SAMPLE_MAX).map(|(seq, _)| seq).collect();
-        let (mut errors, mut read_bytes) = (Tally::default(), 0);
+        let mut errors = Tally::default();
+        let mut read_bytes = 0;
         for seq in seqs.into_iter().rev() {
             self.read_message((id, Space::Live), seq, |stored| {
                 read_bytes += stored.len() as u64;
                 let header = |name| Fields::of(stored).header(name).unwrap_or_default().to_owned();
-                let (reason, example) = (header(REASON), header(ERROR));
+                let reason = header(REASON);
+                let example = header(ERROR);
                 let error = example.clone();
                 errors.add(wire::DeadLetterKind {
                     reason,
@@ -337,7 +346,8 @@ fn nearest_limit(queue: &Queue) -> (&'static str, u64) {
     let share = |value: u64, limit: u64| {
         (u128::from(value) * 10_000).checked_div(limit.into()).unwrap_or(0)
     };
-    let (max_messages, max_bytes) = (queue.options.max_messages, queue.options.max_bytes);
+    let max_messages = queue.options.max_messages;
+    let max_bytes = queue.options.max_bytes;
     if share(queue.stored_bytes(), max_bytes) > share(queue.stored_messages(), max_messages) {
         ("max_bytes", max_bytes)
     } else {

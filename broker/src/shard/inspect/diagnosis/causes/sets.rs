@@ -67,6 +67,7 @@ impl View<'_> {
                     Some(remedy::release(&queue.name, queue.delayed().delay_key(waiting)));
             }
         }
+
         explanation.text = format!(
             "the message {state}: {}; its deadline is in {}",
             facts.join(", "),
