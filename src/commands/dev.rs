@@ -162,11 +162,12 @@ fn announce(addresses: &Addresses) {
     output::note("watching for changes; press Ctrl-C to stop");
 }
 
-/// Applies before it generates, so that a program that restarts on new code finds its contract.
+/// Applies the project and then generates its code, so that a program that restarts on the new code
+/// finds its contract already registered.
 fn update(config: &Path, broker: &BrokerArgs) {
     let outcome = Project::load(config, broker).and_then(|project| {
         // Apply first, so that a foreign queue is created in its declared mode. A filter on such a
-        // queue needs its contract, and so a second attempt.
+        // queue fails until the contract is registered, so apply again after that.
         let mut applied = in_development::run(config, broker);
         let foreign = project.foreign_contracts();
         if !foreign.is_empty() {

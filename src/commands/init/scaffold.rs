@@ -39,7 +39,7 @@ struct Template {
     programs: &'static [(&'static str, &'static str)],
     install: &'static [&'static str],
     run: [&'static str; 3],
-    /// The values of further placeholders.
+    /// The values of the language's own placeholders.
     values: Vec<(&'static str, String)>,
 }
 
