@@ -12,16 +12,16 @@ use crate::cores::Cores;
 use crate::load::Until;
 use crate::machine::Probe;
 
-/// Bytes of a count of messages.
+/// Size of a reply, which is the number of appended messages.
 const COUNT_BYTES: usize = 4;
 
-/// Most bytes that are appended at once.
+/// Maximum bytes in one append.
 const APPENDED_BYTES_MAX: usize = 4 << 20;
 
 /// The results of one run.
 pub(crate) struct Appended {
     pub(crate) messages: u64,
-    /// Appends, each with its sync.
+    /// Number of appends. Each one is followed by a sync.
     pub(crate) commits: u64,
     pub(crate) elapsed: Duration,
 }

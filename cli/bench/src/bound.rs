@@ -18,7 +18,8 @@ pub(crate) struct Bounds {
     bounds: Vec<Bound>,
 }
 
-/// `figure` at least or at most `factor * of + plus`; without `of` the factor is the limit itself.
+/// Requires `figure` to be at least, or at most, `factor * of + plus`. Without `of`, the factor is
+/// an absolute limit.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Bound {
@@ -52,8 +53,8 @@ impl Bounds {
         }
     }
 
-    /// Every bound as a sentence, and whether all hold. A measurement that was not measured breaks
-    /// its bound if `all_measured`.
+    /// Returns a verdict for each bound, and whether all of them hold. With `all_measured`, a
+    /// missing measurement violates its bound.
     pub(crate) fn check(&self, figures: &Figures, all_measured: bool) -> (Vec<String>, bool) {
         let mut sentences = Vec::new();
         let mut hold = true;

@@ -1,5 +1,5 @@
-//! Calls: request, reply, nothing stored. One in flight for the latency, a window of them for the
-//! rate.
+//! Measures request-reply calls: latency with one call in flight, and throughput with a full
+//! window.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,8 @@ use crate::load::{Load, Sample};
 use crate::target::Target;
 use qwerq_cli_support::failure::Failure;
 
-/// Calls in flight at most; a line holds no more than this beyond what the responder has.
+/// Maximum calls in flight. The broker queues no more than this beyond those that the responder
+/// holds.
 const WINDOW_MAX: usize = 1_000;
 
 /// How long a call may take before the run fails.
@@ -19,21 +20,21 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The results of one run.
 pub(crate) struct Calls {
-    /// From asking to the reply, one call in flight.
+    /// Time from request to reply, with one call in flight.
     pub(crate) latency: Latency,
     calls: u64,
     elapsed: Duration,
 }
 
 impl Calls {
-    /// Calls a second, with the window full.
+    /// Returns the calls per second with a full window.
     pub(crate) fn per_second(&self) -> f64 {
         self.calls as f64 / self.elapsed.as_secs_f64()
     }
 }
 
-/// Measures calls of one queue, with a connection each for caller and responder, which replies with
-/// what it was sent.
+/// Measures calls on one queue. The caller and the responder each have a connection, and the
+/// responder echoes the request.
 pub(crate) async fn run(
     target: &Target,
     load: &Load,
@@ -88,7 +89,8 @@ async fn one_at_a_time(
     Ok(latency)
 }
 
-/// As many callers as the window has places, each with one call in flight.
+/// Runs `window` callers, each with one call in flight. Returns the number of calls and the elapsed
+/// time.
 async fn windowed(
     client: &Client,
     queue: &str,
@@ -98,7 +100,7 @@ async fn windowed(
 ) -> Result<(u64, Duration), Failure> {
     let started = Instant::now();
     let mut callers = JoinSet::new();
-    // The rate is for the latency; here each caller goes as fast as replies come.
+    // `--rate` applies only to the latency measurement. Here each caller runs at full speed.
     let each = Load { connections: window, rate: None, ..load.clone() };
     for _ in 0..window {
         let client = client.clone();

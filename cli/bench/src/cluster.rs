@@ -11,19 +11,19 @@ use crate::target::Target;
 use crate::{pairs, publish, round_trip};
 use qwerq_cli_support::failure::Failure;
 
-/// Pairs; each has a cluster and a broker that stay for all of them.
+/// Number of measurement pairs. All of them use the same cluster and the same single broker.
 const PAIRS: usize = 5;
 
-/// How long publishes go on before the leader is killed, and after.
+/// How long to publish before the leader is killed, and again afterwards.
 const AROUND_A_KILL: Duration = Duration::from_secs(4);
 
 /// The results of one run.
 pub(crate) struct Cluster {
-    /// Messages a second, published to three nodes.
+    /// Messages published per second to the three-node cluster.
     pub(crate) publish: f64,
     pub(crate) publish_over_alone: f64,
     pub(crate) round_trip_over_alone: f64,
-    /// The longest time between two acknowledgements around the leader's death.
+    /// The longest time between two acknowledgements during the failover.
     pub(crate) gap: Duration,
 }
 
@@ -68,7 +68,8 @@ pub(crate) async fn run(
     })
 }
 
-/// Publishes one message after the other, and kills the leader meanwhile.
+/// Publishes sequentially while the leader is killed. Returns the longest gap between
+/// acknowledgements.
 async fn gap(nodes: &mut [BrokerProcess], sample: &Sample) -> Result<Duration, Failure> {
     let seeds: Vec<_> = nodes.iter().map(BrokerProcess::address).collect();
     let client = Client::builder(seeds.join(",").as_str())

@@ -1,7 +1,6 @@
-//! `--compare`: the broker of this binary against that of an older one, in alternating pairs.
+//! `--compare`: compares this binary's broker with an older one, in alternating pairs.
 //!
-//! The client is this binary's on both sides, so a ratio shows what the broker has gained and
-//! nothing else.
+//! Both sides use this binary's client, so a ratio reflects only changes in the broker.
 
 use std::path::Path;
 
@@ -45,8 +44,8 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// One run on a fresh broker. A rate takes the whole duration: a short run has one checkpoint or
-/// none, and that changes its rate by a quarter.
+/// Measures one run on a fresh broker. Throughput runs use the full duration, because a short run
+/// may or may not include a checkpoint, which changes its rate by a quarter.
 async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<Values, Failure> {
     let load = scenario.load(&bench.load);
     let sample = &bench.sample;
@@ -106,7 +105,7 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
             ]
         }
         Scenario::Cluster => {
-            // Nodes of a cluster know no other durability.
+            // A cluster supports no other durability mode.
             let nodes = BrokerProcess::start_cluster(&Launch {
                 durability: "fsync".to_owned(),
                 ..launch.clone()

@@ -22,33 +22,33 @@ use crate::target::Target;
 use qwerq_cli_support::failure::Failure;
 use qwerq_cli_support::output;
 
-/// Where the public schemas are, in a working copy of the sources.
+/// The directory of the public schema corpus, relative to the repository root.
 const CORPUS: &str = "target/corpus/google-proto-files-5.0.3";
 
 /// A service whose messages reach most of its product's resources.
 const FILE: &str = "google/ads/googleads/v25/services/google_ads_service.proto";
 const MESSAGE: &str = "google.ads.googleads.v25.services.GoogleAdsRow";
 
-/// Files, and messages in each, of the closure that is made here.
+/// Size of the synthetic contract: the number of files, and of messages in each file.
 const FILES: usize = 250;
 const MESSAGES: usize = 12;
 
-/// How often each is measured; the median counts.
+/// Number of rounds. The median is reported.
 const ROUNDS: usize = 5;
 
-/// Small contracts, each on a queue of its own.
+/// Number of small contracts, each on its own queue.
 pub(crate) const MANY: usize = 10_000;
 
-/// Fields of a small contract.
+/// Number of fields in a small contract.
 const FIELDS: usize = 6;
 
 /// Measurements for one large contract.
 pub(crate) struct Large {
-    /// Its text to descriptors, on the client.
+    /// Time to compile the source to descriptors, on the client.
     pub(crate) compile: Duration,
-    /// Registering it as something new, durably.
+    /// Time to register it durably as a new contract.
     pub(crate) register: Duration,
-    /// Comparing a version that differs with it, and no more.
+    /// Time to check a changed version for compatibility, without registering it.
     pub(crate) check: Duration,
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct Many {
     pub(crate) ready_after_kill: Duration,
 }
 
-/// Compiles, registers and checks on a broker of its own.
+/// Measures compiling, registering and checking the large contract on a dedicated broker.
 pub(crate) async fn large(launch: &Launch) -> Result<Large, Failure> {
     let made;
     let (file, includes, message) = match corpus() {
@@ -86,7 +86,7 @@ pub(crate) async fn large(launch: &Launch) -> Result<Large, Failure> {
             Failure::failed("the large contract does not compile").excerpt(error.to_string())
         })?;
         compiling.push(began.elapsed().as_secs_f64());
-        // Compiling on a slow machine takes longer than a silent connection lasts.
+        // Connect after compiling, which on a slow machine can exceed the idle timeout.
         let client = Target::of(&broker).connect(1).await?;
         let candidate = candidate(&compiled, &format!("large.{round}"), message);
         registering.push(seconds_of(&client, candidate.clone()).await?);
@@ -105,7 +105,7 @@ pub(crate) async fn large(launch: &Launch) -> Result<Large, Failure> {
     })
 }
 
-/// Registers small contracts one after the other, each different, then kills the broker.
+/// Registers distinct small contracts sequentially, then kills and restarts the broker.
 pub(crate) async fn many(launch: &Launch) -> Result<Many, Failure> {
     let mut broker = BrokerProcess::start(launch)?;
     let client = Target::of(&broker).connect(1).await?;
@@ -157,7 +157,7 @@ fn candidate(compiled: &Compiled, queue: &str, message: &str) -> NewSchema {
     }
 }
 
-/// The same files with one more field in the message, so that there is something to compare.
+/// Returns the descriptor set with one more field in `message`, so that the check finds a change.
 fn with_another_field(descriptor_set: &[u8], message: &str) -> Result<Vec<u8>, Failure> {
     let unreadable =
         |why: String| Failure::failed(format!("cannot change the large contract: {why}"));
@@ -184,7 +184,7 @@ fn field(name: &str, number: i32) -> FieldDescriptorProto {
     field
 }
 
-/// Contract number so and so: a message of six fields that no other one has.
+/// Returns the small contract with this number. Its six field names are unique to it.
 fn small(number: usize) -> NewSchema {
     let name = format!("Small{number}");
     let fields = (1..).zip(0..FIELDS).map(|(at, letter)| field(&format!("f{number}_{letter}"), at));
@@ -208,7 +208,8 @@ fn small(number: usize) -> NewSchema {
     }
 }
 
-/// A folder with files that each import some before them, and a `root.proto` that imports them all.
+/// Writes the synthetic contract: files that each import a few earlier ones, and a `root.proto`
+/// that imports them all.
 fn made_up() -> std::io::Result<tempfile::TempDir> {
     let folder = tempfile::tempdir()?;
     let head = "syntax = \"proto3\";\npackage bench;\n";

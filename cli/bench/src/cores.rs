@@ -2,10 +2,10 @@
 //!
 //! A thread's affinity is inherited by the threads and processes that it starts afterwards.
 
-/// The cores that the broker and the bench have for themselves.
+/// The assignment of cores to the broker and the benchmark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cores {
-    /// One each.
+    /// Each has its own core.
     Apart { broker: usize, bench: usize },
     /// The process may use one core only, or the system does not report affinity: nothing is
     /// pinned.
@@ -13,8 +13,8 @@ pub(crate) enum Cores {
 }
 
 impl Cores {
-    /// The last core that this process may use is the broker's, the first is the bench's:
-    /// interrupts mostly go to the first.
+    /// Assigns the last allowed core to the broker and the first to the benchmark, because most
+    /// interrupts go to the first.
     pub(crate) fn available() -> Cores {
         let allowed = allowed();
         let mut cores = allowed.iter().copied();
@@ -24,8 +24,8 @@ impl Cores {
         }
     }
 
-    /// Moves this thread to the broker's core while `work` runs (to start the broker, say), then to
-    /// the bench's.
+    /// Runs `work` on the broker's core, for example to start the broker, and then moves this
+    /// thread to the benchmark's core.
     pub(crate) fn on_the_brokers<T>(self, work: impl FnOnce() -> T) -> T {
         if let Cores::Apart { broker, .. } = self {
             pin(broker);

@@ -15,8 +15,8 @@ use qwerq_cli_support::failure::Failure;
 
 const DAY_MS: u64 = 86_400_000;
 
-/// The scenario `writes` adds one message for every so many that are stored, as a checkpoint every
-/// 10 s does within a window of five minutes.
+/// The scenario `writes` adds one message per this many stored messages. That is the ratio for a
+/// checkpoint every 10 s and a window of five minutes.
 const STORED_PER_ADDED: u64 = 30;
 
 /// The idempotency key or the delay that each message of a load has.
@@ -125,7 +125,8 @@ impl Bench {
         Ok((broker.memory_bytes("RssAnon")? as f64, ready.as_secs_f64() * 1e3))
     }
 
-    /// Returns the bytes that one more message writes beside a backlog, including its checkpoint.
+    /// Returns the bytes written per additional message, including its checkpoint, when a backlog
+    /// is already stored.
     async fn bytes_per_message(&self, extra: Extra) -> Result<f64, Failure> {
         let broker = BrokerProcess::start(&self.launch)?;
         let target = Target::of(&broker);

@@ -17,10 +17,10 @@ use crate::process::Launch;
 use crate::target::Target;
 use qwerq_cli_support::failure::Failure;
 
-/// Each has a connection of its own.
+/// Number of workers. Each has its own connection.
 const WORKERS: usize = 4;
 
-/// How long a worker takes for a message.
+/// How long a worker takes to handle a message.
 const WORK: Duration = Duration::from_millis(50);
 
 /// The lane that publishes once a second.
@@ -29,7 +29,7 @@ const SMALL_LANE: &str = "small";
 /// How long the bench waits for a delivery.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Channel on which workers report that they started a message, and whether it is one of
+/// The channel on which workers report when they start a message, and whether it belongs to
 /// [`SMALL_LANE`].
 type Begins = mpsc::UnboundedSender<(Instant, bool)>;
 

@@ -15,7 +15,7 @@ use qwerq_cli_support::output::table::{Table, Way};
 #[derive(Debug, Clone)]
 struct Measured {
     name: String,
-    /// One value a measurement.
+    /// One value per round.
     values: Vec<f64>,
     unit: &'static str,
     /// Names of the baselines that this measurement is compared with.
@@ -30,7 +30,7 @@ struct Figure<'a> {
     /// The median, if it was measured more than once.
     value: f64,
     unit: &'static str,
-    /// `value` as a multiple of other measurements of the same run.
+    /// `value` as a multiple of each baseline from the same run.
     ratios: BTreeMap<&'a str, f64>,
 }
 
@@ -51,8 +51,8 @@ impl Figures {
         }
     }
 
-    /// Adds a value that is reported with its ratio to each of `others` that is measured in the
-    /// same run, before or after.
+    /// Adds a value, to be reported with its ratio to each of `others`. Those may be measured
+    /// earlier or later in the run.
     pub(crate) fn add_beside(
         &mut self,
         name: impl Into<String>,
@@ -87,7 +87,7 @@ impl Figures {
         })
     }
 
-    /// One JSON object a line.
+    /// Prints one JSON object per line.
     pub(crate) fn print_json(&self, output: &mut Output) -> Result<(), Failure> {
         self.figures().try_for_each(|figure| output.json(&figure))
     }
@@ -115,7 +115,8 @@ impl Measured {
     }
 }
 
-/// Three digits or more, thousands apart.
+/// Formats a number with two decimals below 100, and otherwise as an integer with thousands
+/// separators.
 pub(crate) fn readable(value: f64) -> String {
     if value.abs() < 100.0 {
         return format!("{value:.2}");
@@ -141,7 +142,7 @@ mod tests {
         figures.add("machine.append_1024.per_s", 3_000_000.0, "msg/s");
         let beside = ["machine.append_1024.per_s", "absent"];
         figures.add_beside("publish.contract.per_s", 600_000.0, "msg/s", &beside);
-        // The machine is measured again and again; the median counts.
+        // The machine is measured repeatedly, and the median is used.
         figures.add("machine.append_1024.per_s", 9_000_000.0, "msg/s");
         figures.add("machine.append_1024.per_s", 2_900_000.0, "msg/s");
         let all: Vec<_> = figures.figures().collect();

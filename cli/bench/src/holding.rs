@@ -8,21 +8,21 @@ use qwerq_cli_support::failure::Failure;
 
 const QUEUES: usize = 10_000;
 
-/// Few enough for a process that may have 1,024 descriptors.
+/// Number of connections. It fits within a limit of 1,024 file descriptors.
 const CONNECTIONS: usize = 500;
 
-/// On each connection, each with a queue of its own.
+/// Consumers per connection, each on its own queue.
 const CONSUMERS: usize = 10;
 
-/// Anonymous memory of one of each, in bytes.
+/// Anonymous memory per queue, connection and consumer, in bytes.
 pub(crate) struct Holding {
     pub(crate) queue: f64,
     pub(crate) connection: f64,
-    /// Its group is counted with it.
+    /// Includes the consumer's group.
     pub(crate) consumer: f64,
 }
 
-/// Makes them one after the other on a broker of its own.
+/// Creates queues, then connections, then consumers on a dedicated broker, and measures each step.
 pub(crate) async fn run(launch: &Launch) -> Result<Holding, Failure> {
     let broker = BrokerProcess::start(&Launch { durability: "none".to_owned(), ..launch.clone() })?;
     let target = Target::of(&broker);

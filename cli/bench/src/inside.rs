@@ -1,8 +1,8 @@
-//! The broker under test inside this process, on a disk whose syncs take longer: `serve` has no
-//! switch for that.
+//! Runs the broker under test inside this process to simulate a slower disk, for which `serve` has
+//! no flag.
 //!
-//! It has a runtime of its own on the broker's core. On drop, it is stopped, and its directory is
-//! removed.
+//! The broker has its own runtime on the broker's core. Dropping it stops it and removes its
+//! directory.
 
 use std::sync::mpsc;
 use std::thread::JoinHandle;
@@ -51,12 +51,12 @@ impl InsideBroker {
         }
     }
 
-    /// `127.0.0.1:port` of the protocol.
+    /// Returns the `127.0.0.1:port` address for clients.
     pub(crate) fn address(&self) -> String {
         self.addresses.broker.to_string()
     }
 
-    /// `127.0.0.1:port` of HTTP.
+    /// Returns the `127.0.0.1:port` address for HTTP.
     pub(crate) fn http_address(&self) -> String {
         self.addresses.front_end(HTTP).expect("every broker serves HTTP").to_string()
     }
@@ -75,7 +75,7 @@ fn run(
         .build()
         .map_err(|error| failed(&error))?;
     let on_ready = move |addresses| {
-        // Whoever waited for it may have given up.
+        // The receiver may have stopped waiting.
         let _ = ready.send(addresses);
     };
 

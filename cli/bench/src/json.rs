@@ -18,7 +18,8 @@ use crate::target::Target;
 
 const QUEUE: &str = "qwerq-bench-json";
 
-/// The fewest connections. Each has one request in flight, so fewer would measure only the disk.
+/// Minimum number of connections. Each has one request in flight, so fewer would measure only the
+/// disk.
 const CONNECTIONS_MIN: usize = 32;
 
 const PROTO: &str = r#"syntax = "proto3";

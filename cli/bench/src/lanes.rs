@@ -15,10 +15,10 @@ use crate::target::Target;
 use crate::{outage, pairs};
 use qwerq_cli_support::failure::Failure;
 
-/// The queue of a backlog.
+/// The queue that holds the backlog.
 pub(crate) const QUEUE: &str = "qwerq-bench-lanes";
 
-/// Messages of each lane when the rate is measured, and when the memory is.
+/// Messages per lane in the throughput measurement, and in the memory measurement.
 const LANE_MESSAGES: u64 = 100;
 const SHORT_LANE_MESSAGES: u64 = 10;
 
@@ -31,7 +31,7 @@ const WINDOW: usize = 4_096;
 /// How the lanes of a backlog are stored.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Layout {
-    /// There are none.
+    /// Messages have no lane.
     Plain,
     /// Messages rotate through this many lanes.
     Mixed(u64),
@@ -39,7 +39,7 @@ pub(crate) enum Layout {
     Sorted(u64),
 }
 
-/// A broker with a backlog in [`QUEUE`].
+/// Starts a broker and publishes a backlog to [`QUEUE`].
 pub(crate) async fn filled(
     launch: &Launch,
     sample: &Sample,
@@ -77,8 +77,8 @@ pub(crate) async fn filled(
     Ok(broker)
 }
 
-/// Messages a second at which a stored backlog is worked off: without lanes, with mixed lanes, and
-/// with one lane after the other.
+/// Returns the messages per second at which a stored backlog is drained, for the plain, mixed and
+/// sorted layouts.
 pub(crate) async fn rates(
     launch: &Launch,
     sample: &Sample,
@@ -107,15 +107,15 @@ pub(crate) async fn rates(
     Ok(rates)
 }
 
-/// A broker that was killed with a backlog, and has started again.
+/// Measurements of a broker that was killed and restarted with a backlog.
 pub(crate) struct Restart {
-    /// From the kill on.
+    /// Time from the kill to the first delivery.
     pub(crate) first_delivery: Duration,
     /// `RssAnon` after that delivery. `None` if the system does not report it.
     pub(crate) anonymous_bytes: Option<u64>,
 }
 
-/// Restarts without lanes, and with many short ones.
+/// Measures a restart without lanes, and a restart with many short lanes.
 pub(crate) async fn restarts(
     launch: &Launch,
     sample: &Sample,

@@ -1,7 +1,8 @@
-//! Latencies in an HdrHistogram, from nanoseconds to a minute at three digits.
+//! Records latencies in an HdrHistogram, from nanoseconds to a minute, with three significant
+//! digits.
 //!
-//! With a rate, callers measure from the moment a message was due, not from when it was sent: a
-//! stall then shows in every message that waited for it.
+//! With a rate, callers measure from the time that a message was due, not from when it was sent. A
+//! stall then shows in every message that it delayed.
 
 use std::time::Duration;
 
@@ -19,13 +20,13 @@ impl Latency {
         Latency { nanoseconds }
     }
 
-    /// Beyond a minute it counts as a minute.
+    /// Records a latency, capped at one minute.
     pub(crate) fn record(&mut self, latency: Duration) {
         self.nanoseconds.saturating_record(u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX));
     }
 
-    /// Records one of many that follow each other in `interval`; those that this one held up count
-    /// with what they would have waited.
+    /// Records a latency from a series sampled every `interval`, and corrects for coordinated
+    /// omission by adding the samples that this one delayed.
     pub(crate) fn record_one_of_many(&mut self, latency: Duration, interval: Duration) {
         let nanoseconds = |time: Duration| {
             u64::try_from(time.as_nanos()).unwrap_or(u64::MAX).min(self.nanoseconds.high())
@@ -49,7 +50,7 @@ impl Latency {
         self.percentile_us(50.0)
     }
 
-    /// The longest, in microseconds.
+    /// Returns the maximum latency, in microseconds.
     pub(crate) fn max_us(&self) -> f64 {
         Duration::from_nanos(self.nanoseconds.max()).as_secs_f64() * 1e6
     }

@@ -164,7 +164,7 @@ pub struct BenchArgs {
 /// Runs the scenarios and prints the measurements.
 ///
 /// # Errors
-/// A scenario cannot run, or a figure is out of the bounds of `--check`.
+/// Fails if a scenario cannot run, or if a measurement violates a bound of `--check`.
 pub fn run(args: BenchArgs, server: Server) -> Result<(), Failure> {
     let bounds = args.check.as_deref().map(Bounds::read).transpose()?;
     let bench = prepare(&args, server)?;
@@ -244,8 +244,8 @@ fn prepare(args: &BenchArgs, server: Server) -> Result<Bench, Failure> {
     })
 }
 
-/// The machine is measured before each scenario and after the last, since others may use it too;
-/// its medians count.
+/// Runs the scenarios. The machine's load can vary, so the baselines are measured before each
+/// scenario and after the last, and their medians are used.
 fn measure(args: &BenchArgs, bench: &Bench, figures: &mut Figures) -> Result<(), Failure> {
     let progress = progress::spinner("{spinner} measuring {msg} ({elapsed})");
     bench.launch.cores.take_the_benchs();
@@ -256,7 +256,7 @@ fn measure(args: &BenchArgs, bench: &Bench, figures: &mut Figures) -> Result<(),
     )
     .map_err(machine_failure)?;
     broker::block_on(async {
-        // A scenario that is dropped ends its broker and removes its directory.
+        // Dropping a scenario stops its broker and removes its directory.
         tokio::select! {
             outcome = measure_all(args, bench, &mut probe, &progress, figures) => outcome,
             () = interruption() => Err(Failure::failed("interrupted")),
@@ -311,7 +311,8 @@ fn measure_machine(
     figures: &mut Figures,
 ) -> io::Result<()> {
     for batch in machine::BATCHES {
-        // Where the broker's journal writes from: cores differ in how soon they hear of the disk.
+        // Use the core that the broker's journal writes from, because disk completions reach some
+        // cores sooner than others.
         let appends = bench.launch.cores.on_the_brokers(|| probe.appends(batch, MACHINE_TIME))?;
         let name = format!("machine.append_{}", appends.batch);
         figures.add(format!("{name}.per_s"), appends.per_second, "msg/s");
@@ -322,7 +323,7 @@ fn measure_machine(
     Ok(())
 }
 
-/// With `--rate`: what a broker could reach that only writes and syncs.
+/// With `--rate`, measures the latency that a broker would have if it only wrote and synced.
 fn measure_machine_at_rate(
     probe: &mut machine::Probe,
     bench: &Bench,
@@ -362,7 +363,7 @@ fn name(scenario: Scenario) -> String {
     scenario.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 
-/// A sync to a file system in memory costs nothing, and so measures nothing.
+/// Warns if `directory` is on tmpfs, where syncs are free and the results are meaningless.
 #[cfg(target_os = "linux")]
 fn warn_if_in_memory(directory: &Path) {
     const TMPFS_MAGIC: i64 = 0x0102_1994;

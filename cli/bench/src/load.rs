@@ -20,12 +20,12 @@ pub(crate) struct Load {
     pub(crate) connections: usize,
     pub(crate) queues: usize,
     pub(crate) groups: usize,
-    /// Different ordering keys; 0: none.
+    /// Number of distinct ordering keys. With 0, messages have no key.
     pub(crate) keys: usize,
     /// Messages per second across all connections; `None` is unlimited.
     pub(crate) rate: Option<f64>,
     pub(crate) until: Until,
-    /// Its queues keep a record of each finished message.
+    /// Whether the queues keep a record of each finished message.
     pub(crate) keeps_records: bool,
     pub(crate) extra: Option<Extra>,
 }
@@ -37,7 +37,7 @@ pub(crate) enum Until {
     Messages(u64),
 }
 
-/// The contract of the bench: six fields of the usual kinds.
+/// The benchmark's contract: six fields of common types.
 const PROTO: &str = r#"syntax = "proto3";
 
 package qwerq.bench;
@@ -52,7 +52,7 @@ message Order {
 }
 "#;
 
-/// The same with five standard value rules, which every sample keeps.
+/// The same contract with five standard value rules, which every sample satisfies.
 const PROTO_WITH_RULES: &str = r#"syntax = "proto3";
 
 package qwerq.bench;
@@ -71,17 +71,17 @@ message Order {
 
 const MESSAGE_TYPE: &str = "qwerq.bench.Order";
 
-/// The contract and a payload that keeps it; scenarios without a contract send the same bytes.
+/// The contract and a valid payload for it. Scenarios without a contract send the same bytes.
 #[derive(Debug, Clone)]
 pub(crate) struct Sample {
     descriptor_set: Vec<u8>,
     payload: bytes::Bytes,
-    /// The option `rules` of its queues. `None`: the broker's default.
+    /// The `rules` option of the queues, or `None` for the broker's default.
     rules: Option<&'static str>,
 }
 
 impl Sample {
-    /// A payload of `bytes` bytes, or of a few less or more where no order takes exactly as many.
+    /// Builds a payload of `bytes` bytes, or of a nearby size if no order encodes to exactly that.
     pub(crate) fn new(bytes: usize) -> Result<Sample, Failure> {
         let compiled = compile(PROTO)?;
         let contract =
@@ -118,13 +118,13 @@ impl Sample {
         Message::new(self.payload.clone())
     }
 
-    /// Gives `queue` the contract.
+    /// Registers the contract for `queue`.
     pub(crate) async fn register(&self, client: &Client, queue: &str) -> Result<(), Failure> {
         let schema = NewSchema {
             queue: queue.to_owned(),
             descriptor_set: self.descriptor_set.clone().into(),
             message_type: MESSAGE_TYPE.to_owned(),
-            // Calls are answered with what was asked.
+            // The responder echoes the request.
             reply_type: Some(MESSAGE_TYPE.to_owned()),
             ..NewSchema::default()
         };
@@ -140,7 +140,7 @@ fn order(note: usize) -> String {
     )
 }
 
-/// An order with a note and nothing else, for payloads that have no room for more.
+/// Returns a minimal order, for payload sizes that cannot fit all fields.
 fn small_order(note: usize) -> String {
     let note = "x".repeat(note);
     format!(r#"{{"quantity":"1","note":"{note}"}}"#)
@@ -166,7 +166,7 @@ impl Load {
         (0..self.queues).map(|i| format!("qwerq-bench-{i}")).collect()
     }
 
-    /// Fresh queues, with the sample's contract if `contract`.
+    /// Creates empty queues, and registers the sample's contract if `contract` is set.
     pub(crate) async fn prepare(
         &self,
         target: &Target,
@@ -186,7 +186,7 @@ impl Load {
         Ok(client.close().await?)
     }
 
-    /// Removes what `prepare` made.
+    /// Deletes the queues that `prepare` created.
     pub(crate) async fn clean_up(&self, target: &Target) -> Result<(), Failure> {
         let client = target.connect(1).await?;
         for queue in self.queue_names() {
@@ -207,7 +207,7 @@ impl Load {
         }
     }
 
-    /// How one connection of this load paces itself from now on.
+    /// Returns the send schedule for one connection of this load, starting now.
     pub(crate) fn pace(&self) -> Pace {
         let connections = self.connections as f64;
         let interval = self.rate.map(|rate| Duration::from_secs_f64(connections / rate));
@@ -223,7 +223,7 @@ impl Load {
     }
 }
 
-/// When the next messages of a connection are due, and when there are none any more.
+/// A connection's send schedule: when its next messages are due, and when the run ends.
 pub(crate) struct Pace {
     started: Instant,
     interval: Option<Duration>,
@@ -233,14 +233,14 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// Waits until at least one message is due and returns how many are, at most `max`; 0: the run
-    /// is over. Counts them as sent.
+    /// Waits until at least one message is due, and counts up to `max` as sent. Returns their
+    /// number, or 0 once the run is over.
     pub(crate) async fn due(&mut self, max: u64) -> u64 {
         loop {
             if let Some(count) = self.take_due(max) {
                 return count;
             }
-            // A thread sleeps, because the timers of tokio count in milliseconds.
+            // Sleep on a thread, because tokio's timers have only millisecond resolution.
             let time = self.sleep_time();
             if time.is_zero() {
                 yield_now().await;
@@ -252,7 +252,7 @@ impl Pace {
         }
     }
 
-    /// The same for a thread that may block.
+    /// The blocking version of [`Pace::due`].
     pub(crate) fn due_blocking(&mut self, max: u64) -> u64 {
         loop {
             if let Some(count) = self.take_due(max) {
@@ -262,7 +262,7 @@ impl Pace {
         }
     }
 
-    /// `None`: the next message is not due yet.
+    /// Returns `None` if the next message is not due yet.
     fn take_due(&mut self, max: u64) -> Option<u64> {
         let elapsed = self.started.elapsed();
         if self.time.is_some_and(|time| elapsed >= time) {
@@ -281,12 +281,12 @@ impl Pace {
         (due > 0 || left == 0).then_some(count)
     }
 
-    /// The time until the next message, or a part of it. A bench that spins instead of sleeping
-    /// uses up the CPU quota of a container or a virtual machine, and then measures the pauses that
-    /// follow.
+    /// Returns how long to sleep before the next message. Spinning for the whole wait would exhaust
+    /// the CPU quota of a container or virtual machine, and the benchmark would then measure the
+    /// throttling.
     fn sleep_time(&self) -> Duration {
-        /// A sleep may end so much too late. Where messages are far apart, the bench spins for this
-        /// last part.
+        /// How long a sleep may overshoot. If messages are far apart, the benchmark spins for this
+        /// last part of the wait.
         const LATE: Duration = Duration::from_micros(200);
         let spin = if self.interval.is_some_and(|interval| interval >= LATE * 5) {
             LATE
@@ -296,12 +296,12 @@ impl Pace {
         self.due_at(self.sent).saturating_duration_since(Instant::now() + spin)
     }
 
-    /// Time between two messages; none: there is no rate.
+    /// Returns the time between two messages, or `None` if there is no rate.
     pub(crate) fn interval(&self) -> Option<Duration> {
         self.interval
     }
 
-    /// When the n-th message was due; with no rate, now.
+    /// Returns when the n-th message was due, or the current time if there is no rate.
     pub(crate) fn due_at(&self, n: u64) -> Instant {
         match self.interval {
             Some(interval) => self.started + interval.mul_f64(n as f64),

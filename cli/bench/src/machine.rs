@@ -1,8 +1,9 @@
 //! Machine baselines, measured in the same run as the broker: appends with fdatasync, and a bare
 //! TCP ping-pong.
 //!
-//! The appends go over a file that was written before, as the journal's recycled segments were:
-//! extending a file costs the file system a second flush. Nothing here knows the broker.
+//! The appends overwrite an existing file, as the journal does with recycled segments, because
+//! extending a file costs the file system a second flush. This module does not depend on the
+//! broker.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -16,19 +17,19 @@ use crate::cores::Cores;
 use crate::latency::Latency;
 use crate::load::Pace;
 
-/// Messages in one append, as the report states them.
+/// The numbers of messages per append that the report shows.
 pub(crate) const BATCHES: [usize; 4] = [1, 16, 256, 1_024];
 
 /// The name of the measurements of [`Probe::appends_when_due`].
 pub(crate) const AT_RATE: &str = "machine.append_at_rate";
 
-/// Bytes of the recycled file.
+/// Size of the recycled file.
 const FILE_BYTES: u64 = 64 << 20;
 
-/// Bytes of one append, when it is measured how much the disk takes.
+/// Size of one append when measuring disk throughput.
 const LARGE_BYTES: usize = 4 << 20;
 
-/// One batch size's appends: each is one write and one fdatasync.
+/// The results for one batch size. Each append is one write and one fdatasync.
 pub(crate) struct Appends {
     pub(crate) batch: usize,
     pub(crate) per_second: f64,
@@ -36,17 +37,17 @@ pub(crate) struct Appends {
     pub(crate) latency: Latency,
 }
 
-/// A recycled file to append to, removed with the value.
+/// A recycled file to append to. It is removed on drop.
 pub(crate) struct Probe {
     file: NamedTempFile,
     offset: u64,
     payload_bytes: usize,
-    /// How much longer each sync takes than it does here.
+    /// The delay added to each sync.
     disk_delay: Duration,
 }
 
 impl Probe {
-    /// Makes the file in `directory`, which should be on the broker's disk.
+    /// Creates the file in `directory`, which should be on the broker's disk.
     pub(crate) fn new(
         directory: &Path,
         payload_bytes: usize,
@@ -61,7 +62,7 @@ impl Probe {
         Ok(Probe { file, offset: 0, payload_bytes, disk_delay })
     }
 
-    /// Appends batches of that many messages for about `time`.
+    /// Appends batches of `batch` messages for about `time`.
     pub(crate) fn appends(&mut self, batch: usize, time: Duration) -> io::Result<Appends> {
         let mut block = vec![0; batch * self.payload_bytes];
         let mut latency = Latency::new();
@@ -69,7 +70,7 @@ impl Probe {
         let mut last = started;
         let mut count = 0_u32;
         while last - started < time {
-            // Not the same bytes twice, in case a disk looks.
+            // Vary the bytes, in case the disk deduplicates writes.
             block[0] = count.to_le_bytes()[0];
             self.append(&block)?;
             let now = Instant::now();
@@ -81,8 +82,8 @@ impl Probe {
         Ok(Appends { batch, per_second: messages / (last - started).as_secs_f64(), latency })
     }
 
-    /// Appends messages when they are due, all that wait with one write and one sync. Returns the
-    /// time from due to synced of each.
+    /// Appends all due messages with one write and one sync, until the run ends. Returns each
+    /// message's latency from due to synced.
     pub(crate) fn appends_when_due(&mut self, mut pace: Pace) -> io::Result<Latency> {
         let max = (LARGE_BYTES / self.payload_bytes).max(1);
         let block = vec![0x5a; max * self.payload_bytes];
@@ -113,7 +114,7 @@ impl Probe {
     }
 }
 
-/// Bytes a second that the disk takes in large appends, each with its sync.
+/// Returns the disk's throughput in bytes per second, for large appends that are each synced.
 pub(crate) fn sequential_write(
     directory: &Path,
     disk_delay: Duration,

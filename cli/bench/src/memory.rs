@@ -8,17 +8,17 @@ use crate::publish;
 use crate::target::Target;
 use qwerq_cli_support::failure::Failure;
 
-/// What was measured; bytes unless the name says otherwise.
+/// The results of one run. Sizes are in bytes.
 pub(crate) struct Memory {
-    /// Resident, on an empty directory, before any client.
+    /// Resident memory with an empty data directory, before any client connects.
     pub(crate) idle: u64,
-    /// Files of an empty directory.
+    /// Disk usage of an empty data directory.
     pub(crate) empty_files: u64,
-    /// Messages queued when the rest was measured.
+    /// Number of messages in the backlog.
     pub(crate) queued: u64,
-    /// Anonymous memory: what the broker allocated, without mapped files that the kernel may drop.
+    /// Anonymous memory with the backlog. This excludes mapped files, which the kernel may evict.
     pub(crate) queued_anonymous: u64,
-    /// Files with them.
+    /// Disk usage with the backlog.
     pub(crate) queued_files: u64,
     pub(crate) ready_after_kill: Duration,
 }

@@ -16,27 +16,27 @@ use crate::target::Target;
 use qwerq_cli_support::broker::http;
 use qwerq_cli_support::failure::Failure;
 
-/// Queues that a scrape is measured with.
+/// Number of queues in the scrape measurement.
 const QUEUES: usize = 20_000;
 
-/// Scrapes that are measured.
+/// Number of scrapes to measure.
 const SCRAPES: usize = 21;
 
-/// Between two scrapes of a [`Watcher`]: thirty times as often as usual, and twice in the shortest
-/// load.
+/// Time between a [`Watcher`]'s scrapes. That is thirty times the usual frequency, and twice in the
+/// shortest run.
 const SCRAPE_PAUSE: Duration = Duration::from_millis(500);
 
-/// Between two loads of the dashboard by a [`Watcher`]: far more often than people do, and once in
-/// the shortest load.
+/// Time between a [`Watcher`]'s dashboard loads. That is far more often than people reload, and
+/// once in the shortest run.
 const PAGE_PAUSE: Duration = Duration::from_millis(500);
 
-/// A page of metrics of many queues.
+/// The duration and response size of scraping many queues.
 pub(crate) struct Scrapes {
     pub(crate) time: Latency,
     pub(crate) bytes: usize,
 }
 
-/// Scrapes a broker of its own that has many queues.
+/// Measures scrapes of a dedicated broker with many queues.
 pub(crate) async fn scrapes(launch: &Launch) -> Result<Scrapes, Failure> {
     let broker = BrokerProcess::start(&Launch { durability: "none".to_owned(), ..launch.clone() })?;
     let address = broker.http_address();
@@ -68,8 +68,8 @@ fn scrape(address: &str) -> Result<usize, Failure> {
 pub(crate) enum Eye {
     /// A scraper of /metrics, and a program that follows all events.
     Metrics,
-    /// A browser on the dashboard's overview: it loads the page again and again, and follows the
-    /// events of the queues that it shows.
+    /// A browser on the dashboard's overview. It reloads the page repeatedly, and follows the
+    /// events of the queues shown.
     Dashboard,
 }
 
@@ -80,7 +80,7 @@ pub(crate) struct Watcher {
 }
 
 impl Watcher {
-    /// Watches the broker whose HTTP is there.
+    /// Starts monitoring the broker at the HTTP address `address`.
     pub(crate) fn start(address: &str, eye: Eye) -> Result<Watcher, Failure> {
         // Connect before measuring, so that a wrong address fails instead of appearing as zero
         // overhead.
@@ -95,8 +95,7 @@ impl Watcher {
             Eye::Metrics => vec![
                 std::thread::spawn(move || {
                     while !first.load(Ordering::Relaxed) {
-                        // A scrape that fails costs the broker less; the run itself tells when it
-                        // is gone.
+                        // Ignore a failed scrape. If the broker is gone, the run itself fails.
                         let _ = scrape(&address);
                         pause(SCRAPE_PAUSE, &first);
                     }
@@ -107,7 +106,7 @@ impl Watcher {
                 drop(events);
                 vec![std::thread::spawn(move || {
                     while !first.load(Ordering::Relaxed) {
-                        // As above.
+                        // Ignore errors here too.
                         let _ = visit(&address, &first);
                     }
                 })]
@@ -122,7 +121,7 @@ impl Drop for Watcher {
         self.stop.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
             thread.thread().unpark();
-            // It has nothing to report.
+            // The thread returns no result.
             let _ = thread.join();
         }
     }
@@ -166,8 +165,8 @@ fn read_until(mut events: TcpStream, is_over: impl Fn() -> bool) {
     }
 }
 
-/// Opens the stream of events; whoever listens need not speak WebSocket further than this, and
-/// [`text_message`].
+/// Opens the event stream. This handshake and [`text_message`] are all of WebSocket that a listener
+/// needs.
 fn follow(address: &str) -> std::io::Result<TcpStream> {
     let mut stream = TcpStream::connect(address)?;
     let handshake = format!(
@@ -185,8 +184,7 @@ fn follow(address: &str) -> std::io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// A client's text message: one frame of RFC 6455. Its mask is zero, which leaves the text as it
-/// is.
+/// Encodes a client text message as one RFC 6455 frame. The mask is zero, so the text is unchanged.
 fn text_message(text: &str) -> Vec<u8> {
     const FINAL_TEXT: u8 = 0x81;
     const MASKED: u8 = 0x80;

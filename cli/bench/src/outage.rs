@@ -12,10 +12,10 @@ use crate::publish;
 use crate::target::Target;
 use qwerq_cli_support::failure::Failure;
 
-/// Messages of the backlog.
+/// Number of messages in the backlog.
 pub(crate) const MESSAGES: u64 = 10_000;
 
-/// How often each was nacked; once more and it were a dead letter.
+/// How often each message is nacked. One more nack would make it a dead letter.
 const NACKS: u32 = 4;
 
 const PREFETCH: u32 = 1_024;
@@ -37,7 +37,7 @@ impl Drains {
     }
 }
 
-/// Fills a queue, drains it; fills it again, nacks everything four times, drains it.
+/// Times two drains: of a fresh backlog, and of one whose messages were all nacked four times.
 pub(crate) async fn run(
     target: &Target,
     load: &Load,
@@ -85,14 +85,14 @@ async fn fail(client: &Client, queue: &str) -> Result<(), Failure> {
         }
     }
 
-    // Dropped, they would cost an attempt, which is the last one.
+    // Release them explicitly, because dropping them would use up their last attempt.
     for delivery in held {
         delivery.release()?;
     }
     Ok(subscription.close().await?)
 }
 
-/// Acknowledges the given number of messages; gives the time that it took.
+/// Acknowledges `messages` messages, and returns the elapsed time.
 pub(crate) async fn drain(
     client: &Client,
     queue: &str,

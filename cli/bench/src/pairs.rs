@@ -1,14 +1,14 @@
-//! A against B in alternating pairs: noise that lasts longer than a pair hits both, and the median
-//! ignores what hits one.
+//! Compares two configurations in alternating pairs. Noise that outlasts a pair affects both sides,
+//! and the median discards noise that affects only one.
 
 use std::time::Duration;
 
 use crate::load::{Load, Until};
 
-/// Pairs of a comparison.
+/// Number of pairs in a comparison.
 pub(crate) const PAIRS: usize = 11;
 
-/// Both sides of a pair, in an order that changes from pair to pair.
+/// Returns both sides, in an order that alternates from pair to pair.
 pub(crate) fn order<T>(pair: usize, mut sides: [T; 2]) -> [T; 2] {
     if !pair.is_multiple_of(2) {
         sides.reverse();

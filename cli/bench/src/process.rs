@@ -1,9 +1,8 @@
-//! The broker under test: a process of this binary (or an older one) on ports that it chooses and a
-//! directory of its own.
+//! Runs the broker under test as a process of this binary, or of an older one, with free ports and
+//! its own directory.
 //!
-//! It is killed and its directory removed on drop, however the bench ends. Nodes of a cluster have
-//! to know each other's ports before they start; they are started again if another process takes
-//! one meanwhile.
+//! Dropping it kills the process and removes the directory. Cluster nodes must know each other's
+//! ports before they start, so they are restarted if another process takes a port first.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -27,11 +26,11 @@ pub(crate) struct Launch {
     /// Sets up the broker that runs inside this process.
     pub(crate) server: Server,
     pub(crate) cores: Cores,
-    /// Folder that the broker's directory is made in.
+    /// The parent of the broker's data directory.
     pub(crate) directory: PathBuf,
     pub(crate) durability: String,
-    /// How much longer each sync takes than the disk needs. Unless it is zero, the broker runs
-    /// inside this process (`inside.rs`).
+    /// The delay added to each sync. If it is not zero, the broker runs inside this process
+    /// (`in_process.rs`).
     pub(crate) disk_delay: Duration,
 }
 
@@ -55,11 +54,11 @@ pub(crate) struct BrokerProcess {
     /// The addresses from the broker's ready line.
     addresses: Option<Addresses>,
     data: tempfile::TempDir,
-    /// Further flags of `serve`.
+    /// Extra flags for `serve`.
     flags: Vec<String>,
 }
 
-/// `host:port` of the protocol, of HTTP, and of the SQS port if that is on.
+/// The `host:port` addresses for clients, for HTTP, and for SQS if it is enabled.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Addresses {
     broker: String,
@@ -73,7 +72,7 @@ impl BrokerProcess {
         BrokerProcess::start_with(launch, Vec::new())
     }
 
-    /// The same with further flags of `serve`.
+    /// Like [`BrokerProcess::start`], with extra flags for `serve`.
     pub(crate) fn start_with(
         launch: &Launch,
         flags: Vec<String>,
@@ -89,8 +88,7 @@ impl BrokerProcess {
         Ok(BrokerProcess { launch: launch.clone(), child, addresses: None, data, flags })
     }
 
-    /// Starts three nodes of one cluster, of which the first leads, and waits until all of them
-    /// vote.
+    /// Starts a three-node cluster led by the first node, and waits until all nodes are voters.
     pub(crate) fn start_cluster(launch: &Launch) -> Result<Vec<BrokerProcess>, Failure> {
         const ATTEMPTS: usize = 5;
         for _ in 1..ATTEMPTS {
@@ -144,8 +142,8 @@ impl BrokerProcess {
         nodes.iter_mut().try_for_each(BrokerProcess::wait_until_ready)
     }
 
-    /// Ends the process as a crash would and starts it again on the same directory, with other
-    /// ports; returns the time from start to ready.
+    /// Kills the process and restarts it on the same directory, with new ports. Returns the time
+    /// from start to ready.
     pub(crate) fn crash_and_restart(&mut self) -> Result<Duration, Failure> {
         self.kill();
         let started = Instant::now();
@@ -155,23 +153,23 @@ impl BrokerProcess {
         Ok(started.elapsed())
     }
 
-    /// The same with another durability from then on.
+    /// Kills the process and restarts it with another durability mode.
     pub(crate) fn restart_with(&mut self, durability: &str) -> Result<(), Failure> {
         durability.clone_into(&mut self.launch.durability);
         self.crash_and_restart().map(drop)
     }
 
-    /// `127.0.0.1:port` of the protocol.
+    /// Returns the `127.0.0.1:port` address for clients.
     pub(crate) fn address(&self) -> String {
         self.addresses.as_ref().expect("it is ready").broker.clone()
     }
 
-    /// `127.0.0.1:port` of HTTP.
+    /// Returns the `127.0.0.1:port` address for HTTP.
     pub(crate) fn http_address(&self) -> String {
         self.addresses.as_ref().expect("it is ready").http.clone()
     }
 
-    /// `127.0.0.1:port` of the SQS port.
+    /// Returns the `127.0.0.1:port` address for SQS.
     pub(crate) fn sqs_address(&self) -> String {
         self.addresses
             .as_ref()
@@ -189,7 +187,7 @@ impl BrokerProcess {
             .ok_or_else(|| Failure::failed(format!("{path} has no wchar")))
     }
 
-    /// A line of /proc/PID/status in bytes, such as `VmRSS` or `RssAnon`.
+    /// Returns a value from /proc/PID/status in bytes, such as `VmRSS` or `RssAnon`.
     pub(crate) fn memory_bytes(&self, name: &str) -> Result<u64, Failure> {
         let path = format!("/proc/{}/status", self.child.id());
         let text = fs::read_to_string(&path)
@@ -209,7 +207,7 @@ impl BrokerProcess {
         Ok(Duration::from_micros(ticks * 1_000_000 / rustix::param::clock_ticks_per_second()))
     }
 
-    /// Bytes that the files of the data directory take on disk.
+    /// Returns the disk usage of the data directory.
     pub(crate) fn file_bytes(&self) -> Result<u64, Failure> {
         disk_bytes(self.data.path())
             .map_err(|error| Failure::failed(format!("cannot read the data directory: {error}")))
@@ -266,9 +264,9 @@ impl BrokerProcess {
         Failure::failed(cause).excerpt(tail.join("\n"))
     }
 
-    /// Ends the process as a crash would.
+    /// Kills the process with SIGKILL.
     pub(crate) fn kill(&mut self) {
-        // It may have ended by itself; waiting reaps it either way.
+        // The process may have exited already. Waiting reaps it either way.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -287,8 +285,8 @@ fn ready_file(data: &Path) -> PathBuf {
     data.with_extension("ready")
 }
 
-/// The addresses in `qwer-q 0.1.0 is ready: broker HOST:PORT, http HOST:PORT`, once the line is
-/// whole.
+/// Parses the addresses in `qwer-q 0.1.0 is ready: broker HOST:PORT, http HOST:PORT`. Returns
+/// `None` until the line is complete.
 fn addresses(ready: &str) -> Option<Addresses> {
     let line = ready.lines().next().filter(|_| ready.contains('\n'))?;
     let after = |word: &str| line.split_once(word)?.1.split([',', ' ']).next().map(str::to_owned);
@@ -320,7 +318,7 @@ fn spawn(launch: &Launch, data: &Path, flags: &[String]) -> Result<Child, Failur
     launch.cores.on_the_brokers(|| command.spawn()).map_err(cannot)
 }
 
-/// Free at this moment.
+/// Returns a port that is currently free.
 fn free_port() -> Result<u16, Failure> {
     TcpListener::bind("127.0.0.1:0")
         .and_then(|listener| listener.local_addr())
@@ -328,7 +326,7 @@ fn free_port() -> Result<u16, Failure> {
         .map_err(|error| Failure::failed(format!("no free TCP port: {error}")))
 }
 
-/// How many nodes vote, in the JSON of `GET /api/v1/cluster`.
+/// Counts the voters in a response to `GET /api/v1/cluster`.
 fn voters(body: &str) -> usize {
     let status: serde_json::Value = serde_json::from_str(body).unwrap_or_default();
     let members = status["members"].as_array();
@@ -341,8 +339,8 @@ fn status_bytes(text: &str, name: &str) -> Option<u64> {
     Some(kib * 1024)
 }
 
-/// Blocks in use, not lengths: a sparse map of 1 TiB takes what was written to it. The reserve file
-/// has no data.
+/// Sums allocated blocks instead of file lengths, because the store is a sparse file of 1 TiB. The
+/// reserve file holds no data, so it is excluded.
 fn disk_bytes(directory: &Path) -> std::io::Result<u64> {
     use std::os::unix::fs::MetadataExt;
     let mut bytes = 0;

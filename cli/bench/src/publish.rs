@@ -1,5 +1,5 @@
-//! Publishing as fast as the window allows, or at a rate; every message is acknowledged durably
-//! before it counts.
+//! Measures publishing, either as fast as the window allows or at a fixed rate. A message counts
+//! once it is durably acknowledged.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use crate::load::{Load, Sample, Until};
 use crate::target::Target;
 use qwerq_cli_support::failure::Failure;
 
-/// Messages handed to the client at once.
+/// Number of messages passed to the client in one call.
 pub(crate) const CHUNK: u64 = 128;
 
 /// How long a broker is warmed up.
@@ -21,10 +21,10 @@ const WARM_UP: Duration = Duration::from_millis(700);
 pub(crate) struct Publishes {
     pub(crate) messages: u64,
     pub(crate) elapsed: Duration,
-    /// From due to acknowledged. With a rate every message counts, without one the first of each
-    /// chunk.
+    /// Time from due to acknowledged. With a rate, every message is sampled; otherwise only the
+    /// first of each chunk.
     pub(crate) latency: Latency,
-    /// Messages in one durable commit, if the broker counts commits.
+    /// Mean number of messages per durable commit, if the broker reports commits.
     pub(crate) mean_batch: Option<f64>,
 }
 
@@ -58,8 +58,8 @@ pub(crate) async fn run(
     Ok(Publishes { elapsed, mean_batch, ..outcome })
 }
 
-/// Publishes for a moment what is then deleted, so that the journal runs over recycled segments, as
-/// it does in use.
+/// Publishes briefly and deletes the messages, so that the journal writes to recycled segments as
+/// it does in production.
 pub(crate) async fn warm_up(target: &Target, load: &Load, sample: &Sample) -> Result<(), Failure> {
     let load = Load {
         queues: 1,
@@ -71,7 +71,7 @@ pub(crate) async fn warm_up(target: &Target, load: &Load, sample: &Sample) -> Re
     run(target, &load, sample, false).await.map(drop)
 }
 
-/// Publishes over all clients at once until the load says stop and every message is acknowledged.
+/// Publishes on all clients concurrently until the load ends and every message is acknowledged.
 pub(crate) async fn publish(
     clients: &[Client],
     load: &Load,
@@ -99,7 +99,7 @@ pub(crate) async fn publish(
                     (first..first + count).map(|n| load.message(&sample, n)).collect();
                 let receipt = publisher.submit_many(messages).await;
                 if sender.send(Submitted { due, interval, receipt }).is_err() {
-                    // The collector has met an error, which it reports.
+                    // The collector has failed, and reports the error.
                     return Ok(());
                 }
             }
@@ -119,14 +119,15 @@ pub(crate) async fn publish(
 
 /// Messages that were handed to the client together.
 struct Submitted {
-    /// When the first was due.
+    /// When the first message was due.
     due: Instant,
-    /// How long after it the next one was due; none: there is no rate.
+    /// The time between the messages' due times, or `None` if there is no rate.
     interval: Option<Duration>,
     receipt: BatchReceipt,
 }
 
-/// Waits for every receipt; one refusal ends the run, since it would be measuring refusals.
+/// Waits for every receipt. A refusal ends the run, because the result would otherwise measure
+/// refusals.
 async fn collect(
     mut submitted: mpsc::UnboundedReceiver<Submitted>,
 ) -> Result<(u64, Latency), Failure> {

@@ -1,4 +1,5 @@
-//! What records of finished messages cost, and how fast `find` is among millions of them.
+//! Measures the cost of keeping records of finished messages, and the speed of `find` among
+//! millions of them.
 
 use std::time::Instant;
 
@@ -13,17 +14,17 @@ use crate::target::Target;
 use crate::{lanes, outage, pairs, publish, round_trip};
 use qwerq_cli_support::failure::Failure;
 
-/// Records of the scenario `find`.
+/// Number of records in the scenario `find`.
 const RECORDS: u64 = 5_000_000;
 
-/// Messages that it publishes before it acknowledges them. A small backlog leaves little memory
-/// behind.
+/// Number of messages to publish before acknowledging them. A small backlog leaves little allocated
+/// memory behind.
 const BACKLOG: u64 = 50_000;
 
-/// Searches of each kind.
+/// Number of searches of each kind.
 const SEARCHES: usize = 21;
 
-/// The ordering key of the one message that is looked for.
+/// The ordering key of the message to search for.
 const SOUGHT: &str = "4711";
 
 /// The options that keep every record of a run.
@@ -56,8 +57,8 @@ impl Bench {
         Ok(())
     }
 
-    /// The scenario `find`. The memory of a record is what the second half of them adds to a broker
-    /// that has just started.
+    /// The scenario `find`. Memory per record is derived from how much the second half of the
+    /// records adds to a freshly restarted broker.
     pub(crate) async fn find(&self, figures: &mut Figures) -> Result<(), Failure> {
         let (half, is_full) = match self.load.until {
             Until::Elapsed(_) => (RECORDS / 2, true),

@@ -11,12 +11,12 @@ use crate::publish;
 use crate::target::Target;
 use qwerq_cli_support::failure::Failure;
 
-/// Unsettled messages of one subscription.
+/// Maximum unsettled messages per subscription.
 const PREFETCH: u32 = 4_096;
 
 /// The results of one run.
 pub(crate) struct RoundTrips {
-    /// Messages that went all the way, in every group.
+    /// Number of messages that every group has acknowledged.
     pub(crate) messages: u64,
     pub(crate) elapsed: Duration,
 }
@@ -27,8 +27,8 @@ impl RoundTrips {
     }
 }
 
-/// Publishes on some connections and consumes on as many others, until what was published has been
-/// acknowledged by every group.
+/// Publishes on some connections and consumes on as many others, until every group has acknowledged
+/// every message.
 pub(crate) async fn run(
     target: &Target,
     load: &Load,
@@ -74,8 +74,8 @@ pub(crate) async fn run(
     Ok(RoundTrips { messages, elapsed })
 }
 
-/// Counts settled messages until every group has settled all that were published. A consumer that
-/// ends is an error: none should.
+/// Counts settled messages until every group has settled all published ones. Fails if a consumer
+/// stops.
 async fn count(
     mut settled: mpsc::UnboundedReceiver<u64>,
     mut published: tokio::sync::oneshot::Receiver<u64>,
@@ -89,7 +89,7 @@ async fn count(
             Some(n) = settled.recv() => count += n,
             messages = &mut published, if goal.is_none() => match messages {
                 Ok(messages) => goal = Some(messages * groups),
-                // Publishing failed, which is reported there.
+                // Publishing failed, and the caller reports that error.
                 Err(_) => return Ok(()),
             },
             Some(ended) = consumers.join_next() => {

@@ -23,7 +23,7 @@ use crate::{
 };
 use qwerq_cli_support::failure::Failure;
 
-/// What `--scenario` names.
+/// The values of `--scenario`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Scenario {
     /// Publish throughput with --window publishes in flight
@@ -90,7 +90,7 @@ pub(crate) enum Scenario {
 }
 
 impl Scenario {
-    /// Whether it is left out unless it is named.
+    /// Returns whether the scenario runs only when `--scenario` names it.
     pub(crate) fn is_special(self) -> bool {
         matches!(
             self,
@@ -106,8 +106,8 @@ impl Scenario {
         )
     }
 
-    /// Whether it kills its broker, reads its memory or starts several: that takes a process that
-    /// the bench has started.
+    /// Returns whether the scenario needs a broker process started by the benchmark, for example to
+    /// kill it, read its memory, or start several.
     pub(crate) fn needs_a_process(self) -> bool {
         matches!(
             self,
@@ -130,7 +130,7 @@ impl Scenario {
         )
     }
 
-    /// The load that the flags ask for, with what makes this scenario special.
+    /// Returns the load from the flags, with this scenario's overrides.
     pub(crate) fn load(self, given: &Load) -> Load {
         match self {
             Scenario::Groups => Load { groups: GROUPS, ..given.clone() },
@@ -140,16 +140,16 @@ impl Scenario {
     }
 }
 
-/// Messages that the scenarios `memory` and `lanes` queue.
+/// Backlog size in the scenarios `memory` and `lanes`.
 const QUEUED_MESSAGES: u64 = 1_000_000;
 
-/// Messages of the large lane of the scenario `fairness`.
+/// Number of messages in the large lane of the scenario `fairness`.
 const LARGE_LANE: u64 = 900_000;
 
-/// Messages of its small lane at least, one in each second.
+/// Minimum number of messages in the small lane, which publishes one per second.
 const SMALL_LANE: u64 = 30;
 
-/// How often the scenario `lanes` works off each backlog.
+/// How often the scenario `lanes` drains each backlog.
 const LANE_ROUNDS: usize = 3;
 
 /// Consumer groups of the scenario `groups`.
@@ -158,7 +158,7 @@ const GROUPS: usize = 10;
 /// Ordering keys of the scenario `keys`.
 const KEYS: usize = 100_000;
 
-/// Bytes of the payloads of the scenario `sizes`.
+/// Payload sizes in the scenario `sizes`, in bytes.
 const SIZES: [usize; 6] = [16, 256, 1 << 10, 4 << 10, 16 << 10, 64 << 10];
 
 /// Name of the bare log baseline.
@@ -174,17 +174,17 @@ pub(crate) struct Bench {
     pub(crate) given: Option<Target>,
     pub(crate) load: Load,
     pub(crate) sample: Sample,
-    /// With a contract, without one, or both.
+    /// The variants to run: `true` is with a contract, and `false` without.
     pub(crate) contracts: Vec<bool>,
 }
 
-/// A broker for one scenario; it ends with the value if the bench started it.
+/// The broker of one scenario. If the benchmark started it, dropping this value stops it.
 pub(crate) struct Running {
     pub(crate) target: Target,
     _host: Option<Host>,
 }
 
-/// What runs a broker that the bench has started.
+/// The owner of a broker that the benchmark has started.
 #[expect(dead_code, reason = "the values are kept for what happens when they go")]
 enum Host {
     Process(BrokerProcess),
@@ -236,7 +236,7 @@ impl Bench {
         }
     }
 
-    /// The named broker, or a new one with that durability.
+    /// Returns the broker from `--broker`, or starts one with this durability mode.
     pub(crate) async fn broker(&self, durability: &str) -> Result<Running, Failure> {
         if let Some(target) = &self.given {
             return Ok(Running { target: target.clone(), _host: None });
@@ -244,7 +244,7 @@ impl Bench {
         self.broker_of(&Launch { durability: durability.to_owned(), ..self.launch.clone() }).await
     }
 
-    /// A new broker, warmed up.
+    /// Starts a broker and warms it up.
     pub(crate) async fn broker_of(&self, launch: &Launch) -> Result<Running, Failure> {
         let (address, http_address, host) = if launch.disk_delay.is_zero() {
             let process = BrokerProcess::start(launch)?;
@@ -296,7 +296,8 @@ impl Bench {
         Ok(())
     }
 
-    /// Round trips of a queue of a special kind, with a contract unless there is to be none.
+    /// Measures round trips for a variant of the load. The queue has a contract unless
+    /// `--no-contract` is set.
     async fn round_trip_of(
         &self,
         name: &str,
@@ -418,8 +419,8 @@ impl Bench {
         Ok(())
     }
 
-    /// The rate of the second side over that of the first. A side is a sample, and whether its
-    /// queue has the contract.
+    /// Returns the second side's publish rate divided by the first's. Each side is a sample, and
+    /// whether its queue has the contract.
     async fn publish_ratio(&self, sides: [(&Sample, bool); 2]) -> Result<f64, Failure> {
         let broker = self.broker(&self.launch.durability).await?;
         let load = pairs::short(&self.load);
@@ -516,7 +517,7 @@ impl Bench {
 
     async fn cluster(&self, figures: &mut Figures) -> Result<(), Failure> {
         let contract = self.contracts.contains(&true);
-        // Nodes of a cluster know no other.
+        // A cluster supports no other durability mode.
         let launch = Launch { durability: "fsync".to_owned(), ..self.launch.clone() };
         let run = cluster::run(&launch, &self.load, &self.sample, contract).await?;
         figures.add_beside(
@@ -531,7 +532,7 @@ impl Bench {
         Ok(())
     }
 
-    /// As long as another scenario publishes.
+    /// The scenario `bare-log`. It runs for as long as a publish scenario.
     fn bare_log(&self, figures: &mut Figures) -> Result<(), Failure> {
         let Launch { cores, directory, disk_delay, .. } = &self.launch;
         let Load { payload_bytes, window, until, .. } = self.load;
@@ -544,7 +545,7 @@ impl Bench {
         Ok(())
     }
 
-    /// Each size with a broker of its own, which has no backlog of another.
+    /// The scenario `sizes`. Each size has its own broker, so that no backlog carries over.
     async fn sizes(&self, figures: &mut Figures) -> Result<(), Failure> {
         const DISK: &str = "machine.write.bytes_per_s";
         let contract = self.contracts.contains(&true);
@@ -592,7 +593,7 @@ impl Bench {
         })
     }
 
-    /// The machine's rate at the batch size next to the window.
+    /// Returns the name of the append baseline with the largest batch that fits in the window.
     fn machine_figure(&self) -> String {
         let batch = BATCHES.iter().rev().find(|batch| **batch <= self.load.window);
         format!("machine.append_{}.per_s", batch.unwrap_or(&BATCHES[0]))

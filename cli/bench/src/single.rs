@@ -57,8 +57,8 @@ async fn one_at_a_time(
     Ok(latency)
 }
 
-/// Sends when due, whether or not earlier messages have arrived: a stall shows in all that it held
-/// up.
+/// Sends each message when it is due, even if earlier ones have not arrived, so that a stall shows
+/// in every message that it delayed.
 async fn at_a_rate(
     publisher: &Publisher,
     subscription: &mut Subscription,

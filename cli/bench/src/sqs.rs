@@ -63,7 +63,7 @@ impl Bench {
     }
 }
 
-/// Messages a second that all connections of the load send, receive and delete.
+/// Returns the messages per second that all connections together send, receive and delete.
 async fn per_second(api: Api, address: &str, load: &Load) -> io::Result<f64> {
     let queues = load.queue_names().into_iter().cycle().take(load.connections);
     let clients =
@@ -86,7 +86,7 @@ struct Client {
     http: HttpClient,
 }
 
-/// What both APIs answer to a receive. SQS leaves out an empty list.
+/// The response to a receive, in either API. SQS omits an empty list.
 #[derive(Deserialize)]
 struct Received {
     #[serde(default, alias = "Messages")]
@@ -99,7 +99,7 @@ struct Leased {
     lease_id: String,
 }
 
-/// SQS answers with status 200 also if entries of a batch have failed. REST does not.
+/// The response to an SQS batch. Unlike REST, SQS returns status 200 even if some entries failed.
 #[derive(Deserialize)]
 struct BatchResult {
     #[serde(default, rename = "Failed")]
@@ -173,7 +173,7 @@ impl Client {
         ))?)?)
     }
 
-    /// A batch whose entries each have one parameter.
+    /// Sends an SQS batch whose entries each have one parameter.
     fn sqs_batch<'a>(
         &mut self,
         action: &str,

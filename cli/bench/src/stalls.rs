@@ -1,8 +1,8 @@
 //! Measures publish latency while other clients run expensive operations.
 //!
-//! One client publishes message after message on a connection and a thread of its own. Meanwhile
-//! others disconnect, list, delete and so on, each on a broker that holds millions of messages and
-//! a hundred thousand queues. The result is the latency of the first client.
+//! One client publishes continuously on its own connection and thread. Meanwhile other clients
+//! disconnect, list, delete and so on, on a broker that holds millions of messages and a hundred
+//! thousand queues. The result is the latency of the first client.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,24 +22,24 @@ use qwerq_cli_support::broker;
 use qwerq_cli_support::failure::Failure;
 use qwerq_cli_support::output;
 
-/// How much there is of everything.
+/// The sizes of the test data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Sizes {
-    /// Messages of the stream.
+    /// Messages in the stream.
     stream: u64,
     /// Messages that expire together.
     expiring: u64,
-    /// Queues in all.
+    /// Total number of queues.
     queues: u64,
     /// Queues that one client uses before it disconnects.
     used: u64,
-    /// Queues that one client makes by publishing to them.
+    /// Queues that one client creates by publishing to them.
     made: u64,
-    /// Bytes of a read; a hundred are under way at once.
+    /// Bytes per read. A hundred reads run concurrently.
     read_bytes: u64,
     /// Bytes that a checkpoint moves.
     checkpoint_bytes: u64,
-    /// Queues that get messages at a low rate.
+    /// Queues that receive messages at a low rate.
     trickling: u64,
 }
 
@@ -55,8 +55,7 @@ impl Sizes {
         trickling: 3_000,
     };
 
-    /// With a stream of the given number of messages, and everything else as much smaller or
-    /// larger.
+    /// Scales all sizes in proportion to the number of messages in the stream.
     pub(crate) fn of(stream: Option<u64>) -> Sizes {
         let full = Sizes::FULL;
         let Some(stream) = stream else { return full };
@@ -74,9 +73,9 @@ impl Sizes {
     }
 }
 
-/// The waits of a publish while something happened.
+/// Publish latencies during one operation.
 pub(crate) struct Stall {
-    /// What happened, such as `disconnect`.
+    /// The operation, such as `disconnect`.
     pub(crate) during: &'static str,
     pub(crate) waits: Latency,
 }
@@ -87,22 +86,23 @@ impl Stall {
     }
 }
 
-/// Messages of a read.
+/// Messages per read.
 const READ_MESSAGES: u64 = 8;
 
-/// Reads under way at once.
+/// Number of concurrent reads.
 const READS: usize = 100;
 
-/// Positions that a group commits, one after the other.
+/// Number of offsets that a group commits in sequence.
 const COMMITS: u64 = 10;
 
-/// How long publishes are measured on when a request was answered: the broker may still be at work.
+/// How long to keep measuring after an operation returns, because the broker may still be working
+/// on it.
 const AFTERWARDS: Duration = Duration::from_millis(500);
 
-/// Between two publishes of the client that is watched.
+/// Time between two publishes of the timed client.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// Between two messages for the many queues.
+/// Time between two messages to the low-rate queues.
 const TRICKLE_PAUSE: Duration = Duration::from_millis(4);
 
 const STREAM: &str = "stream";
@@ -171,7 +171,7 @@ pub(crate) async fn of_changed_queues(
     Ok(stalls)
 }
 
-/// Measures on a new broker whose many queues get messages at a low rate, so that a checkpoint
+/// Measures on a new broker whose many queues receive messages at a low rate, so that a checkpoint
 /// reads many small pieces.
 async fn beside_a_trickle(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall>, Failure> {
     let broker = BrokerProcess::start(launch)?;
@@ -181,7 +181,7 @@ async fn beside_a_trickle(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall>, F
         let low_rate = during("low_rate", &target, checkpoint(&target)).await?;
         let backup = during("backup", &target, back_up(&target)).await?;
         use_queues(&target, 0..sizes.trickling).await?;
-        // The backup begins a checkpoint, and the first priority comes while that runs.
+        // The backup starts a checkpoint, and the first message with a priority arrives during it.
         let first_use =
             async { tokio::try_join!(back_up(&target), first_priority(&client)).map(drop) };
         Ok(vec![low_rate, backup, during("new_format", &target, first_use).await?])
@@ -267,7 +267,7 @@ async fn fill(target: &Target, sizes: Sizes) -> Result<Instant, Failure> {
 
     client.create_queue(EXPIRING, unlimited()).await?;
     client.create_group(EXPIRING, GROUP, StartAt::Beginning).await?;
-    // Long enough to publish all of them, and for the broker to start again with everything.
+    // Allow enough time to publish all of them and to restart the broker with this data.
     let time =
         each.mul_f64((3 * sizes.expiring + 2 * sizes.stream) as f64) + Duration::from_secs(3);
     let expire_at = Instant::now() + time;
@@ -279,7 +279,7 @@ async fn fill(target: &Target, sizes: Sizes) -> Result<Instant, Failure> {
     Ok(expire_at)
 }
 
-/// Publishes and requests under way at once.
+/// Maximum publishes or requests in flight.
 const WINDOW: usize = 1_024;
 
 fn name(number: u64) -> String {
@@ -331,7 +331,7 @@ async fn acknowledged(receipt: Option<qwerq::BatchReceipt>) -> Result<(), Failur
     Ok(())
 }
 
-/// A client that has published a message to each of these queues.
+/// Publishes one message to each of these queues, and returns the client that did so.
 async fn use_queues(target: &Target, numbers: std::ops::Range<u64>) -> Result<Client, Failure> {
     let client = target.connect(WINDOW).await?;
     let mut receipts = std::collections::VecDeque::new();
@@ -349,7 +349,7 @@ async fn use_queues(target: &Target, numbers: std::ops::Range<u64>) -> Result<Cl
 
 async fn expiry(target: &Target, expire_at: Instant) -> Result<(), Failure> {
     tokio::time::sleep_until(expire_at.into()).await;
-    // Whoever looks at the queue finds nothing, however long the broker takes to remove it.
+    // The queue appears empty at once, however long the broker takes to remove the messages.
     target.connect(1).await?.peek(EXPIRING, 0, 1).await?;
     pause(Duration::from_secs(1)).await
 }
@@ -396,9 +396,9 @@ async fn publish_bytes(target: &Target, bytes: u64) -> Result<(), Failure> {
     Ok(client.close().await?)
 }
 
-/// Waits until a checkpoint has ended that began after this.
+/// Waits for the next checkpoint to complete.
 async fn checkpoint(target: &Target) -> Result<(), Failure> {
-    /// The broker makes one within ten seconds after the first entry.
+    /// The broker checkpoints within ten seconds of the first entry.
     const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
     let before = target.checkpoints();
     let began = Instant::now();
@@ -423,20 +423,21 @@ async fn during(
     Ok(Stall { during: name, waits: watched.stop()? })
 }
 
-/// A client that publishes one message after the other until it is stopped.
+/// A client that publishes sequentially and records its latency, until it is stopped.
 struct Watched {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<Result<Latency, Failure>>,
 }
 
 impl Watched {
-    /// Starts it, and waits for its first publish.
+    /// Starts the client, and waits for its first publish.
     fn start(target: &Target) -> Result<Watched, Failure> {
         let stop = Arc::new(AtomicBool::new(false));
         let (began, beginning) = mpsc::channel();
         let target = target.clone();
         let stopped = Arc::clone(&stop);
-        // A thread of its own: what others get is decoded on the bench's.
+        // Use a separate thread, because the main thread is busy decoding the other clients'
+        // replies.
         let thread = std::thread::spawn(move || broker::block_on(watch(&target, &stopped, &began)));
         // A closed channel means that the thread exited; `stop` reports why.
         let _ = beginning.recv();
@@ -459,7 +460,7 @@ async fn watch(
     let client = target.connect(1).await?;
     let publisher = client.publisher("watched");
     publisher.publish(Message::new("x")).await?;
-    // Nobody waits any more if the bench was interrupted.
+    // The receiver is gone if the benchmark was interrupted.
     let _ = began.send(());
     let mut waits = Latency::new();
     while !stop.load(Ordering::Relaxed) {

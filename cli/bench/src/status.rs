@@ -1,4 +1,4 @@
-//! Measures how long the status of one message takes beside many others.
+//! Measures the latency of a message status request when many other messages are stored.
 
 use std::time::Instant;
 

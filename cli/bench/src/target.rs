@@ -9,15 +9,15 @@ use crate::process::BrokerProcess;
 use qwerq_cli_support::broker::http;
 use qwerq_cli_support::failure::Failure;
 
-/// Where a broker is.
+/// A broker's addresses and credentials.
 #[derive(Debug, Clone)]
 pub(crate) struct Target {
-    /// `host:port` of the protocol.
+    /// The `host:port` address for clients.
     pub(crate) address: String,
-    /// `host:port` of HTTP, if it is known.
+    /// The `host:port` address for HTTP, if it is known.
     pub(crate) http_address: Option<String>,
     pub(crate) token: Option<Secret>,
-    /// PEM file with the authority that signed its certificate, instead of the system's.
+    /// PEM file with the CA to trust instead of the system's CAs.
     pub(crate) tls_ca: Option<PathBuf>,
 }
 
@@ -32,7 +32,7 @@ impl Target {
         }
     }
 
-    /// A connection whose publishes are bounded by `window` messages.
+    /// Opens a connection with at most `window` publishes in flight.
     pub(crate) async fn connect(&self, window: usize) -> Result<Client, Failure> {
         let builder = Client::builder(&*self.address)
             .name("qwer-q bench")
@@ -48,7 +48,7 @@ impl Target {
         Ok(builder.connect().await?)
     }
 
-    /// Makes an empty queue that no scenario can fill.
+    /// Creates an empty queue with limits that no scenario can reach.
     pub(crate) async fn fresh_queue(&self, client: &Client, name: &str) -> Result<(), Failure> {
         self.drop_queue(client, name).await?;
         let options = QueueOptions {
@@ -76,13 +76,13 @@ impl Target {
         Ok(client.close().await?)
     }
 
-    /// Journal batches so far, each one durable commit, if the broker reports them.
+    /// Returns the number of journal commits so far, if the broker reports it.
     pub(crate) fn commits(&self) -> Option<f64> {
         let metrics = http::get(self.http_address.as_deref()?, "/metrics").ok()?;
         sample(&metrics.body, "qwerq_journal_batch_entries_count")
     }
 
-    /// Checkpoints so far, if the broker reports them.
+    /// Returns the number of checkpoints so far, if the broker reports it.
     pub(crate) fn checkpoints(&self) -> Option<f64> {
         let metrics = http::get(self.http_address.as_deref()?, "/metrics").ok()?;
         sample(&metrics.body, "qwerq_checkpoint_seconds_count")

@@ -23,14 +23,14 @@ use crate::target::Target;
 use crate::{publish, single};
 use qwerq_cli_support::failure::Failure;
 
-/// Clients that connect in a second, and the threads that they are spread over.
+/// Handshakes per second, and the number of threads that share them.
 const HANDSHAKES_PER_SECOND: u32 = 1_000;
 const THREADS: u32 = 4;
 
-/// How long publishes are timed beside them, and alone.
+/// How long publishes are timed, both with and without concurrent handshakes.
 const WATCHED: Duration = Duration::from_secs(3);
 
-/// Between two such publishes.
+/// Time between two timed publishes.
 const PAUSE: Duration = Duration::from_millis(1);
 
 impl Bench {
@@ -50,7 +50,7 @@ impl Bench {
         }
         figures.add("tls.publish_over_plain", median(ratios), "x");
 
-        // A disk would hide what is left.
+        // Disk latency would hide the remaining differences.
         brokers.restart_with("none")?;
         let load = Load { rate: None, ..load };
         let mut more = Vec::new();
@@ -87,7 +87,7 @@ impl Bench {
 struct Brokers {
     both: [BrokerProcess; 2],
     authority: PathBuf,
-    /// The certificate's, which the broker looks at again and again.
+    /// Holds the certificate, which the broker checks periodically for changes.
     _folder: tempfile::TempDir,
 }
 
@@ -119,7 +119,7 @@ impl Brokers {
     }
 }
 
-/// Has `qwer-q cert` make a certificate in a folder.
+/// Runs `qwer-q cert` to create a certificate in `folder`.
 fn certify(binary: &Path, folder: &Path) -> Result<(), Failure> {
     let made = Command::new(binary)
         .args(["cert", "--host", "localhost", "--out"])
@@ -134,7 +134,7 @@ fn certify(binary: &Path, folder: &Path) -> Result<(), Failure> {
     }
 }
 
-/// How long publishes take, one after the other.
+/// Measures the latency of sequential publishes.
 async fn waits(target: &Target, sample: &Sample) -> Result<Latency, Failure> {
     const QUEUE: &str = "qwerq-bench-0";
     let client = target.connect(1).await?;
@@ -152,7 +152,8 @@ async fn waits(target: &Target, sample: &Sample) -> Result<Latency, Failure> {
     Ok(latency)
 }
 
-/// Clients that connect, shake hands and leave, until this value is dropped.
+/// Clients that repeatedly connect, complete a TLS handshake and disconnect, until this value is
+/// dropped.
 struct Handshakes {
     began: Instant,
     made: Arc<AtomicU64>,
@@ -165,14 +166,14 @@ impl Handshakes {
         let failed = |error: &dyn std::fmt::Display| {
             Failure::failed(format!("no handshake with the broker: {error}"))
         };
-        // The bench has a core of its own, which is to be left for the publishes: whose certificate
-        // it is does not matter here.
+        // Skip certificate verification. It is irrelevant here, and would take CPU time from the
+        // publishes on the benchmark's core.
         let mut config = ClientConfig::clone(&*Trust::anybody().map_err(|error| failed(&error))?);
         config.resumption = Resumption::disabled();
         let config = Arc::new(config);
         let address = target.address.trim_start_matches("qwerqs://").to_owned();
 
-        // Once before anything is measured: handshakes that fail would cost nothing.
+        // Check once before measuring, because failing handshakes would appear to cost nothing.
         shake(&address, &config).map_err(|error| failed(&error))?;
         let began = Instant::now();
         let made = Arc::new(AtomicU64::new(0));
@@ -197,7 +198,7 @@ impl Handshakes {
         Ok(Handshakes { began, made, stop, threads })
     }
 
-    /// How many were made in a second until now.
+    /// Returns the handshakes per second so far.
     fn per_second(&self) -> f64 {
         self.made.load(Ordering::Relaxed) as f64 / self.began.elapsed().as_secs_f64()
     }
@@ -207,7 +208,7 @@ impl Drop for Handshakes {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
-            // It has nothing to report.
+            // The thread returns no result.
             let _ = thread.join();
         }
     }

@@ -22,11 +22,11 @@ pub(crate) struct Connection {
     received: BytesMut,
     last_request: u32,
     unanswered: u32,
-    /// The messages that have arrived, and that the service has not begun.
+    /// Delivered messages that the service has not started.
     pub(crate) inbox: Vec<wire::Delivered>,
     /// The lease of the message on which a handler hangs, until the broker ends it.
     pub(crate) hangs_on: Option<Bytes>,
-    /// The leases of the jobs that take several steps, each with the number of its next stage.
+    /// The leases of multi-step jobs, each with the index of its next stage.
     pub(crate) running: Vec<(Bytes, usize)>,
 }
 
@@ -91,7 +91,7 @@ impl Connection {
         }
     }
 
-    /// A request that must succeed.
+    /// Sends a request and waits for the reply. A refusal is an error.
     pub(crate) fn ask(&mut self, opcode: Opcode, request: &impl Message) -> io::Result<()> {
         self.send(opcode, request);
         self.finish()?.map_or(Ok(()), |refusal| Err(io::Error::other(refusal.message)))

@@ -2,8 +2,8 @@
 //!
 //! The broker is the real one, and the shop's services are clients on its port. Only the time is
 //! unusual: the broker's clock starts half an hour ago, and skips the pauses between the shop's
-//! steps until it reaches the present. `story.rs` says what happens in the shop, `shop.rs` does it,
-//! and `connection.rs` speaks the protocol.
+//! steps until it reaches the present. `story.rs` scripts the events, `shop.rs` runs them, and
+//! `connection.rs` implements the protocol.
 
 // `output` keeps text from clients from acting on the terminal, and `println!` would bypass it.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -55,7 +55,7 @@ pub struct DemoArgs {
 /// Runs the demo until a signal ends it.
 ///
 /// # Errors
-/// The broker or the shop cannot start.
+/// Fails if the broker or the shop cannot start.
 pub fn run(args: &DemoArgs, server: Server) -> Result<(), Failure> {
     // A closed terminal must not leave the folder behind either.
     let ending = [
@@ -92,7 +92,7 @@ pub fn run(args: &DemoArgs, server: Server) -> Result<(), Failure> {
     });
     let mut traded = None;
 
-    // The shop ends first, so that the broker has no clients to wait for.
+    // Stop the shop first, so that the broker has no clients to wait for.
     let ends = async {
         tokio::select! {
             () = interruption.happened() => drop(stop),
@@ -141,7 +141,7 @@ fn trade(addresses: &Addresses, mut past: Past, stopped: &Receiver<()>) -> Resul
         let passed = past.skip(next - now);
         skipped += passed;
         progress.update(skipped);
-        // A skip is cut to whole milliseconds, and the rest is not worth a wait.
+        // A skip is truncated to whole milliseconds, and the remainder is not worth waiting for.
         let pause = if past.is_over() { next - now - passed } else { Duration::ZERO };
         if stopped.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
             return Ok(());

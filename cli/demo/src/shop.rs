@@ -24,14 +24,14 @@ const SKUS: [&str; 7] =
 pub(crate) struct Shop {
     broker: SocketAddr,
     now_s: u64,
-    /// How many messages it has made.
+    /// Number of messages created so far.
     made: u64,
     storefront: Option<Connection>,
     old_till: Option<Connection>,
     services: Vec<Service>,
 }
 
-/// A worker at work.
+/// The runtime state of a worker.
 struct Service {
     worker: &'static Worker,
     connection: Option<Connection>,
@@ -47,7 +47,7 @@ impl Shop {
         for queue in &QUEUES {
             let mut options = wire::QueueOptions::default();
             (queue.options)(&mut options);
-            // The fields that options name must be in a contract first.
+            // Options that refer to fields can only be set after the contract is registered.
             let fields = wire::QueueOptions {
                 lane_by: options.lane_by.take(),
                 find_by: options.find_by.take(),
@@ -94,10 +94,11 @@ impl Shop {
         })
     }
 
-    /// Lets each service act once. A service that has lost its connection, as after a sleep of the
-    /// machine, opens one in the next step.
+    /// Lets each service act once. A service that has lost its connection, for example after the
+    /// machine slept, reconnects in the next step.
     pub(crate) fn step(&mut self) {
-        // Slow workers finish what they got a step ago. The others handle what is published now.
+        // Slow workers finish the messages from the previous step. The others handle the messages
+        // published in this step.
         self.consume(true);
         if self.publish().is_err() {
             (self.storefront, self.old_till) = (None, None);
@@ -180,8 +181,8 @@ impl Service {
     fn work(&mut self, broker: SocketAddr, now_s: u64) -> io::Result<()> {
         let worker = self.worker;
         let connection = connected(&mut self.connection, || subscribe(broker, worker))?;
-        // A handler that hangs keeps its lease, as with every client library. The reply also comes
-        // after all that was delivered so far.
+        // A hung handler keeps extending its lease, as in every client library. Waiting for the
+        // reply also collects all earlier deliveries.
         let hangs_on = Vec::from_iter(connection.hangs_on.clone());
         connection.send(Opcode::ExtendVisibility, &settle(hangs_on, String::new()));
         connection.finish()?;
@@ -328,7 +329,7 @@ fn for_queue(contract: &wire::SchemaRegister, queue: &Queue) -> wire::SchemaRegi
     }
 }
 
-/// `number` chooses its other fields.
+/// Builds a message with this `id`. The other fields are derived from `number`.
 fn message(queue: &Queue, id: &str, number: u64) -> wire::PublishItem {
     let is_stock = queue.name == "stock";
     let chance = scatter(number);
@@ -341,7 +342,7 @@ fn message(queue: &Queue, id: &str, number: u64) -> wire::PublishItem {
     wire::PublishItem { payload: payload.into(), ordering_key, ..wire::PublishItem::default() }
 }
 
-/// A number that looks random, and is the same in every run.
+/// Returns a pseudorandom number that depends only on `number`.
 fn scatter(number: u64) -> u64 {
     let mixed = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     (mixed ^ mixed >> 31).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 32

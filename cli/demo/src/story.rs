@@ -1,20 +1,20 @@
-//! What happens in the demo's shop, and when. Times are seconds since the shop opened. It knows
-//! nothing of connections.
+//! The script of the demo's shop. Times are in seconds since the shop opened. This module does not
+//! use connections.
 
 use std::ops::Range;
 
 use qwerq_proto::wire::QueueOptions;
 
-/// The shop has opened so long before the demo starts.
+/// How long the shop has been open when the demo starts.
 pub(crate) const PAST_S: u64 = 30 * MINUTE;
 
-/// The services act once in this time.
+/// The length of a step. Each service acts once per step.
 pub(crate) const STEP_S: u64 = 2;
 
-/// From then on the client `old-till` sends `amount_cents` as text.
+/// When the client `old-till` starts to send `amount_cents` as text.
 pub(crate) const WRONG_SCHEMA_S: u64 = 18 * MINUTE;
 
-/// Then `orders` gets the second version of its contract.
+/// When the second version of the `orders` contract is registered.
 pub(crate) const NEW_CONTRACT_S: u64 = 22 * MINUTE;
 
 /// The ordering key that one message blocks.
@@ -23,13 +23,13 @@ pub(crate) const BLOCKED_KEY: &str = "sku-9017";
 /// The id of the order that fails twice, and of its payment.
 pub(crate) const ORDER: &str = "4711";
 
-/// Then that order is placed.
+/// When [`ORDER`] is placed.
 pub(crate) const ORDER_S: u64 = 24 * MINUTE;
 
-/// Then it is paid.
+/// When [`ORDER`] is paid.
 pub(crate) const PAYMENT_S: u64 = ORDER_S + 40;
 
-/// Why its attempts fail.
+/// The errors of the failed attempts on [`ORDER`].
 pub(crate) const ORDER_ERRORS: [&str; 2] =
     ["tax service answered 503 Service Unavailable", "timeout after 5000 ms: POST /v1/tax"];
 
@@ -97,13 +97,13 @@ fn keep_records(options: &mut QueueOptions) {
         (Some(24 * 60 * MINUTE * 1_000), Some("id".to_owned()));
 }
 
-/// A service that consumes.
+/// A consuming service.
 pub(crate) struct Worker {
     pub(crate) client: &'static str,
     /// A queue, or a router for all its job types.
     pub(crate) queue: &'static str,
     pub(crate) group: &'static str,
-    /// Then it goes away.
+    /// When the worker disconnects for good.
     pub(crate) until_s: u64,
     pub(crate) habit: Habit,
 }
@@ -111,21 +111,20 @@ pub(crate) struct Worker {
 /// How a worker handles its messages. Each failure is over once an operator has dealt with its
 /// messages.
 pub(crate) enum Habit {
-    /// It acknowledges each message at once.
+    /// Acknowledges each message at once.
     Healthy,
-    /// The same, with an invoice as the result. But it fails on [`ORDER`] with each of
-    /// [`ORDER_ERRORS`] first.
+    /// Acknowledges with an invoice as the result. On [`ORDER`], it first fails with each of
+    /// [`ORDER_ERRORS`].
     Bills,
-    /// It takes a whole step for each message, one at a time.
+    /// Handles one message per step.
     Slow,
-    /// It takes three steps for each message, and reports its progress.
+    /// Takes three steps per message, and reports its progress.
     Reports,
-    /// It never finishes the first message that it gets from this time on, and reports once how far
-    /// it is.
+    /// Hangs on the first message that it receives from this time on, after one progress report.
     Hangs(u64),
-    /// It fails again and again on the first message of [`BLOCKED_KEY`] from this time on.
+    /// Keeps failing on the first message with [`BLOCKED_KEY`] from this time on.
     Blocks(u64),
-    /// Its partner is down in this time.
+    /// Fails during this period, because a service that it depends on is down.
     Outage(Range<u64>),
 }
 

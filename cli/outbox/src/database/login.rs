@@ -44,7 +44,7 @@ struct Login<'a> {
     identity: Option<Identity>,
     /// Why the server's certificate is not verified, although there is a CA file.
     unverified: Option<String>,
-    /// What was left out or given up, which may explain a failure.
+    /// The settings that were skipped or dropped, which may explain a failure.
     context: Vec<String>,
 }
 

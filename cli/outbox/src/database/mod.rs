@@ -38,7 +38,7 @@ use tls::Encryption;
 use url::Server;
 pub(crate) use url::Settings;
 
-/// How long the server may take to hear that a statement is cancelled.
+/// How long to wait for the server to process a cancel request.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The parameters of a statement, with their types.
@@ -100,7 +100,7 @@ impl DatabaseArgs {
     }
 }
 
-/// A socket of TCP or of Unix.
+/// A TCP or Unix socket.
 pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket for S {}
@@ -177,7 +177,7 @@ impl Database {
             let login = timeout(limit, login::log_in(settings, &server)).await;
             match login.unwrap_or_else(|_| Err(Problem::silent(limit))) {
                 Ok(Session { client, connection, encryption, warnings }) => {
-                    // When it fails, the statements fail too.
+                    // If the connection fails, its statements report the error.
                     let task = tokio::spawn(async move { drop(connection.await) });
                     let tables = Tables::of(settings.schema.as_deref());
                     return Ok(Database {
@@ -214,7 +214,7 @@ impl Database {
         tables::check(self, needs).await
     }
 
-    /// The host and the port.
+    /// Returns the server's host and port.
     pub(crate) fn address(&self) -> String {
         self.server.to_string()
     }
@@ -264,12 +264,12 @@ impl Database {
                 .cancel_query_raw(socket, self.encryption.clone())
                 .await
                 .ok()?;
-            // The server answers this once the statement has ended. PgBouncer forgets the request
-            // if its client leaves earlier.
+            // The server replies once the statement has ended. Wait for that, because PgBouncer
+            // drops the cancel request if its client disconnects first.
             self.client.check_connection().await.ok()
         };
 
-        // A server that is gone cancels nothing.
+        // Ignore errors, because the server may be gone.
         let _ = timeout(CANCEL_TIMEOUT, cancel).await;
         Err(Problem::silent(self.statement_timeout))
     }
@@ -277,7 +277,7 @@ impl Database {
 
 impl Drop for Database {
     fn drop(&mut self) {
-        // The task would wait for ever on a silent socket.
+        // Otherwise the task would wait forever on an unresponsive socket.
         self.task.abort();
     }
 }

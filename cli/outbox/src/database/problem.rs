@@ -17,13 +17,14 @@ pub(super) const CREATE_TABLES: &str = "create the tables with the statements of
 pub(super) const NAME_PRIMARY: &str =
     "name the primary server in the URL; after a failover, wait until there is one";
 
-/// A failure, and whether it passes by itself.
+/// A failure, and whether it is transient.
 #[derive(Debug)]
 pub(crate) struct Problem {
     pub(crate) failure: Failure,
-    /// Somebody must change something; a restart or a failover does not explain it.
+    /// Whether an operator must fix it. A database restart or failover does not explain it.
     pub(crate) lasts: bool,
-    /// A lock or the content of a row caused it. Statements on other rows can still succeed.
+    /// Whether a lock or the content of a row caused it. Statements on other rows can still
+    /// succeed.
     pub(crate) is_row_level: bool,
 }
 
@@ -62,7 +63,7 @@ impl Problem {
         Problem { failure: lines.into_iter().fold(self.failure, Failure::context), ..self }
     }
 
-    /// The problems of two servers as one.
+    /// Combines the problems of two servers.
     pub(super) fn and(self, other: Problem) -> Problem {
         Problem {
             failure: self.failure.context(other.failure.sentence()),
@@ -128,7 +129,7 @@ pub(super) fn refused_certificate(error: &tokio_postgres::Error) -> Option<&Cert
     io_cause(error)?.get_ref()?.downcast_ref()
 }
 
-/// The server has answered with an error.
+/// Classifies an error response from the server.
 fn refused(refusal: &DbError) -> Problem {
     let failure = Failure::failed(format!("the database returned an error: {}", refusal.message()));
     let code = refusal.code();
@@ -140,7 +141,7 @@ fn refused(refusal: &DbError) -> Problem {
     if let Some(step) = row_level_advice(code) {
         return Problem { is_row_level: true, ..Problem::passing(failure.next_step(step)) };
     }
-    // PgBouncer has one code for all that it refuses.
+    // PgBouncer uses the same code for all of its errors.
     let pooler_says =
         |words: &str| *code == SqlState::PROTOCOL_VIOLATION && refusal.message().contains(words);
     let step = if code.code().starts_with("28")
