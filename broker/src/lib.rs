@@ -28,6 +28,7 @@ mod limits;
 pub mod metrics;
 mod net;
 pub mod policies;
+pub mod problems;
 pub mod quantity;
 pub mod queue_options;
 mod replay;
@@ -45,7 +46,6 @@ mod tls;
 pub mod token;
 mod token_mark;
 pub mod traces;
-pub mod troubles;
 
 pub use cluster::{ClusterConfig, NodeName, Recovery, RecoveryError, Survivor};
 pub use config::{Config, Durability};

@@ -16,7 +16,7 @@ const LAYERS: [&[&str]; 12] = [
     &["net"],
     &["compaction", "doctor", "restore", "shard"],
     &["replay"],
-    &["backup", "config", "troubles"],
+    &["backup", "config", "problems"],
     &["cluster"],
     &["calls", "store"],
     &["policies", "traces", "journal", "tls"],
@@ -45,7 +45,7 @@ const FOR_FRONT_ENDS: [&str; 9] = [
     "start_at",
     "timestamp",
     "token",
-    "troubles",
+    "problems",
 ];
 
 /// The order as the docs have it.

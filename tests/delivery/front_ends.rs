@@ -7,8 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use qwerq_broker::front_end::{
-    Broker, Caller, FrontEnd, LocalSession, MoveStep, QueueChange, QueueNames, Receive, Received,
-    Redeem, Redeemed, Redemption, Way,
+    Broker, Caller, FrontEnd, Interface, LocalSession, MoveStep, QueueChange, QueueNames, Receive,
+    Received, Redeem, Redeemed, Redemption,
 };
 use qwerq_broker::{Config, serve};
 use qwerq_proto::{Opcode, op, wire};
@@ -55,9 +55,15 @@ fn with_new_broker(test: impl AsyncFnOnce(LocalSession)) {
 }
 
 fn session(broker: &Broker, secret: &str) -> LocalSession {
-    let who =
-        broker.tokens().whose(secret).expect("the broker is ready").expect("it knows the secret");
-    broker.session(Arc::new(Caller { who, peer: "127.0.0.1:1".into(), way: Way::Http }), "test")
+    let principal = broker
+        .tokens()
+        .authenticate(secret)
+        .expect("the broker is ready")
+        .expect("it knows the secret");
+    broker.session(
+        Arc::new(Caller { principal, peer: "127.0.0.1:1".into(), interface: Interface::Http }),
+        "test",
+    )
 }
 
 async fn create(session: &mut LocalSession, name: &str, dead_letter_queue: &str) {

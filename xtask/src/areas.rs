@@ -153,7 +153,7 @@ pub(crate) const AREAS: &[Area] = &[
             "token",
             "token_mark",
             "traces",
-            "troubles",
+            "problems",
         ],
         needs: &[COMPARISONS, TYPESCRIPT, BROWSER, ASYNCAPI, OPENAPI],
         ..NOTHING

@@ -104,7 +104,7 @@ fn row(queue: &str, group: &str, lane: &wire::Lane) -> Row {
         json!({"lane": lane.name, "group": Some(group).filter(|group| !group.is_empty())})
             .to_string()
     };
-    let whose = |pause: &wire::Pause| match pause.group.as_str() {
+    let paused_scope = |pause: &wire::Pause| match pause.group.as_str() {
         same if same == group => String::new(),
         "" => " for all groups".to_owned(),
         other => format!(" for {other}"),
@@ -115,7 +115,7 @@ fn row(queue: &str, group: &str, lane: &wire::Lane) -> Row {
         waiting: count(lane.waiting),
         in_flight: count(lane.in_flight),
         oldest: lane.oldest_age_ms.map_or_else(|| "–".to_owned(), age),
-        pauses: lane.pauses.iter().map(|pause| paused("", pause, whose(pause))).collect(),
+        pauses: lane.pauses.iter().map(|pause| paused("", pause, paused_scope(pause))).collect(),
         limits: summary(&lane.options.clone().unwrap_or_default(), &lane.own_options),
         form: PauseForm {
             what: if lane.name.is_empty() {
@@ -127,7 +127,11 @@ fn row(queue: &str, group: &str, lane: &wire::Lane) -> Row {
             noun: "lane",
             arguments: format!("-q {queue}"),
             body: body(group),
-            resumes: lane.pauses.iter().map(|pause| (whose(pause), body(&pause.group))).collect(),
+            resumes: lane
+                .pauses
+                .iter()
+                .map(|pause| (paused_scope(pause), body(&pause.group)))
+                .collect(),
         },
         name,
     }

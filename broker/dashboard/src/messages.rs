@@ -205,7 +205,7 @@ pub(super) async fn list(
         });
     }
 
-    let may_cancel = visit.caller().who.may(Right::Publish, &head.name);
+    let may_cancel = visit.caller().principal.may(Right::Publish, &head.name);
     let advice = (state == State::Finished && listing.queue.records.is_none())
         .then(|| Findings::advice_for(listing.queue));
     List {

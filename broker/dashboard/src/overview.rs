@@ -4,8 +4,8 @@
 use askama::Template;
 use axum::response::Response;
 use qwerq_broker::metrics::{GroupsOf, QueueStats};
+use qwerq_broker::problems::Checked;
 use qwerq_broker::token::Right;
-use qwerq_broker::troubles::Checked;
 use qwerq_proto::wire;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -133,7 +133,7 @@ pub(super) async fn overview(
     Ok(page(&Overview {
         frame: visit.frame("Queues", Section::Queues),
         is_empty: all == 0,
-        may_create: visit.caller().who.may_somewhere(Right::Manage),
+        may_create: visit.caller().principal.may_somewhere(Right::Manage),
         queues: known,
         first_steps: &FIRST_STEPS,
         names_troubles: whole.as_ref().is_none_or(|(status, _)| !status.names_each()),

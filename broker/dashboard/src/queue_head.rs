@@ -2,7 +2,7 @@
 //! other pages.
 
 use qwerq_broker::token::Right;
-use qwerq_http::dashboard::TroubleView;
+use qwerq_http::dashboard::ProblemView;
 use qwerq_proto::{name, queue_option, wire};
 
 use super::frame::ErrorPage;
@@ -39,7 +39,7 @@ pub(super) struct QueueHead {
     pub(super) mode: String,
     pub(super) schema_mode: String,
     /// `None` on the pages of messages, of which the first describes them.
-    pub(super) troubles: Option<Vec<TroubleView>>,
+    pub(super) troubles: Option<Vec<ProblemView>>,
     /// Who answers calls; `None`: nobody can call it.
     pub(super) responders: Option<u64>,
     pub(super) tabs: Vec<TabView>,
@@ -73,7 +73,7 @@ impl QueueHead {
         let mode = options.mode.unwrap_or_default();
         let is_stream = mode == "stream";
         let here = |suffix: &str| format!("/queues/{}{suffix}", queue.name);
-        let may = |right| visit.caller().who.may(right, &queue.name);
+        let may = |right| visit.caller().principal.may(right, &queue.name);
         let link = |of: Tab, text, suffix, is_there: bool| {
             is_there.then(|| TabView { text, href: here(suffix), is_current: of == tab })
         };
@@ -95,7 +95,7 @@ impl QueueHead {
             is_stream,
             schema_mode: options.schema_mode.unwrap_or_default(),
             troubles: (tab != Tab::Messages)
-                .then(|| checked.kinds().map(TroubleView::from).collect()),
+                .then(|| checked.kinds().map(ProblemView::from).collect()),
             responders: checked.responders,
             tabs: tabs.into_iter().flatten().collect(),
             buttons: buttons.into_iter().flatten().collect(),

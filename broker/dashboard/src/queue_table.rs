@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 
 use qwerq_broker::metrics::QueueStats;
+use qwerq_broker::problems::{Checked, worse_first};
 use qwerq_broker::quantity::{age, count, counted};
 use qwerq_broker::token::Right;
-use qwerq_broker::troubles::{Checked, worse_first};
-use qwerq_http::dashboard::{RouterTotals, TroubleView};
+use qwerq_http::dashboard::{ProblemView, RouterTotals};
 use qwerq_json::Progress;
 
 use super::visit::Visit;
@@ -56,7 +56,7 @@ pub(super) struct Row {
     pub(super) progress: Option<Progress>,
     /// The responders, if there are any.
     pub(super) served: String,
-    pub(super) worst: Option<TroubleView>,
+    pub(super) worst: Option<ProblemView>,
     /// The queue's other problems.
     pub(super) others: Vec<String>,
     pub(super) oldest_wait: String,
@@ -78,7 +78,7 @@ pub(super) fn arrange<'a>(
         "name" => {}
         "wait" => queues.sort_by_key(|(queue, _)| Reverse(queue.oldest_wait_ms)),
         _ if by_backlog => queues.sort_by_key(|(queue, _)| Reverse(queue.backlog)),
-        _ => queues.sort_by(|(_, one), (_, other)| worse_first(&one.troubles, &other.troubles)),
+        _ => queues.sort_by(|(_, one), (_, other)| worse_first(&one.problems, &other.problems)),
     }
 
     // A router takes the place of its first job type.
@@ -138,7 +138,7 @@ pub(super) async fn entries(visit: &mut Visit, folds: Vec<Fold<'_>>) -> Vec<Entr
 
 fn queue_row(visit: &Visit, queue: &QueueStats, checked: &Checked, backlog: &[u64]) -> Row {
     let served = checked.responders.filter(|responders| *responders > 0);
-    let mut troubles = checked.kinds().map(TroubleView::from);
+    let mut troubles = checked.kinds().map(ProblemView::from);
     let contract = visit.broker().contracts().get(&queue.name);
     let contract = match contract.as_ref().and_then(|contract| contract.active()) {
         Some(active) => format!("{} v{}", active.contract.message_type(), active.version),
@@ -169,7 +169,7 @@ fn router_view(
 ) -> RouterView {
     let totals = RouterTotals::of(jobs.iter().copied());
     let queues: Vec<&str> = jobs.iter().map(|(queue, _)| &*queue.name).collect();
-    let may_manage = queues.iter().all(|queue| visit.caller().who.may(Right::Manage, queue));
+    let may_manage = queues.iter().all(|queue| visit.caller().principal.may(Right::Manage, queue));
 
     // All histories end now, but those of new job types are shorter.
     let mut backlog = vec![0; backlogs.iter().map(Vec::len).max().unwrap_or(0)];

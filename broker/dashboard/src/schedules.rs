@@ -119,7 +119,7 @@ pub(super) async fn schedules(
             if head.is_stream { Section::Streams } else { Section::Queues },
         ),
         may_change: head.may_manage
-            && visit.caller().who.may(Right::Publish, &queue_name)
+            && visit.caller().principal.may(Right::Publish, &queue_name)
             && !name::is_dlq(&queue_name),
         head,
         schedules: listed.schedules.into_iter().map(view).collect(),

@@ -44,7 +44,7 @@ impl StatusView {
         let row = |trouble: wire::Trouble| {
             let may_manage = std::iter::once(&trouble.queue)
                 .chain(&trouble.queues)
-                .all(|queue| visit.caller().who.may(Right::Manage, queue));
+                .all(|queue| visit.caller().principal.may(Right::Manage, queue));
             let mut actions: Vec<_> = trouble
                 .remedies
                 .iter()

@@ -31,7 +31,7 @@ impl FromRequestParts<HttpState> for Visit {
     async fn from_request_parts(parts: &mut Parts, state: &HttpState) -> Result<Visit, Problem> {
         let look = Look::of(&parts.headers, state.has_tokens());
         let caller = caller(parts)?;
-        let look = look.of_visitor(caller.who.is_admin());
+        let look = look.of_visitor(caller.principal.is_admin());
         let session = state.session(caller, "dashboard");
         let look = look.in_cluster(session.broker().config().cluster.is_some());
         let look =
@@ -113,7 +113,7 @@ impl Visit {
             .broker()
             .contracts()
             .get(queue)
-            .filter(|_| self.caller().who.knows(queue))?;
+            .filter(|_| self.caller().principal.knows(queue))?;
         let version = if version == 0 { contract.active() } else { contract.version(version) }?;
         let typed = self.state.contracts().version(&mut self.session, queue, version.version).await;
         Some(Readable {

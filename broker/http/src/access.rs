@@ -15,8 +15,8 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use qwerq_broker::front_end::{Broker, Caller, Way};
-use qwerq_broker::token::{Tokens, Who};
+use qwerq_broker::front_end::{Broker, Caller, Interface};
+use qwerq_broker::token::{Principal, Tokens};
 use qwerq_proto::ErrorCode;
 use qwerq_web::server::Peer;
 
@@ -74,13 +74,13 @@ impl Access {
 
     /// Finds the owner of a request's token. If the broker has tokens, a request without one is
     /// refused. A valid cookie does not make up for a wrong Authorization header.
-    fn check_token(&self, request: &Request) -> Result<Who, Problem> {
+    fn check_token(&self, request: &Request) -> Result<Principal, Problem> {
         let headers = request.headers();
         let known = match headers.contains_key(header::AUTHORIZATION) {
-            true => self.tokens().whose(bearer(headers).unwrap_or_default())?,
-            false => match self.logins.whose(headers) {
-                Some(who) => Some(who),
-                None => self.tokens().whose("")?,
+            true => self.tokens().authenticate(bearer(headers).unwrap_or_default())?,
+            false => match self.logins.authenticate(headers) {
+                Some(principal) => Some(principal),
+                None => self.tokens().authenticate("")?,
             },
         };
         known.ok_or_else(|| {
@@ -206,15 +206,15 @@ pub(crate) async fn guard(
     next: Next,
 ) -> Response {
     let checks = |access: &Access, request: &Request| {
-        let who = access.check_token(request)?;
+        let principal = access.check_token(request)?;
         access.check_name(request)?;
-        access.check_origin(request).map(|()| Some(who))
+        access.check_origin(request).map(|()| Some(principal))
     };
     guarded(&access, request, next, checks).await
 }
 
 /// The checks of a group of routes. Those that look for a token return its owner.
-type Checks = fn(&Access, &Request) -> Result<Option<Who>, Problem>;
+type Checks = fn(&Access, &Request) -> Result<Option<Principal>, Problem>;
 
 /// Runs `checks`. A node of a cluster refuses a request with a token only after it has learned the
 /// newest tokens.
@@ -229,8 +229,8 @@ async fn authorize(access: &Access, request: &mut Request, checks: Checks) -> Re
         access.broker.learn_tokens(Some(address)).await?;
         decided = checks(access, request);
     }
-    if let Some(who) = decided? {
-        attach_caller(request, who);
+    if let Some(principal) = decided? {
+        attach_caller(request, principal);
     }
     Ok(())
 }
@@ -255,12 +255,16 @@ async fn guarded(access: &Access, mut request: Request, next: Next, checks: Chec
 }
 
 /// Adds the authenticated caller to the request as an extension.
-fn attach_caller(request: &mut Request, who: Who) {
+fn attach_caller(request: &mut Request, principal: Principal) {
     let peer = request
         .extensions()
         .get::<Peer>()
         .map_or_else(String::new, |peer| peer.address.to_string());
-    request.extensions_mut().insert(Arc::new(Caller { who, peer: peer.into(), way: Way::Http }));
+    request.extensions_mut().insert(Arc::new(Caller {
+        principal,
+        peer: peer.into(),
+        interface: Interface::Http,
+    }));
 }
 
 /// The client's address, if the request has presented a token.

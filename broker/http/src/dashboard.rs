@@ -15,8 +15,8 @@ use utoipa_axum::router::OpenApiRouter;
 pub use crate::api::clients::{Connection, Consumer, all as consumers, connected};
 pub use crate::extract::caller;
 pub use crate::problem::{Problem, status};
+pub use crate::problem_view::ProblemView;
 pub use crate::router_totals::RouterTotals;
-pub use crate::trouble::TroubleView;
 
 use crate::HttpState;
 

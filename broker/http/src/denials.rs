@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use qwerq_broker::front_end::{Broker, Way};
+use qwerq_broker::front_end::{Broker, Interface};
 use qwerq_proto::{ErrorCode, wire};
 
 /// Records the request from `peer` if `response` denies it access.
@@ -18,6 +18,6 @@ pub(crate) fn record(broker: &Broker, peer: Option<SocketAddr>, response: &Respo
         .then(|| ErrorCode::Unauthorized.with(ErrorCode::Unauthorized.summary()));
     if let Some(error) = response.extensions().get::<wire::Error>().or(of_page.as_ref()) {
         let peer = peer.map(|address| address.to_string()).unwrap_or_default();
-        broker.turned_away(&peer, Way::Http, error);
+        broker.record_refused_login(&peer, Interface::Http, error);
     }
 }

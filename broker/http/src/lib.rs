@@ -25,10 +25,10 @@ mod metrics;
 mod middleware;
 mod openapi;
 mod problem;
+mod problem_view;
 pub mod proto_text;
 mod readiness;
 mod router_totals;
-mod trouble;
 mod ws;
 
 use std::sync::Arc;

@@ -15,7 +15,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use qwerq_broker::front_end::Caller;
-use qwerq_broker::token::Who;
+use qwerq_broker::token::Principal;
 use qwerq_json::ProblemBody;
 use qwerq_proto::ErrorCode;
 use qwerq_web::server::Peer;
@@ -50,7 +50,7 @@ pub(crate) struct Logins {
 /// One login.
 #[derive(Debug)]
 struct LoginState {
-    who: Who,
+    principal: Principal,
     until: Instant,
     /// Carries no values. Dropping it wakes each [`LoginEnd`].
     alive: watch::Sender<()>,
@@ -58,7 +58,7 @@ struct LoginState {
 
 impl LoginState {
     fn is_valid(&self) -> bool {
-        self.until > Instant::now() && self.who.check().is_ok()
+        self.until > Instant::now() && self.principal.check().is_ok()
     }
 }
 
@@ -78,7 +78,7 @@ impl LoginEnd {
 
 impl Logins {
     /// Begins a login for the owner of a token, and returns its id.
-    fn begin(&self, who: Who) -> String {
+    fn begin(&self, principal: Principal) -> String {
         let id: [u8; 32] = rand::random();
         let id = hex::encode(id);
         let mut known = self.lock();
@@ -86,7 +86,10 @@ impl Logins {
         if known.len() >= LOGINS_MAX {
             let mut of_token: HashMap<String, Vec<(Instant, [u8; 32])>> = HashMap::new();
             known.iter().for_each(|(digest, login)| {
-                of_token.entry(login.who.to_string()).or_default().push((login.until, *digest))
+                of_token
+                    .entry(login.principal.to_string())
+                    .or_default()
+                    .push((login.until, *digest))
             });
             if let Some((_, oldest)) =
                 of_token.into_values().max_by_key(Vec::len).into_iter().flatten().min()
@@ -97,14 +100,18 @@ impl Logins {
 
         known.insert(
             digest(&id),
-            LoginState { who, until: Instant::now() + LIFETIME, alive: watch::Sender::new(()) },
+            LoginState {
+                principal,
+                until: Instant::now() + LIFETIME,
+                alive: watch::Sender::new(()),
+            },
         );
         id
     }
 
     /// The owner of the login cookie of a request. A login ends with its token.
-    pub(crate) fn whose(&self, headers: &HeaderMap) -> Option<Who> {
-        self.find(headers, |login| login.who.clone())
+    pub(crate) fn authenticate(&self, headers: &HeaderMap) -> Option<Principal> {
+        self.find(headers, |login| login.principal.clone())
     }
 
     /// Reads the valid login of a request.
@@ -147,7 +154,7 @@ pub(crate) async fn end_with_login(access: &Access, mut request: Request, next: 
     let needs_token = request
         .extensions()
         .get::<Arc<Caller>>()
-        .is_some_and(|caller| !matches!(caller.who, Who::Anybody(_)));
+        .is_some_and(|caller| !matches!(caller.principal, Principal::Anonymous(_)));
     if !needs_token || request.headers().contains_key(header::AUTHORIZATION) {
         return next.run(request).await;
     }
@@ -197,17 +204,20 @@ pub(crate) async fn login(
     JsonBody(login): JsonBody<Login>,
 ) -> Result<Response, Problem> {
     let access: &Arc<Access> = state.access();
-    if !matches!(access.tokens().whose(&login.token), Ok(Some(Who::Admin | Who::Token(_)))) {
+    if !matches!(
+        access.tokens().authenticate(&login.token),
+        Ok(Some(Principal::Admin | Principal::Token(_)))
+    ) {
         state.broker.learn_tokens(peer.as_ref().map(|Extension(peer)| peer.address.ip())).await?;
     }
-    match access.tokens().whose(&login.token)? {
-        Some(Who::Anybody(_)) => Ok(StatusCode::NO_CONTENT.into_response()),
-        Some(who) => {
+    match access.tokens().authenticate(&login.token)? {
+        Some(Principal::Anonymous(_)) => Ok(StatusCode::NO_CONTENT.into_response()),
+        Some(principal) => {
             // The browser forgets the cookie that it had, so no logout could end that login any
             // more.
             access.logins().end(&headers);
             let is_encrypted = peer.is_some_and(|Extension(peer)| peer.is_encrypted);
-            Ok(with_cookie(&access.logins().begin(who), LIFETIME, is_encrypted))
+            Ok(with_cookie(&access.logins().begin(principal), LIFETIME, is_encrypted))
         }
         None => {
             access.tokens().refuse(peer.map(|Extension(peer)| peer.address.ip())).await;
@@ -254,28 +264,31 @@ mod tests {
     #[test]
     fn a_login_is_known_until_it_ends() {
         let logins = Logins::default();
-        let one = logins.begin(Who::Admin);
-        let other = logins.begin(Who::Admin);
-        assert!(logins.whose(&headers(&format!("theme=dark; {COOKIE}={one}"))).is_some());
+        let one = logins.begin(Principal::Admin);
+        let other = logins.begin(Principal::Admin);
+        assert!(logins.authenticate(&headers(&format!("theme=dark; {COOKIE}={one}"))).is_some());
         for wrong in ["", "0", &one[1..], &format!("{one}0")] {
-            assert!(logins.whose(&headers(&format!("{COOKIE}={wrong}"))).is_none(), "{wrong:?}");
+            assert!(
+                logins.authenticate(&headers(&format!("{COOKIE}={wrong}"))).is_none(),
+                "{wrong:?}"
+            );
         }
-        assert!(logins.whose(&headers(&format!("x{COOKIE}={one}"))).is_none());
+        assert!(logins.authenticate(&headers(&format!("x{COOKIE}={one}"))).is_none());
         logins.end(&headers(&format!("{COOKIE}={one}")));
-        assert!(logins.whose(&headers(&format!("{COOKIE}={one}"))).is_none());
-        assert!(logins.whose(&headers(&format!("{COOKIE}={other}"))).is_some());
+        assert!(logins.authenticate(&headers(&format!("{COOKIE}={one}"))).is_none());
+        assert!(logins.authenticate(&headers(&format!("{COOKIE}={other}"))).is_some());
     }
 
     #[test]
     fn a_token_that_logs_in_too_often_ends_only_its_own_logins() {
         let logins = Logins::default();
-        let other = logins.begin(Who::Anybody(Arc::default()));
-        let first = logins.begin(Who::Admin);
+        let other = logins.begin(Principal::Anonymous(Arc::default()));
+        let first = logins.begin(Principal::Admin);
         for _ in 0..LOGINS_MAX {
-            logins.begin(Who::Admin);
+            logins.begin(Principal::Admin);
         }
-        assert!(logins.whose(&headers(&format!("{COOKIE}={first}"))).is_none());
-        assert!(logins.whose(&headers(&format!("{COOKIE}={other}"))).is_some());
+        assert!(logins.authenticate(&headers(&format!("{COOKIE}={first}"))).is_none());
+        assert!(logins.authenticate(&headers(&format!("{COOKIE}={other}"))).is_some());
         assert_eq!(logins.lock().len(), LOGINS_MAX);
     }
 }

@@ -1,10 +1,10 @@
 //! The totals of a router's job types, for its dashboard row and its live events.
 
 use qwerq_broker::metrics::QueueStats;
-use qwerq_broker::troubles::{Checked, worse_first};
+use qwerq_broker::problems::{Checked, worse_first};
 use serde::Serialize;
 
-use crate::trouble::TroubleView;
+use crate::problem_view::ProblemView;
 
 /// Sums over the job types of a router.
 #[derive(Debug, Default, Serialize)]
@@ -28,7 +28,7 @@ pub struct RouterTotals {
     /// The most consumers of any job type. A sum would count each worker once per type.
     pub consumers: u64,
     /// One summary of the job types' problems, or none.
-    pub troubles: Vec<TroubleView>,
+    pub troubles: Vec<ProblemView>,
 }
 
 impl RouterTotals {
@@ -46,12 +46,12 @@ impl RouterTotals {
             totals.in_flight += queue.in_flight;
             totals.dead_letters += checked.dead_letters;
             totals.consumers = totals.consumers.max(queue.consumers);
-            troubled.extend(checked.troubles.first().copied());
+            troubled.extend(checked.problems.first().copied());
         }
 
         let worst = troubled.iter().min_by(|one, other| worse_first(&[**one], &[**other]));
         if let Some(&worst) = worst {
-            let mut summary = TroubleView::from(worst);
+            let mut summary = ProblemView::from(worst);
             summary.text = format!("{} of {} job types", troubled.len(), totals.jobs);
             totals.troubles.push(summary);
         }

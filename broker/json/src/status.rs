@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use qwerq_broker::problems;
 use qwerq_broker::timestamp::format_ms;
-use qwerq_broker::troubles;
 use qwerq_proto::wire;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -74,7 +74,7 @@ impl From<wire::StatusResponse> for Status {
         });
 
         let trouble = |trouble: wire::Trouble| Trouble {
-            text: troubles::sentence(&trouble),
+            text: problems::sentence(&trouble),
             kind: trouble.kind,
             severity: trouble.severity,
             queue: non_empty(trouble.queue),

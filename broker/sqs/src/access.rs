@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, header};
-use qwerq_broker::front_end::{Broker, Caller, Way};
-use qwerq_broker::token::Who;
+use qwerq_broker::front_end::{Broker, Caller, Interface};
+use qwerq_broker::token::Principal;
 use qwerq_proto::{ErrorCode, wire};
 
 use crate::parameter::is_word;
@@ -49,14 +49,15 @@ pub(crate) async fn admit(
 ) -> Result<Arc<Caller>, wire::Error> {
     let peer = address.to_string();
     // A browser sends this header with every POST, and a page cannot prevent that.
-    let who = match headers.contains_key(header::ORIGIN) {
+    let principal = match headers.contains_key(header::ORIGIN) {
         true => Err(ErrorCode::OriginRefused.with(
             "the SQS port rejects requests with an Origin header; web pages must use the REST API",
         )),
         false => identify(broker, Credential::of(headers).token, address).await,
     };
-    let who = who.inspect_err(|error| broker.turned_away(&peer, Way::Sqs, error))?;
-    Ok(Arc::new(Caller { who, peer: peer.into(), way: Way::Sqs }))
+    let principal =
+        principal.inspect_err(|error| broker.record_refused_login(&peer, Interface::Sqs, error))?;
+    Ok(Arc::new(Caller { principal, peer: peer.into(), interface: Interface::Sqs }))
 }
 
 /// Whether a browser asks by a name that a web page may have pointed at this port. Its GET then has
@@ -75,27 +76,31 @@ pub(crate) fn may_be_dns_rebinding(headers: &HeaderMap) -> bool {
 
 /// A node of a cluster refuses a token only after it has learned the newest tokens. An address with
 /// many wrong tokens must wait.
-async fn identify(broker: &Broker, token: &str, address: SocketAddr) -> Result<Who, wire::Error> {
+async fn identify(
+    broker: &Broker,
+    token: &str,
+    address: SocketAddr,
+) -> Result<Principal, wire::Error> {
     let look_up = || {
         let unknown = || {
             ErrorCode::Unauthorized.with(
                 "the access key id must be a token of this broker; the secret key may be anything",
             )
         };
-        broker.tokens().whose(token)?.ok_or_else(unknown)
+        broker.tokens().authenticate(token)?.ok_or_else(unknown)
     };
-    let is_wrong = |who: &Result<Who, wire::Error>| {
-        who.as_ref().is_err_and(|error| error.known_code() == Some(ErrorCode::Unauthorized))
+    let is_wrong = |principal: &Result<Principal, wire::Error>| {
+        principal.as_ref().is_err_and(|error| error.known_code() == Some(ErrorCode::Unauthorized))
     };
-    let mut who = look_up();
-    if is_wrong(&who) && !token.is_empty() {
+    let mut principal = look_up();
+    if is_wrong(&principal) && !token.is_empty() {
         broker.learn_tokens(Some(address.ip())).await?;
-        who = look_up();
-        if is_wrong(&who) {
+        principal = look_up();
+        if is_wrong(&principal) {
             broker.tokens().refuse(Some(address.ip())).await;
         }
     }
-    who
+    principal
 }
 
 #[cfg(test)]

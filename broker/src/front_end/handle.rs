@@ -23,10 +23,10 @@ use crate::cluster::{Cluster, ClusterStatus};
 use crate::config::Config;
 use crate::metrics::{GroupsOf, Metrics, QueueStats, Stats};
 use crate::net::{ConnectionInfo, Phase, Shared, cluster, connection, stopped};
-use crate::session::{Caller, Way, action_of_change};
+use crate::problems::{Checked, Skipped};
+use crate::session::{Caller, Interface, action_of_change};
 use crate::shard::ConsumerInfo;
 use crate::token::{Right, Tokens};
-use crate::troubles::{Checked, Skipped};
 
 use super::LocalSession;
 
@@ -115,7 +115,7 @@ impl Broker {
         queue: &str,
     ) -> Result<(), wire::Error> {
         caller
-            .who
+            .principal
             .demand(right, queue)
             .inspect_err(|error| self.shared.denied(caller, action, error))
     }
@@ -131,8 +131,8 @@ impl Broker {
 
     /// Notes in the audit trail that a client was refused because of its token or its origin. It
     /// ignores other errors.
-    pub fn turned_away(&self, peer: &str, way: Way, error: &wire::Error) {
-        self.shared.turned_away(peer, way, error);
+    pub fn record_refused_login(&self, peer: &str, interface: Interface, error: &wire::Error) {
+        self.shared.record_refused_login(peer, interface, error);
     }
 }
 
@@ -280,7 +280,7 @@ impl Broker {
     pub async fn backlog_trends(&self, caller: &Caller, mut queues: Vec<String>) -> Vec<Vec<u64>> {
         queues
             .iter_mut()
-            .filter(|queue| !caller.who.may(Right::Look, queue))
+            .filter(|queue| !caller.principal.may(Right::Look, queue))
             .for_each(String::clear);
         let count = queues.len();
         self.shared
@@ -307,7 +307,7 @@ impl Broker {
         let queue = queue.map(str::to_owned);
         let mut consumers =
             self.shared.query(move |shard| Ok(shard.consumers(queue.as_deref()))).await?;
-        consumers.retain(|consumer| caller.who.may(Right::Look, &consumer.queue));
+        consumers.retain(|consumer| caller.principal.may(Right::Look, &consumer.queue));
         Some(consumers)
     }
 }

@@ -80,7 +80,7 @@ impl LocalSession {
     /// # Errors
     /// `forbidden`.
     pub fn demand(&self, opcode: Opcode, right: Right, queue: &str) -> Result<(), wire::Error> {
-        self.caller().who.demand(right, queue).inspect_err(|error| {
+        self.caller().principal.demand(right, queue).inspect_err(|error| {
             self.broker.shared.denied(self.caller(), &action_of(opcode), error)
         })
     }
@@ -90,7 +90,7 @@ impl LocalSession {
     /// # Errors
     /// `forbidden`.
     pub fn demand_consume(&self, opcode: Opcode, queue: &str) -> Result<(), wire::Error> {
-        let demanded = self.caller().who.demand_group(queue, None);
+        let demanded = self.caller().principal.demand_group(queue, None);
         demanded.inspect_err(|error| {
             self.broker.shared.denied(self.caller(), &action_of(opcode), error)
         })
@@ -101,7 +101,7 @@ impl LocalSession {
     /// # Errors
     /// `forbidden`.
     pub fn demand_any(&self, opcode: Opcode, queue: &str) -> Result<(), wire::Error> {
-        self.caller().who.demand_any(queue).inspect_err(|error| {
+        self.caller().principal.demand_any(queue).inspect_err(|error| {
             self.broker.shared.denied(self.caller(), &action_of(opcode), error)
         })
     }
@@ -115,7 +115,7 @@ impl LocalSession {
         refusals: impl IntoIterator<Item = Refusal<'a>>,
     ) {
         let shared = &self.broker.shared;
-        if self.caller().who.may(right, queue) {
+        if self.caller().principal.may(right, queue) {
             let exists = shared.registry.get(queue).is_some();
             shared
                 .metrics

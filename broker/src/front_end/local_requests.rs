@@ -277,7 +277,7 @@ impl Broker {
                 .unwrap_or_default();
             let Some(last) = page.last() else { break };
             wanted.after = last.to_string();
-            names.extend(page.into_iter().filter(|name| caller.who.knows(name)));
+            names.extend(page.into_iter().filter(|name| caller.principal.knows(name)));
         }
         names.truncate(limit);
         names

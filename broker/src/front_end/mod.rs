@@ -4,7 +4,7 @@
 //! The program passes its [`FrontEnd`]s to [`serve`](crate::serve()). Each one gets a [`Port`] for
 //! its connections, and a [`Broker`] for sessions and read-only views. Besides this module it may
 //! use the plain values of `config`, `metrics`, `quantity`, `queue_options`, `timestamp`, `token`
-//! and `troubles`. It never sees the shard, its commands, the journal or the store. See `handle.rs`
+//! and `problems`. It never sees the shard, its commands, the journal or the store. See `handle.rs`
 //! and `local.rs`.
 
 mod handle;
@@ -28,7 +28,7 @@ pub use crate::limits::{
 pub use crate::net::{ConnectionInfo, Phase};
 pub use crate::policies::QueueView;
 pub use crate::session::local::{MoveStep, QueueChange, QueueNames, Receive, Redeem};
-pub use crate::session::{Budget, Caller, MemoryPermit, Way};
+pub use crate::session::{Budget, Caller, Interface, MemoryPermit};
 pub use crate::shard::ConsumerInfo;
 pub use crate::system::set_notsent_lowat;
 pub use crate::tls::{Tls, is_spoken as speaks_tls};

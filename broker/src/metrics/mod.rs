@@ -8,9 +8,9 @@
 mod call_outcome;
 mod denied;
 mod error_counts;
-mod figures;
 mod instrument;
 mod refusals;
+mod stats;
 mod warnings;
 
 use std::collections::HashMap;
@@ -28,10 +28,10 @@ pub use call_outcome::CallOutcome;
 pub use denied::{Denials, Denied, is_denial};
 pub use error_counts::DELETED_QUEUES;
 use error_counts::{ErrorCounts, Violations};
-pub use figures::{Activity, GroupFigures, GroupsOf, MemoryStats, Occurrences, QueueStats, Stats};
 pub use instrument::{Counter, Gauge, Histogram, Tally};
 use refusals::Refusals;
 pub use refusals::{Outcome, Refusal, Sender, Sent, readable_payload, text_of_payload};
+pub use stats::{Activity, GroupStats, GroupsOf, MemoryStats, Occurrences, QueueStats, Stats};
 pub use warnings::Warnings;
 
 /// What a client connects by.

@@ -25,11 +25,11 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::accept::Accepted;
 use crate::limits::{HEARTBEAT, HELLO_TIMEOUT, PROGRESS_BYTES, SILENCE, STALL_TIMEOUT};
 use crate::metrics::Transport;
-use crate::session::{Budget, Caller, MemoryPermit, Outbox, Way};
+use crate::session::{Budget, Caller, Interface, MemoryPermit, Outbox};
 use crate::shard::Command;
 use crate::system::set_notsent_lowat;
 use crate::tls::{self, Tls};
-use crate::token::Who;
+use crate::token::Principal;
 
 use super::requests::Client;
 use super::transport::{
@@ -90,7 +90,7 @@ async fn serve_plain(
         outbox,
         shared,
         stop,
-        (peer, Way::Protocol),
+        (peer, Interface::Protocol),
     )
     .await;
 }
@@ -117,7 +117,7 @@ async fn serve_either(
                         outbox,
                         shared,
                         stop,
-                        (peer, Way::Protocol),
+                        (peer, Interface::Protocol),
                     )
                     .await;
                 }
@@ -159,7 +159,7 @@ pub(crate) async fn serve_websocket(
     outbox.set_socket(socket);
     let (source, sink) = websocket::transport(stream, &outbox);
     let connection = shared.metrics.connected(Transport::WebSocket);
-    run_session(source, sink, outbox, &shared, stop, (peer, Way::WebSocket)).await;
+    run_session(source, sink, outbox, &shared, stop, (peer, Interface::WebSocket)).await;
     drop(connection);
 }
 
@@ -173,7 +173,7 @@ pub(crate) async fn serve_setup(stream: tokio::io::DuplexStream, shared: Arc<Sha
         shared.new_outbox(),
         &shared,
         stop,
-        ("this process", Way::Setup),
+        ("this process", Interface::Setup),
     )
     .await;
 }
@@ -185,7 +185,7 @@ async fn run_session(
     outbox: Arc<Outbox>,
     shared: &Arc<Shared>,
     stop: watch::Receiver<Option<Instant>>,
-    (peer, way): (&str, Way),
+    (peer, interface): (&str, Interface),
 ) {
     // Set before the outbox is closed, so that the writer finds it.
     let close_reason = Arc::new(OnceLock::new());
@@ -194,12 +194,12 @@ async fn run_session(
     let mut writer = tokio::spawn(writer.run(sink, Arc::clone(&close_reason)));
     let mut buffer = BytesMut::new();
     let refused;
-    match handshake(&mut source, &mut buffer, shared, session, peer, way).await {
-        Ok(Handshake { request_id, who, client, client_version, ack }) => {
+    match handshake(&mut source, &mut buffer, shared, session, peer, interface).await {
+        Ok(Handshake { request_id, principal, client, client_version, ack }) => {
             outbox.append(|out| encode_frame(out, Opcode::HelloAck, request_id, &ack));
             outbox.wake();
             let _entered = shared.connections.enter(session, peer, &client);
-            let caller = Arc::new(Caller { who, peer: peer.into(), way });
+            let caller = Arc::new(Caller { principal, peer: peer.into(), interface });
             shared.calls.opened(session, Arc::clone(&outbox));
             let schema_events = ack.features.iter().any(|feature| feature == hello::SCHEMA_EVENTS);
             let any_node = hello::is_any_node(&ack);
@@ -247,7 +247,7 @@ async fn run_session(
         Err(ending) => {
             if let Disconnect::Protocol(error) = ending {
                 shared.metrics.refused(&error);
-                shared.turned_away(peer, way, &error);
+                shared.record_refused_login(peer, interface, &error);
                 outbox.append(|out| encode_frame(out, Opcode::Error, None, &*error));
                 let _ = close_reason.set(CloseReason::Refused(error.name));
             }
@@ -289,7 +289,7 @@ fn token_expiry(
     Box::pin(async move {
         loop {
             sleep(CHECK_INTERVAL).await;
-            if let Err(error) = caller.who.check() {
+            if let Err(error) = caller.principal.check() {
                 return error;
             }
         }
@@ -299,7 +299,7 @@ fn token_expiry(
 /// The result of an accepted HELLO.
 struct Handshake {
     request_id: Option<u32>,
-    who: Who,
+    principal: Principal,
     /// What the client calls itself.
     client: Excerpt,
     client_version: Excerpt,
@@ -313,7 +313,7 @@ async fn handshake(
     shared: &Shared,
     session: SessionId,
     peer: &str,
-    way: Way,
+    interface: Interface,
 ) -> Result<Handshake, Disconnect> {
     let decoder = FrameDecoder::new(MAX_FRAME_BYTES_BEFORE_HELLO);
     let first = async {
@@ -350,14 +350,14 @@ async fn handshake(
         Box::pin(cluster.await_leader()).await;
     }
 
-    let mut checked = hello::check(shared, session, &hello, way);
+    let mut checked = hello::check(shared, session, &hello, interface);
     if checked.as_ref().is_err_and(is_wrong_token) {
         checked = Box::pin(shared.learn_tokens(address))
             .await
-            .and_then(|()| hello::check(shared, session, &hello, way));
+            .and_then(|()| hello::check(shared, session, &hello, interface));
     }
 
-    let (who, ack) = match checked {
+    let (principal, ack) = match checked {
         Ok(checked) => checked,
         Err(error) => {
             if is_wrong_token(&error) {
@@ -376,7 +376,7 @@ async fn handshake(
     );
     Ok(Handshake {
         request_id,
-        who,
+        principal,
         client: hello.client_name.into(),
         client_version: hello.client_version.into(),
         ack,
@@ -743,7 +743,7 @@ mod tests {
                 Arc::default(),
                 &shared,
                 stop,
-                ("a test", Way::Protocol),
+                ("a test", Interface::Protocol),
             )
             .await
         });
@@ -796,7 +796,7 @@ mod tests {
                 Arc::default(),
                 &shared,
                 stop,
-                ("a test", Way::Protocol),
+                ("a test", Interface::Protocol),
             )
             .await
         });
@@ -835,7 +835,7 @@ mod tests {
                 Arc::default(),
                 &shared,
                 stop,
-                ("a test", Way::Protocol),
+                ("a test", Interface::Protocol),
             )
             .await
         });
@@ -862,7 +862,7 @@ mod tests {
                 shared.new_outbox(),
                 &shared,
                 stop,
-                ("a test", Way::Protocol),
+                ("a test", Interface::Protocol),
             )
             .await;
         });

@@ -6,8 +6,8 @@ use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, PROTOCOL_VERSION, wire};
 
 use crate::cluster::{ANY_NODE, Role};
 use crate::limits::{HEARTBEAT, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS};
-use crate::session::Way;
-use crate::token::Who;
+use crate::session::Interface;
+use crate::token::Principal;
 
 use super::{Phase, Shared};
 
@@ -25,11 +25,14 @@ pub(super) fn check(
     shared: &Shared,
     session: SessionId,
     hello: &wire::Hello,
-    way: Way,
-) -> Result<(Who, wire::HelloAck), wire::Error> {
-    let who =
-        if way == Way::Setup { Some(Who::Admin) } else { shared.tokens.whose(&hello.token)? };
-    let Some(who) = who else {
+    interface: Interface,
+) -> Result<(Principal, wire::HelloAck), wire::Error> {
+    let principal = if interface == Interface::Setup {
+        Some(Principal::Admin)
+    } else {
+        shared.tokens.authenticate(&hello.token)?
+    };
+    let Some(principal) = principal else {
         let text = if hello.token.is_empty() {
             "the broker needs a token; set --auth-token or QWERQ_AUTH_TOKEN"
         } else if hello.token.contains(char::is_whitespace) {
@@ -60,7 +63,7 @@ pub(super) fn check(
         }
         // A node accepts connections during its set-up, so that operators can ask about the
         // cluster.
-        if way != Way::Setup && shared.lifecycle.phase() == Phase::Starting {
+        if interface != Interface::Setup && shared.lifecycle.phase() == Phase::Starting {
             return Err(ErrorCode::Starting
                 .with("the broker is still applying the --apply file; try again in a moment"));
         }
@@ -79,7 +82,7 @@ pub(super) fn check(
         claims: true,
         broker_id: shared.broker_id.get().cloned().unwrap_or_default(),
     };
-    Ok((who, ack))
+    Ok((principal, ack))
 }
 
 /// Whether a client asks only about the cluster, so that a follower may serve it.

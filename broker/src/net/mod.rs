@@ -40,12 +40,12 @@ use crate::config::Config;
 use crate::limits::CATCH_UP_TIMEOUT;
 use crate::metrics::{Denied, Metrics};
 use crate::policies::Policies;
-use crate::session::{Budget, Caller, Outbox, Way};
+use crate::problems::Skipped;
+use crate::session::{Budget, Caller, Interface, Outbox};
 use crate::shard::{Command, denied_to};
 use crate::tls::Tls;
-use crate::token::{Tokens, Who};
+use crate::token::{Principal, Tokens};
 use crate::traces::Tracer;
-use crate::troubles::Skipped;
 use qwerq_contracts::registry::Registry;
 
 pub use connections::ConnectionInfo;
@@ -171,11 +171,20 @@ impl Shared {
 
     /// Notes in the audit trail that a client was kept out because of its token or its origin. It
     /// ignores other errors.
-    pub(crate) fn turned_away(&self, peer: &str, way: Way, error: &wire::Error) {
+    pub(crate) fn record_refused_login(
+        &self,
+        peer: &str,
+        interface: Interface,
+        error: &wire::Error,
+    ) {
         if !matches!(error.known_code(), Some(ErrorCode::Unauthorized | ErrorCode::OriginRefused)) {
             return;
         }
-        let caller = Caller { who: Who::Anybody(Arc::default()), peer: peer.into(), way };
+        let caller = Caller {
+            principal: Principal::Anonymous(Arc::default()),
+            peer: peer.into(),
+            interface,
+        };
         // The error names a token that has expired.
         self.note_denied(
             Denied { who: detail(error, "token"), action: "connect".into(), ..denied_to(&caller) },

@@ -12,7 +12,7 @@ impl Shared {
     /// The figures of the queues that `caller` may see.
     pub(crate) async fn stats(&self, caller: &Caller, groups_of: GroupsOf) -> Stats {
         let mut stats = self.whole_stats(groups_of).await;
-        stats.hide(|queue| caller.who.may(Right::Look, queue));
+        stats.hide(|queue| caller.principal.may(Right::Look, queue));
         stats
     }
 
@@ -30,7 +30,7 @@ impl Shared {
 
     /// The figures of one queue. `None`: the queue does not exist, or `caller` may not see it.
     pub(crate) async fn stats_of(&self, caller: &Caller, queue: &str) -> Option<QueueStats> {
-        if !caller.who.may(Right::Look, queue) {
+        if !caller.principal.may(Right::Look, queue) {
             return None;
         }
         let queue = queue.to_owned();

@@ -1,7 +1,7 @@
 //! STATUS: finds the problems of all queues from their statistics, and asks the shard for the
 //! causes of the worst ones, a few in each turn.
 //!
-//! The rules are in `crate::troubles`.
+//! The rules are in `crate::problems`.
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
@@ -12,10 +12,10 @@ use qwerq_proto::{ErrorCode, Opcode, excerpt, name, wire};
 use super::Shared;
 use crate::cluster::{Cluster, Role};
 use crate::metrics::{GroupsOf, QueueStats, Stats, now_ms};
+use crate::problems::{self, Alert, Checked, Finding, Skipped, Surroundings};
 use crate::session::{Caller, action_of};
 use crate::shard::queue_not_found;
 use crate::token::Right;
-use crate::troubles::{self, Alert, Checked, Finding, Skipped, Surroundings};
 
 /// How many troubles a reply describes unless the request says otherwise.
 const LIMIT_DEFAULT: usize = 20;
@@ -33,7 +33,7 @@ impl Shared {
     /// The troubles of these queues, in their order. A queue's dead letters count only if its dead
     /// letter queue is among them.
     pub(crate) fn check(&self, queues: &[QueueStats]) -> Vec<Checked> {
-        troubles::check(queues, &self.surroundings())
+        problems::check(queues, &self.surroundings())
     }
 
     fn surroundings(&self) -> Surroundings {
@@ -78,12 +78,12 @@ impl Shared {
             return None;
         }
 
-        let troubles = troubles::of_disks(&disk, &self.config.data_dir, cluster.as_ref());
+        let problems = problems::of_disks(&disk, &self.config.data_dir, cluster.as_ref());
         Some(wire::StatusResponse {
-            total: troubles.len() as u64,
-            troubles,
+            total: problems.len() as u64,
+            troubles: problems,
             at_ms: now_ms(),
-            cluster: cluster.as_ref().map(troubles::cluster_text).unwrap_or_default(),
+            cluster: cluster.as_ref().map(problems::cluster_text).unwrap_or_default(),
             ..wire::StatusResponse::default()
         })
     }
@@ -127,7 +127,7 @@ impl Shared {
         }
 
         caller
-            .who
+            .principal
             .demand(Right::Look, &excerpt(queue))
             .inspect_err(|error| self.denied(caller, &action_of(Opcode::Status), error))?;
         // Dead letters are a trouble of their source queue, so both names give the same answer
@@ -163,21 +163,21 @@ impl Shared {
     ) -> Result<wire::StatusResponse, wire::Error> {
         let cluster = self.cluster.as_ref().map(Cluster::status);
         let disk = self.metrics.disk.report();
-        let mut of_broker = troubles::of_disks(&disk, &self.config.data_dir, cluster.as_ref());
-        of_broker.extend(troubles::of_broker(stats, cluster.as_ref(), &self.metrics));
+        let mut of_broker = problems::of_disks(&disk, &self.config.data_dir, cluster.as_ref());
+        of_broker.extend(problems::of_broker(stats, cluster.as_ref(), &self.metrics));
         if cluster.is_none_or(|cluster| cluster.role == Role::Leader) {
             of_broker.extend(
                 self.surroundings()
-                    .of_missing(&stats.queues, |queue| caller.who.may(Right::Look, queue)),
+                    .of_missing(&stats.queues, |queue| caller.principal.may(Right::Look, queue)),
             );
         }
-        of_broker.extend(self.skipped_at_start(|queue| caller.who.may(Right::Look, queue)));
+        of_broker.extend(self.skipped_at_start(|queue| caller.principal.may(Right::Look, queue)));
         self.describe(stats, checked, of_broker, request).await
     }
 
     fn skipped_at_start(&self, is_shown: impl Fn(&str) -> bool) -> Vec<wire::Trouble> {
         let skipped = self.skipped.get().into_iter().flatten();
-        skipped.filter(|it| is_shown(&it.queue)).map(Skipped::trouble).collect()
+        skipped.filter(|it| is_shown(&it.queue)).map(Skipped::problem).collect()
     }
 
     /// Returns the problems of the queues, worst first. With `merge`, those with a common cause
@@ -190,18 +190,18 @@ impl Shared {
     ) -> Result<Vec<Alert<'a>>, wire::Error> {
         let mut findings = Vec::new();
         for (queue, checked) in queues.iter().zip(checked) {
-            findings.extend(checked.troubles.iter().map(|&trouble| Finding { queue, trouble }));
+            findings.extend(checked.problems.iter().map(|&problem| Finding { queue, problem }));
         }
         // The sort is stable, so equal troubles stay in the order of their queues' names.
-        findings.sort_by_key(|finding| Reverse(finding.trouble.weight()));
+        findings.sort_by_key(|finding| Reverse(finding.problem.weight()));
 
         let mut causes = Vec::new();
         while merge && causes.len() < findings.len() {
             let step: Vec<_> = findings[causes.len()..]
                 .iter()
                 .take(COMMON_CAUSES_AT_ONCE)
-                .map(|Finding { queue, trouble }| {
-                    (Arc::clone(&queue.name), queue.router().map(str::to_owned), *trouble)
+                .map(|Finding { queue, problem }| {
+                    (Arc::clone(&queue.name), queue.router().map(str::to_owned), *problem)
                 })
                 .collect();
             let found = self.query(move |shard| shard.common_causes(&step)).await;
@@ -236,7 +236,7 @@ impl Shared {
         for step in alerts.chunks(CAUSES_AT_ONCE) {
             let worst = step.iter().map(Alert::worst);
             let worst: Vec<_> =
-                worst.map(|one| (Arc::clone(&one.queue.name), one.trouble)).collect();
+                worst.map(|one| (Arc::clone(&one.queue.name), one.problem)).collect();
             let causes =
                 self.query(move |shard| shard.causes(&worst)).await.ok_or_else(draining)?;
             described.extend(
@@ -244,7 +244,7 @@ impl Shared {
             );
         }
 
-        described.sort_by_key(|trouble| trouble.severity != "bad");
+        described.sort_by_key(|problem| problem.severity != "bad");
         described.truncate(limit);
         let certificates =
             self.metrics.tls_valid_until.iter().map(|until| until.get().saturating_mul(1_000));
@@ -252,7 +252,7 @@ impl Shared {
             troubles: described,
             total: total as u64,
             queues: checked.iter().filter(|checked| !checked.is_part).count() as u64,
-            troubled_queues: checked.iter().filter(|checked| !checked.troubles.is_empty()).count()
+            troubled_queues: checked.iter().filter(|checked| !checked.problems.is_empty()).count()
                 as u64,
             at_ms: stats.at_ms,
             disk_free_bytes: stats.disk_free_bytes,
@@ -261,7 +261,7 @@ impl Shared {
                 .as_ref()
                 .map(Cluster::status)
                 .as_ref()
-                .map(troubles::cluster_text)
+                .map(problems::cluster_text)
                 .unwrap_or_default(),
             certificate_until_ms: certificates.filter(|until| *until > 0).min(),
             data_format: stats.data_format.into(),

@@ -3,22 +3,22 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::token::Who;
+use crate::token::Principal;
 
 /// Who is behind a session.
 #[derive(Debug, Clone)]
 pub struct Caller {
     /// Whose token was presented.
-    pub who: Who,
+    pub principal: Principal,
     /// Address and port of the other side.
     pub peer: Arc<str>,
     /// The interface that it uses.
-    pub way: Way,
+    pub interface: Interface,
 }
 
 /// The interface that a session uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Way {
+pub enum Interface {
     /// The port of the protocol.
     Protocol,
     /// The protocol over a WebSocket.
@@ -31,21 +31,21 @@ pub enum Way {
     Setup,
 }
 
-impl fmt::Display for Way {
+impl fmt::Display for Interface {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Way::Protocol => "protocol",
-            Way::WebSocket => "websocket",
-            Way::Http => "http",
-            Way::Sqs => "sqs",
-            Way::Setup => "setup",
+            Interface::Protocol => "protocol",
+            Interface::WebSocket => "websocket",
+            Interface::Http => "http",
+            Interface::Sqs => "sqs",
+            Interface::Setup => "setup",
         })
     }
 }
 
 impl fmt::Display for Caller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} from {} by {}", self.who, self.peer, self.way)
+        write!(f, "{} from {} by {}", self.principal, self.peer, self.interface)
     }
 }
 
@@ -54,9 +54,9 @@ impl Caller {
     /// A caller with all rights.
     pub(crate) fn in_tests() -> Arc<Caller> {
         Arc::new(Caller {
-            who: Who::Anybody(Arc::default()),
+            principal: Principal::Anonymous(Arc::default()),
             peer: "a test".into(),
-            way: Way::Protocol,
+            interface: Interface::Protocol,
         })
     }
 }

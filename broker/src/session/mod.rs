@@ -18,7 +18,7 @@ mod subscription;
 mod window;
 
 pub use budget::{Budget, MemoryPermit};
-pub use caller::{Caller, Way};
+pub use caller::{Caller, Interface};
 pub(crate) use headers::{RESERVED_HEADER, check_headers};
 pub(crate) use offload::offload;
 pub use outbox::Outbox;

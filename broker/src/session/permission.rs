@@ -78,7 +78,7 @@ impl Caller {
         (session, request_id): (SessionId, Option<u32>),
         claim: Claim<'_>,
     ) -> Result<Requester, wire::Error> {
-        self.who.check()?;
+        self.principal.check()?;
         self.demand(claim)
             .map_err(|error| wire::Error { subscription: claim.subscription, ..error })?;
         Ok(Requester { session, request_id, _permitted: Permitted })
@@ -90,30 +90,31 @@ impl Caller {
     ) -> Result<(), wire::Error> {
         match need {
             Need::Right(Right::Consume) if group.is_some() => {
-                self.who.demand_group(queue, group)?
+                self.principal.demand_group(queue, group)?
             }
             Need::Right(Right::Manage) if group.is_some() => {
-                self.who.demand_manager(queue, group)?;
+                self.principal.demand_manager(queue, group)?;
                 for other in other_groups {
-                    self.who.demand_manager(queue, Some(&other.group))?;
+                    self.principal.demand_manager(queue, Some(&other.group))?;
                 }
             }
-            Need::AnyManager => self.who.demand_manager(queue, None)?,
-            Need::Right(right) => self.who.demand(right, queue)?,
-            Need::Any => self.who.demand_any(queue)?,
+            Need::AnyManager => self.principal.demand_manager(queue, None)?,
+            Need::Right(right) => self.principal.demand(right, queue)?,
+            Need::Any => self.principal.demand_any(queue)?,
             Need::Outcome
-                if self.who.may(Right::Call, queue) || self.who.may(Right::Look, queue) => {}
-            Need::Outcome => self.who.demand(Right::Publish, queue)?,
-            Need::Known if !queue.is_empty() => self.who.demand_any(queue)?,
+                if self.principal.may(Right::Call, queue)
+                    || self.principal.may(Right::Look, queue) => {}
+            Need::Outcome => self.principal.demand(Right::Publish, queue)?,
+            Need::Known if !queue.is_empty() => self.principal.demand_any(queue)?,
             Need::Nothing | Need::Seen(_) | Need::Known => {}
         }
         for part in
             items.iter().filter_map(|item| item.part.as_ref()).filter(|part| !part.queue.is_empty())
         {
-            self.who.demand(Right::Publish, &part.queue)?;
+            self.principal.demand(Right::Publish, &part.queue)?;
         }
         match besides {
-            Some((right, queue)) => self.who.demand(right, queue),
+            Some((right, queue)) => self.principal.demand(right, queue),
             None => Ok(()),
         }
     }

@@ -12,8 +12,8 @@ use super::context::RequestContext;
 use super::{Command, Fault, Shard};
 use crate::metrics::QueueStats;
 use crate::policies::QueueView;
+use crate::problems::{CommonCause, Problem};
 use crate::session::local::QueueNames;
-use crate::troubles::{CommonCause, Trouble};
 
 /// A function that the shard runs, and the channel for its result.
 pub struct Query(Box<dyn Answer>);
@@ -79,17 +79,17 @@ impl Shard {
     /// The causes and remedies of troubles. Each trouble comes with the name of its queue.
     pub(crate) fn causes(
         &mut self,
-        troubles: &[(Arc<str>, Trouble)],
+        problems: &[(Arc<str>, Problem)],
     ) -> Result<Vec<Option<wire::Trouble>>, Fault> {
-        self.reader().causes(troubles)
+        self.reader().causes(problems)
     }
 
-    /// The causes by which troubles are merged, for the first one or more of `troubles`.
+    /// The causes by which troubles are merged, for the first one or more of `problems`.
     pub(crate) fn common_causes(
         &mut self,
-        troubles: &[(Arc<str>, Option<String>, Trouble)],
+        problems: &[(Arc<str>, Option<String>, Problem)],
     ) -> Result<Vec<Option<CommonCause>>, Fault> {
-        self.reader().common_causes(troubles)
+        self.reader().common_causes(problems)
     }
 
     /// Lists all consumers, or those of one queue.

@@ -3,17 +3,17 @@
 
 use qwerq_proto::{ErrorCode, secret, wire};
 
+use super::principal::Principal;
 use super::record::secret_as_name;
 use super::table::Tokens;
-use super::who::Who;
 
 impl Tokens {
     /// The refusal of a name that no token has. It may be a mistyped secret, so only a detail has
     /// it, which is not recorded.
     #[must_use]
     pub fn not_found(&self, name: &str) -> wire::Error {
-        let text = match self.whose(name) {
-            Ok(Some(Who::Token(named))) => {
+        let text = match self.authenticate(name) {
+            Ok(Some(Principal::Token(named))) => {
                 format!("this is the secret of the token `{}`; use its name instead", named.name)
             }
             _ if self.is_secret(name) => {
@@ -39,8 +39,8 @@ impl Tokens {
 
     /// Whether the text is or was a secret of this broker, or has the form of one.
     fn is_secret(&self, text: &str) -> bool {
-        let is_known = match self.whose(text) {
-            Ok(who) => matches!(who, Some(Who::Admin | Who::Token(_))),
+        let is_known = match self.authenticate(text) {
+            Ok(principal) => matches!(principal, Some(Principal::Admin | Principal::Token(_))),
             Err(ended) => ended.details.contains_key("token"),
         };
         is_known || secret::hidden(text) != text

@@ -12,10 +12,10 @@ use tokio::time::sleep;
 use super::declared::Declared;
 use super::known::{Known, Source};
 use super::named::unix_ms;
+use super::principal::Principal;
 use super::record::Record;
 use super::secret::{Token, hash_of};
 use super::throttle::Throttle;
-use super::who::Who;
 
 /// The tokens of a broker.
 #[derive(Debug)]
@@ -145,9 +145,9 @@ impl Tokens {
     /// # Errors
     /// `unauthorized` for one that has ended, `starting` while it is not known which ones there
     /// are.
-    pub fn whose(&self, presented: &str) -> Result<Option<Who>, wire::Error> {
+    pub fn authenticate(&self, presented: &str) -> Result<Option<Principal>, wire::Error> {
         if self.admin.as_ref().is_some_and(|admin| admin.matches(presented)) {
-            return Ok(Some(Who::Admin));
+            return Ok(Some(Principal::Admin));
         }
         let current = self.current();
         if !current.is_loaded {
@@ -157,7 +157,7 @@ impl Tokens {
         }
 
         if self.admin.is_none() && !current.is_closed.load(Ordering::Relaxed) {
-            return Ok(Some(Who::Anybody(Arc::clone(&current.is_closed))));
+            return Ok(Some(Principal::Anonymous(Arc::clone(&current.is_closed))));
         }
         // An older version may have stored the hash of an empty secret.
         let Some(named) =
@@ -165,8 +165,8 @@ impl Tokens {
         else {
             return Ok(None);
         };
-        let who = Who::Token(Arc::clone(named));
-        who.check().map(|()| Some(who))
+        let principal = Principal::Token(Arc::clone(named));
+        principal.check().map(|()| Some(principal))
     }
 
     /// Counts a wrong token, and delays its refusal if the address has sent many.
@@ -203,18 +203,24 @@ mod tests {
     fn whoever_came_in_without_a_token_is_out_when_there_is_one() {
         let tokens = Tokens::new(None, Vec::new());
         assert_eq!(
-            tokens.whose("").expect_err("nothing is known").known_code(),
+            tokens.authenticate("").expect_err("nothing is known").known_code(),
             Some(ErrorCode::Starting)
         );
         load(&tokens, &[]);
-        let anybody = tokens.whose("whatever").expect("it is loaded").expect("the broker is open");
+        let anybody =
+            tokens.authenticate("whatever").expect("it is loaded").expect("the broker is open");
         assert!(tokens.are_none() && anybody.check().is_ok() && anybody.is_admin());
         load(&tokens, &[("billing", stored("secret", "orders"))]);
         assert!(!tokens.are_none() && anybody.check().is_err());
-        assert!(tokens.whose("").expect("it is loaded").is_none());
+        assert!(tokens.authenticate("").expect("it is loaded").is_none());
         load(&tokens, &[]);
         assert!(tokens.are_none() && anybody.check().is_err());
-        assert!(tokens.whose("").expect("it is loaded").is_some_and(|who| who.check().is_ok()));
+        assert!(
+            tokens
+                .authenticate("")
+                .expect("it is loaded")
+                .is_some_and(|principal| principal.check().is_ok())
+        );
     }
 
     #[test]
@@ -224,9 +230,9 @@ mod tests {
             &tokens,
             &[("billing", stored("secret", "orders")), ("shop", stored("other", "carts"))],
         );
-        let whose = |secret: &str| tokens.whose(secret).expect("it is loaded");
-        let billing = whose("secret").expect("a token");
-        let shop = whose("other").expect("a token");
+        let authenticate = |secret: &str| tokens.authenticate(secret).expect("it is loaded");
+        let billing = authenticate("secret").expect("a token");
+        let shop = authenticate("other").expect("a token");
         assert_eq!(
             (
                 billing.to_string(),
@@ -235,8 +241,11 @@ mod tests {
             ),
             ("billing".to_owned(), true, false)
         );
-        assert_eq!(whose("the admin's").map(|who| who.to_string()), Some("admin".to_owned()));
-        assert!(whose("").is_none() && whose("wrong").is_none());
+        assert_eq!(
+            authenticate("the admin's").map(|principal| principal.to_string()),
+            Some("admin".to_owned())
+        );
+        assert!(authenticate("").is_none() && authenticate("wrong").is_none());
 
         load(
             &tokens,
@@ -245,7 +254,7 @@ mod tests {
         assert!(billing.check().is_ok());
         assert!(shop.check().expect_err("it was rotated").message.contains("`shop` was revoked"));
         load(&tokens, &[]);
-        assert!(billing.check().is_err() && whose("secret").is_none());
+        assert!(billing.check().is_err() && authenticate("secret").is_none());
     }
 
     #[test]
@@ -253,7 +262,7 @@ mod tests {
         let tokens = Tokens::new(None, Vec::new());
         let record = Record::read(&stored("first", "orders"));
         load(&tokens, &[("billing", record.encode_to_vec())]);
-        let billing = tokens.whose("first").expect("it is loaded").expect("a token");
+        let billing = tokens.authenticate("first").expect("it is loaded").expect("a token");
         let rotate = |keep_former_ms| wire::TokenRotate {
             name: "billing".to_owned(),
             secret_hash: vec![8; 32].into(),
@@ -278,15 +287,19 @@ mod tests {
     fn one_token_changes_without_the_others_and_a_shared_secret_has_the_rights_of_one() {
         let tokens = Tokens::new(None, Vec::new());
         load(&tokens, &[("shop", stored("shared", "carts")), ("mail", stored("own", "mails"))]);
-        let whose =
-            |secret: &str| tokens.whose(secret).expect("it is loaded").map(|who| who.to_string());
-        let mail = tokens.whose("own").expect("it is loaded").expect("a token");
+        let authenticate = |secret: &str| {
+            tokens
+                .authenticate(secret)
+                .expect("it is loaded")
+                .map(|principal| principal.to_string())
+        };
+        let mail = tokens.authenticate("own").expect("it is loaded").expect("a token");
         tokens.update([("billing", Some(&*stored("shared", "orders")))]);
-        assert_eq!(whose("shared").as_deref(), Some("billing"));
+        assert_eq!(authenticate("shared").as_deref(), Some("billing"));
         tokens.update([("billing", None)]);
-        assert_eq!(whose("shared").as_deref(), Some("shop"));
+        assert_eq!(authenticate("shared").as_deref(), Some("shop"));
         tokens.update([("shop", None)]);
-        assert!(whose("shared").is_none() && mail.check().is_ok() && !tokens.are_none());
+        assert!(authenticate("shared").is_none() && mail.check().is_ok() && !tokens.are_none());
     }
 
     #[test]
@@ -297,7 +310,7 @@ mod tests {
         load(&tokens, &[("billing", record.encode_to_vec())]);
         assert!(
             tokens
-                .whose("secret")
+                .authenticate("secret")
                 .expect_err("it has ended")
                 .message
                 .contains("`billing` has expired")

@@ -82,7 +82,7 @@ impl TypeCache {
             .broker()
             .contracts()
             .get(queue)
-            .filter(|_| session.caller().who.knows(queue))?;
+            .filter(|_| session.caller().principal.knows(queue))?;
         let version = contract.version(version)?;
         self.typed(session, queue, version).await.ok()
     }

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use qwerq::{Client, Dial, Reconnect};
 use qwerq_broker::front_end::Broker;
+use qwerq_broker::problems::Skipped;
 use qwerq_broker::quantity::counted;
-use qwerq_broker::troubles::Skipped;
 use qwerq_proto::{COMMAND_LINE, ErrorCode};
 use tokio::time::sleep;
 

@@ -1,7 +1,7 @@
 //! Removes the declarations that `serve --apply` must skip because the broker has changed since the
 //! file was written. The caller then plans the rest again.
 
-use qwerq_broker::troubles::Skipped;
+use qwerq_broker::problems::Skipped;
 use qwerq_codegen::diagnostic::Place;
 
 use super::plan::{Kind, Loss, Plan};

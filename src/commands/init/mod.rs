@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use qwerq_broker::troubles::shell_word;
+use qwerq_broker::problems::shell_word;
 use qwerq_codegen::config::CONFIG;
 
 use super::r#gen::Lang;

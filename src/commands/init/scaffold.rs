@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use qwerq_broker::troubles::shell_word;
+use qwerq_broker::problems::shell_word;
 use qwerq_codegen::config::{self, CONFIG};
 
 use crate::commands::r#gen::Lang;

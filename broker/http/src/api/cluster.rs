@@ -119,7 +119,7 @@ async fn apply_change(
     change: Change,
 ) -> Result<StatusCode, Problem> {
     // A missing right is reported first, and then a missing cluster, with its own status.
-    if caller.who.is_admin() {
+    if caller.principal.is_admin() {
         status_of(state)?;
     }
     state.broker.change_cluster(caller, change).await?;

@@ -504,7 +504,7 @@ impl Remaining {
 /// unless that names a dead letter queue.
 async fn lookup_name(session: &LocalSession, queue: String) -> String {
     let Some(source) = queue.strip_suffix(name::DLQ_SUFFIX) else { return queue };
-    let view = if session.caller().who.knows(source) {
+    let view = if session.caller().principal.knows(source) {
         session.broker().queue(source).await
     } else {
         None

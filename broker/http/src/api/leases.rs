@@ -367,7 +367,7 @@ impl<R: Settlement> Leases<R> {
         let Leases { mut session, queue, request } = self;
         session.demand_consume(O::OPCODE, &queue)?;
         // A queue that does not exist is reported only to callers who may look at it.
-        if session.caller().who.may(Right::Look, &queue) {
+        if session.caller().principal.may(Right::Look, &queue) {
             session.ask(op::QueueInfo, &wire::QueueName { name: queue.clone() }).await?;
         }
 

@@ -139,7 +139,7 @@ pub(crate) async fn register_service(
 ) -> Result<Json<ServiceRegistered>, Problem> {
     // The queues are not known before the service is compiled. The broker compiles nothing for a
     // caller who has the right for none.
-    if !session.caller().who.may_somewhere(Right::Contract) {
+    if !session.caller().principal.may_somewhere(Right::Contract) {
         session.demand(Opcode::SchemaRegister, Right::Contract, "")?;
     }
 

@@ -6,8 +6,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use qwerq_broker::front_end::Broker;
 use qwerq_broker::metrics::{GroupsOf, QueueStats, Stats};
-use qwerq_broker::token::{Right, Who};
-use qwerq_broker::troubles::Checked;
+use qwerq_broker::problems::Checked;
+use qwerq_broker::token::{Principal, Right};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -34,9 +34,9 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    /// The part of the sample that `who` may see.
-    pub(super) fn seen_by(self: &Arc<Sample>, who: &Who) -> Arc<Sample> {
-        let is_seen = |queue: &str| who.may(Right::Look, queue);
+    /// The part of the sample that `principal` may see.
+    pub(super) fn seen_by(self: &Arc<Sample>, principal: &Principal) -> Arc<Sample> {
+        let is_seen = |queue: &str| principal.may(Right::Look, queue);
         if self.stats.queues.iter().all(|queue| is_seen(&queue.name))
             && self.changes.iter().all(|change| is_seen(&change.queue))
         {

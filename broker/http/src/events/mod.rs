@@ -138,7 +138,7 @@ impl Watcher {
         sample: Option<&Arc<Sample>>,
         is_snapshot: bool,
     ) -> Result<(), Disconnected> {
-        let Some(sample) = sample.map(|sample| sample.seen_by(&self.caller.who)) else {
+        let Some(sample) = sample.map(|sample| sample.seen_by(&self.caller.principal)) else {
             return Ok(());
         };
         for change in &sample.changes {
@@ -176,7 +176,7 @@ impl Watcher {
     }
 
     async fn event(&mut self, event: &Event<'_>) -> Result<(), Disconnected> {
-        if self.caller.who.check().is_err() {
+        if self.caller.principal.check().is_err() {
             return self.refuse().await;
         }
         let text =

@@ -7,8 +7,8 @@ use qwerq_broker::metrics::{Activity, QueueStats};
 use qwerq_proto::wire;
 use serde::{Deserialize, Serialize};
 
+use crate::problem_view::ProblemView;
 use crate::router_totals::RouterTotals;
-use crate::trouble::TroubleView;
 
 use super::feed::Sample;
 use super::rates::QueueRates;
@@ -170,7 +170,7 @@ struct QueueView<'a> {
     /// In its dead letter queue.
     dead_letters: u64,
     /// What is wrong, worst first.
-    troubles: Vec<TroubleView>,
+    troubles: Vec<ProblemView>,
     /// 0: no contract.
     schema_version: u32,
     rates: QueueRates,
@@ -258,7 +258,7 @@ impl<'a> State<'a> {
                 responders: sample.checked[at].responders,
                 fill: (queue.fill * 10_000.0).round() / 10_000.0,
                 dead_letters: sample.checked[at].dead_letters,
-                troubles: sample.checked[at].kinds().map(TroubleView::from).collect(),
+                troubles: sample.checked[at].kinds().map(ProblemView::from).collect(),
                 schema_version: queue.schema_version,
                 rates: sample.rates[at],
                 counts: queue.activity.into(),
@@ -315,7 +315,7 @@ impl Totals {
             in_flight: stats.in_flight,
             consumers: stats.consumers,
             storage_full: stats.storage_full,
-            troubled: sample.checked.iter().filter(|checked| !checked.troubles.is_empty()).count(),
+            troubled: sample.checked.iter().filter(|checked| !checked.problems.is_empty()).count(),
             ..Totals::default()
         };
         for (queue, rates) in stats.queues.iter().zip(&sample.rates) {
@@ -336,7 +336,7 @@ impl Totals {
 #[cfg(test)]
 mod tests {
     use qwerq_broker::metrics::Stats;
-    use qwerq_broker::troubles::{Surroundings, check};
+    use qwerq_broker::problems::{Surroundings, check};
 
     use super::*;
 

@@ -5,13 +5,13 @@
 
 use std::time::Duration;
 
-use qwerq_broker::metrics::{GroupFigures, QueueStats, Stats};
+use qwerq_broker::metrics::{GroupStats, QueueStats, Stats};
 
 use super::families::ALL;
 use super::page::Page;
 
 /// The value of a group. `None`: the group has no sample.
-type OfGroup = fn(&GroupFigures) -> Option<String>;
+type OfGroup = fn(&GroupStats) -> Option<String>;
 
 /// The sum over the groups of a queue. A family of limits or filters has none.
 type Sum = Option<fn(&QueueStats) -> u64>;

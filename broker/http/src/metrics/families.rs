@@ -598,18 +598,18 @@ fn storage(page: &mut Page, stats: &Stats) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use qwerq_broker::metrics::GroupFigures;
+    use qwerq_broker::metrics::GroupStats;
 
     fn lines(text: &str, prefix: &str) -> Vec<String> {
         text.lines().filter(|line| line.starts_with(prefix)).map(str::to_owned).collect()
     }
 
     fn queue(name: &str, depth: u64) -> QueueStats {
-        let group = GroupFigures {
+        let group = GroupStats {
             name: "billing".into(),
             lag: depth,
             consumers: 1,
-            ..GroupFigures::default()
+            ..GroupStats::default()
         };
         QueueStats {
             name: name.into(),

@@ -54,7 +54,7 @@ pub(super) async fn sources(call: &mut Call<'_>, request: Request) -> Result<Sou
             .find(source)
             .await?
             .filter(|view| Settings(view).dead_letter_queue().as_ref() == Some(&name.queue));
-        let known = view.filter(|_| call.session.caller().who.knows(source));
+        let known = view.filter(|_| call.session.caller().principal.knows(source));
         return Ok(Sources {
             queue_urls: known.map(|_| call.location.url(source)).into_iter().collect(),
             next_token: None,

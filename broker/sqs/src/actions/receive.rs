@@ -109,7 +109,7 @@ pub(super) async fn receive(call: &mut Call<'_>, request: Request) -> Result<Mes
     let attempt_id = request.receive_request_attempt_id.filter(|_| name.is_fifo());
     check_id("ReceiveRequestAttemptId", attempt_id.as_deref())?;
 
-    let key = attempt_id.map(|id| format!("{name} {} {id}", call.session.caller().who));
+    let key = attempt_id.map(|id| format!("{name} {} {id}", call.session.caller().principal));
     let earlier = key.as_ref().and_then(|key| call.endpoint.attempts.find(key));
     let attempt = match earlier {
         Some(earlier)

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 use qwerq_broker::metrics::{self, Refusal};
-use qwerq_broker::token::{Right, Who};
+use qwerq_broker::token::{Principal, Right};
 use qwerq_proto::{Opcode, wire};
 use qwerq_web::contracts::Typed;
 use serde::{Deserialize, Serialize};
@@ -223,8 +223,8 @@ impl Target<'_> {
         let (mut item, mut attachment) = self.order(message, &body)?;
         (item.headers, attachment.attributes) = attributes.into_stored();
         attachment.trace_header = self.trace_header(&system_attributes)?;
-        if let who @ Who::Token(_) = &self.call.session.caller().who {
-            attachment.sender = who.to_string();
+        if let principal @ Principal::Token(_) = &self.call.session.caller().principal {
+            attachment.sender = principal.to_string();
         }
 
         let mut violation = None;

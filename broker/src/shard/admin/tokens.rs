@@ -65,7 +65,7 @@ impl Planner<'_> {
             .view
             .sessions
             .get(requester.session)
-            .map_or_else(String::new, |session| session.caller.who.to_string());
+            .map_or_else(String::new, |session| session.caller.principal.to_string());
         self.view.parts.tokens.check_new_name(&create.name)?;
         let record = Record::create(create, by)?;
         if self.token(&create.name).is_some()
@@ -149,7 +149,7 @@ impl Admin<'_> {
             .tokens
             .update(changed.iter().map(|name| (name.as_str(), self.view.state.token(name))));
         let ended = self.view.sessions.iter().filter_map(|(session, known)| {
-            let error = known.caller.who.check().err()?;
+            let error = known.caller.principal.check().err()?;
             tracing::info!(session = session.0, caller = %known.caller, "a token has expired or was revoked, so its connection is closed");
             Some((session, error))
         });

@@ -60,9 +60,9 @@ pub(in crate::shard) fn until_denials_due(parts: &Parts, clock: &Clock) -> Optio
 pub(crate) fn denied_to(caller: &Caller) -> Denied {
     let from = caller.peer.rsplit_once(':').map_or(&*caller.peer, |(address, _)| address);
     Denied {
-        who: caller.who.to_string().into(),
+        who: caller.principal.to_string().into(),
         from: from.into(),
-        by: caller.way.to_string().into(),
+        by: caller.interface.to_string().into(),
         ..Denied::default()
     }
 }

@@ -355,9 +355,9 @@ impl AuditLog<'_> {
 /// Adds the caller to a record.
 fn by(caller: &Caller, record: wire::AuditRecord) -> wire::AuditRecord {
     wire::AuditRecord {
-        who: caller.who.to_string(),
+        who: caller.principal.to_string(),
         from: caller.peer.to_string(),
-        by: caller.way.to_string(),
+        by: caller.interface.to_string(),
         ..record
     }
 }

@@ -36,7 +36,10 @@ impl Shard {
         let Some(session) = self.sessions.get(to.session) else { return };
         let may_consume = |key: GroupKey| {
             let queue = self.state.queue(key.queue).expect("a leased message's queue exists");
-            session.caller.who.may_consume(&queue.name, Some(&queue.groups()[&key.group].name))
+            session
+                .caller
+                .principal
+                .may_consume(&queue.name, Some(&queue.groups()[&key.group].name))
         };
 
         // Most repeated settlements were applied before, so they must not count as refusals.

@@ -232,11 +232,12 @@ impl Shard {
     /// own. `None`: there is none to name.
     fn groups_in_words(&self, session: SessionId, queue: &Queue) -> Option<String> {
         let all = queue.groups();
-        let limited =
-            self.limited_token(session).filter(|who| !who.may(Right::Consume, &queue.name));
+        let limited = self
+            .limited_token(session)
+            .filter(|principal| !principal.may(Right::Consume, &queue.name));
         let first = all.values().take(GROUPS_NAMED_MAX);
         let seen = first.filter(|group| {
-            limited.is_none_or(|who| who.may_consume(&queue.name, Some(&group.name)))
+            limited.is_none_or(|principal| principal.may_consume(&queue.name, Some(&group.name)))
         });
         let mut names: Vec<_> = seen.map(|group| format!("`{}`", group.name)).collect();
         if all.len() > GROUPS_NAMED_MAX && limited.is_none() {

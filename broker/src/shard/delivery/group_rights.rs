@@ -9,15 +9,15 @@ use qwerq_proto::{Opcode, wire};
 use crate::metrics::Denied;
 use crate::session::action_of;
 use crate::shard::{Shard, denied_to};
-use crate::token::{Right, Who};
+use crate::token::{Principal, Right};
 
 impl Shard {
     /// The token of a connection, if one of its rights is limited to groups.
-    pub(super) fn limited_token(&self, session: SessionId) -> Option<&Who> {
+    pub(super) fn limited_token(&self, session: SessionId) -> Option<&Principal> {
         self.sessions
             .get(session)
-            .map(|session| &session.caller.who)
-            .filter(|who| who.names_groups())
+            .map(|session| &session.caller.principal)
+            .filter(|principal| principal.names_groups())
     }
 
     /// Refuses a detached lease of a group for which the token may not consume. Other leases belong
@@ -28,7 +28,7 @@ impl Shard {
         opcode: Opcode,
         id: LeaseId,
     ) -> Result<(), wire::Error> {
-        let (Some(key), Some(who)) =
+        let (Some(key), Some(principal)) =
             (self.leader.dispatch.group_of_detached(id), self.limited_token(session))
         else {
             return Ok(());
@@ -40,14 +40,16 @@ impl Shard {
         else {
             return Ok(());
         };
-        who.demand_group(&queue.name, Some(&group.name))
+        principal
+            .demand_group(&queue.name, Some(&group.name))
             .inspect_err(|error| self.note_forbidden(session, opcode, &queue.name, error))
     }
 
     /// Refuses a reader without a group, unless the token may consume the whole stream.
     pub(super) fn check_reader(&self, session: SessionId, stream: &str) -> Result<(), wire::Error> {
-        let demanded =
-            self.limited_token(session).map_or(Ok(()), |who| who.demand(Right::Consume, stream));
+        let demanded = self
+            .limited_token(session)
+            .map_or(Ok(()), |principal| principal.demand(Right::Consume, stream));
         demanded.inspect_err(|error| self.note_forbidden(session, Opcode::Consume, stream, error))
     }
 

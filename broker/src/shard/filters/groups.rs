@@ -46,7 +46,7 @@ impl GroupFilters {
     }
 
     /// How many messages a filter could not evaluate, and why it does not compile, if it does not.
-    pub(in crate::shard) fn trouble(&self, key: GroupKey) -> (u64, Option<&wire::Error>) {
+    pub(in crate::shard) fn problem(&self, key: GroupKey) -> (u64, Option<&wire::Error>) {
         self.0
             .get(&key)
             .map_or((0, None), |compiled| (compiled.unevaluated, compiled.matcher.as_ref().err()))
@@ -101,7 +101,7 @@ impl GroupFilters {
                 );
             }
 
-            let (unevaluated, _) = self.trouble(key);
+            let (unevaluated, _) = self.problem(key);
             self.0
                 .insert(key, Compiled { fingerprint, matcher, unevaluated, cost: Cost::default() });
         }

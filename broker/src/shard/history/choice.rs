@@ -21,7 +21,7 @@ pub(super) struct Claim {
     /// Its worst trouble in the last hour. An operator wants to see a trouble also after it has
     /// ended.
     severity: Severity,
-    troubled_at: Millis,
+    last_problem_at: Millis,
     /// About its messages in the last hour, in thousandths.
     traffic: u64,
 }
@@ -39,8 +39,8 @@ impl Claim {
     pub(super) fn update(&mut self, now: Millis, sample: Step, severity: Severity) {
         self.traffic =
             self.traffic - self.traffic.div_ceil(HOUR.span_ms() / STEP_MS) + traffic(sample);
-        if severity >= self.severity || now >= self.troubled_at + HOUR.span_ms() {
-            (self.severity, self.troubled_at) = (severity, now);
+        if severity >= self.severity || now >= self.last_problem_at + HOUR.span_ms() {
+            (self.severity, self.last_problem_at) = (severity, now);
         }
     }
 

@@ -7,7 +7,7 @@ use crate::session::Requester;
 use crate::shard::Shard;
 use crate::shard::connections::reply::{Handled, NoReply};
 use crate::shard::lookup::queue_of;
-use crate::token::{Right, Who};
+use crate::token::{Principal, Right};
 
 use super::series::{HOUR, Scale, Series, Step, WEEK};
 
@@ -21,19 +21,19 @@ impl Shard {
         requester: Requester,
         request: &wire::History,
     ) -> Handled<wire::HistoryResponse> {
-        let Some(who) =
-            self.sessions.get(requester.session).map(|session| session.caller.who.clone())
+        let Some(principal) =
+            self.sessions.get(requester.session).map(|session| session.caller.principal.clone())
         else {
             return Err(NoReply::Deferred);
         };
         let now = self.clock.now();
         self.history.catch_up(now);
-        Ok(self.history_for(&who, request, now)?)
+        Ok(self.history_for(&principal, request, now)?)
     }
 
     fn history_for(
         &self,
-        who: &Who,
+        principal: &Principal,
         request: &wire::History,
         now: Millis,
     ) -> Result<wire::HistoryResponse, wire::Error> {
@@ -51,14 +51,15 @@ impl Shard {
             .transpose()?;
         let shown = |id: QueueId| {
             self.state.queue(id).filter(|queue| {
-                named.map_or_else(|| who.may(Right::Look, &queue.name), |named| named.id == id)
+                named
+                    .map_or_else(|| principal.may(Right::Look, &queue.name), |named| named.id == id)
             })
         };
         let history = &self.history.history;
         let series: Vec<&Series> = match named {
             Some(queue) => history.queues.get(&queue.id).into_iter().collect(),
             // Only the pattern for all queues matches an empty name.
-            None if who.may(Right::Look, "") => vec![&history.broker],
+            None if principal.may(Right::Look, "") => vec![&history.broker],
             None => history
                 .queues
                 .iter()

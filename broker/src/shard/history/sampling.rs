@@ -17,8 +17,8 @@ use super::marks::{Kind, Mark};
 use super::series::{STEP_MS, Series, Step};
 use super::{History, QUEUES_MAX};
 use crate::metrics::QueueStats;
+use crate::problems::{Surroundings, check_queue};
 use crate::shard::Shard;
-use crate::troubles::{Surroundings, troubles};
 
 /// The queues that one turn samples, so that other commands wait much less than a millisecond.
 const QUEUES_PER_TURN: usize = 250;
@@ -252,8 +252,8 @@ impl Shard {
             .state
             .queue_named(&queue.dlq_name())
             .map(|dlq| self.view().queue_stats(dlq, false));
-        match troubles(figures, dlq.as_ref(), surroundings)
-            .troubles
+        match check_queue(figures, dlq.as_ref(), surroundings)
+            .problems
             .first()
             .map(|worst| worst.severity())
         {

@@ -7,7 +7,7 @@ use super::View;
 use crate::limits::LISTED_BYTES_MAX;
 use crate::session::Requester;
 use crate::shard::connections::reply::{Handled, NoReply};
-use crate::token::{Declared, Record, Who};
+use crate::token::{Declared, Principal, Record};
 
 /// Records that one request looks at.
 const LOOKED_AT_MAX: usize = 10_000;
@@ -62,10 +62,10 @@ impl<'a> View<'a> {
     }
 
     /// The identity behind a request. A session that has closed gets no reply.
-    pub(in crate::shard) fn who(&self, requester: Requester) -> Handled<&'a Who> {
+    pub(in crate::shard) fn principal(&self, requester: Requester) -> Handled<&'a Principal> {
         self.sessions
             .get(requester.session)
-            .map(|session| &session.caller.who)
+            .map(|session| &session.caller.principal)
             .ok_or(NoReply::Deferred)
     }
 }

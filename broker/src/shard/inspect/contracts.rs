@@ -10,7 +10,7 @@ use super::owners::owner_of;
 use crate::session::Requester;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::{queue_of, version_with};
-use crate::token::Who;
+use crate::token::Principal;
 
 /// Separates the client from its token in the stored text `registered_by`. A field of its own would
 /// make every registration unreadable for older releases; this way they display both.
@@ -45,10 +45,10 @@ impl View<'_> {
         requester: Requester,
         list: &wire::SchemaList,
     ) -> Handled<wire::SchemaListResponse> {
-        let who = self.who(requester)?;
+        let principal = self.principal(requester)?;
         let queues =
             self.state.queues().filter(|queue| list.queue.is_empty() || *queue.name == *list.queue);
-        let queues = queues.filter(|queue| who.knows(&queue.name));
+        let queues = queues.filter(|queue| principal.knows(&queue.name));
         let versions = queues
             .flat_map(|queue| {
                 let all = queue.schemas().versions().iter();
@@ -110,11 +110,13 @@ pub(in crate::shard) fn no_such_version(queue: &Queue, version: u32) -> wire::Er
 }
 
 /// Returns the text that records who has registered a version.
-pub(in crate::shard) fn registered_by(client: &str, who: &Who) -> String {
-    match who {
+pub(in crate::shard) fn registered_by(client: &str, principal: &Principal) -> String {
+    match principal {
         // The client chooses its name, which must not pass for a token.
-        Who::Anybody(_) => client.replace(TOKEN_SEPARATOR, &TOKEN_SEPARATOR.replace(' ', "_")),
-        Who::Admin | Who::Token(_) => format!("{client}{TOKEN_SEPARATOR}{who}"),
+        Principal::Anonymous(_) => {
+            client.replace(TOKEN_SEPARATOR, &TOKEN_SEPARATOR.replace(' ', "_"))
+        }
+        Principal::Admin | Principal::Token(_) => format!("{client}{TOKEN_SEPARATOR}{principal}"),
     }
 }
 

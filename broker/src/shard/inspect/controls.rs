@@ -36,7 +36,7 @@ impl View<'_> {
         set.sort_by_key(|(group, _)| &group.name);
         let groups = set.into_iter().take(GROUP_CONTROLS_LISTED_MAX).map(|(group, own)| {
             let (unevaluated, error) =
-                self.filters.groups.trouble(GroupKey { queue: queue.id, group: group.id });
+                self.filters.groups.problem(GroupKey { queue: queue.id, group: group.id });
             wire::GroupControls {
                 name: group.name.clone(),
                 pause: self.pause_on_wire(&group.name, own.pause),

@@ -36,7 +36,7 @@ impl View<'_> {
         requester: Requester,
         list: &wire::QueueList,
     ) -> Handled<wire::QueueListResponse> {
-        let who = self.who(requester)?;
+        let principal = self.principal(requester)?;
         let mode = Some(&list.mode).filter(|mode| !mode.is_empty());
         let mode: Option<Mode> = mode
             .map(|mode| mode.parse())
@@ -53,7 +53,7 @@ impl View<'_> {
                 queue.name.contains(&list.search)
                     && mode.is_none_or(|mode| queue.options.mode == mode)
             })
-            .filter(|queue| who.may(Right::Look, &queue.name));
+            .filter(|queue| principal.may(Right::Look, &queue.name));
         let mut queues = Vec::new();
         let mut controls = Vec::new();
         let mut labels = Vec::new();

@@ -40,7 +40,7 @@ impl<'a> View<'a> {
         list: &wire::ScheduleList,
     ) -> Handled<wire::ScheduleListResponse> {
         let state = self.state;
-        let who = self.who(requester)?;
+        let principal = self.principal(requester)?;
         let (last_queue, last_name) = list.after.split_once('/').unwrap_or_default();
         let queues: Box<dyn Iterator<Item = &Queue>> = match list.queue.as_str() {
             "" => Box::new(
@@ -49,7 +49,7 @@ impl<'a> View<'a> {
             name => Box::new(std::iter::once(queue_of(state, name)?)),
         };
         let mut found =
-            queues.filter(|queue| who.may(Right::Look, &queue.name)).flat_map(|queue| {
+            queues.filter(|queue| principal.may(Right::Look, &queue.name)).flat_map(|queue| {
                 state
                     .schedules()
                     .of(queue.id, if *queue.name == *last_queue { last_name } else { "" })

@@ -6,9 +6,9 @@ use qwerq_core::{Group, Millis, Queue};
 use qwerq_proto::router;
 
 use super::View;
-use crate::metrics::{GroupFigures, GroupsOf, QueueStats, Stats};
+use crate::metrics::{GroupStats, GroupsOf, QueueStats, Stats};
+use crate::problems::LATELY_MS;
 use crate::shard::schedules::{overdue_schedule, schedules_ahead};
-use crate::troubles::LATELY_MS;
 
 /// Queues in one reply, so that other commands wait about a millisecond at most.
 const QUEUES_AT_ONCE: usize = 1_000;
@@ -24,11 +24,11 @@ impl View<'_> {
         let count = self.state.queue_count();
         stats.queues.reserve(count.min(QUEUES_AT_ONCE));
         for queue in self.state.queues_after(after).take(QUEUES_AT_ONCE) {
-            let figures = self.queue_stats(queue, groups_of.wants(count));
-            stats.consumers += figures.consumers;
-            stats.groups += figures.group_count;
-            stats.lag += figures.lag;
-            stats.queues.push(figures);
+            let queue_stats = self.queue_stats(queue, groups_of.wants(count));
+            stats.consumers += queue_stats.consumers;
+            stats.groups += queue_stats.group_count;
+            stats.lag += queue_stats.lag;
+            stats.queues.push(queue_stats);
         }
         stats.is_partial = stats.queues.len() == QUEUES_AT_ONCE;
     }
@@ -39,7 +39,7 @@ impl View<'_> {
         let now = self.clock.now();
         let (schedules, schedules_waiting) = self.agenda.count(queue.id);
         let service = queue.options.labels.get(router::LABEL);
-        let mut figures = QueueStats {
+        let mut stats = QueueStats {
             name: queue.name.clone(),
             takes_dead_letters: !is_stream
                 && self.state.dead_letter_sources(&queue.name).next().is_some(),
@@ -67,74 +67,74 @@ impl View<'_> {
             is_paused: queue.usual_rules().pause().holds(now),
             ..QueueStats::default()
         };
-        figures.records_evicted_lately = figures.activity.records_evicted.if_recent(now);
-        figures.unmatched_lately = figures.activity.unmatched_dropped.if_recent(now);
-        figures.unevaluated_lately = figures.activity.unevaluated.if_recent(now);
+        stats.records_evicted_lately = stats.activity.records_evicted.if_recent(now);
+        stats.unmatched_lately = stats.activity.unmatched_dropped.if_recent(now);
+        stats.unevaluated_lately = stats.activity.unevaluated.if_recent(now);
         let mut largest_lag = 0;
         for group in queue.groups().values() {
-            let of_group = self.group_figures(queue, group, now);
-            figures.lag += of_group.lag;
-            figures.has_filters |= of_group.filtered.is_some();
-            figures.in_flight += of_group.in_flight;
-            figures.backing_off += of_group.backing_off;
-            figures.blocked_keys += of_group.blocked_keys;
-            figures.consumers += of_group.consumers;
-            figures.settlements += of_group.settlements;
-            figures.settlement_ms += of_group.settlement_ms;
-            figures.handler_ms += of_group.handler_ms;
-            figures.symptoms.extend(
+            let of_group = self.group_stats(queue, group, now);
+            stats.lag += of_group.lag;
+            stats.has_filters |= of_group.filtered.is_some();
+            stats.in_flight += of_group.in_flight;
+            stats.backing_off += of_group.backing_off;
+            stats.blocked_keys += of_group.blocked_keys;
+            stats.consumers += of_group.consumers;
+            stats.settlements += of_group.settlements;
+            stats.settlement_ms += of_group.settlement_ms;
+            stats.handler_ms += of_group.handler_ms;
+            stats.symptoms.extend(
                 self.dispatch
                     .symptoms(queue, group, now)
                     .into_iter()
                     .map(|symptom| (group.id, symptom)),
             );
-            figures.behind_ms = figures.behind_ms.max(of_group.behind_ms());
-            figures.paused_groups += u64::from(of_group.is_paused);
-            figures.limited_groups += u64::from(of_group.is_at_limit);
+            stats.behind_ms = stats.behind_ms.max(of_group.behind_ms());
+            stats.paused_groups += u64::from(of_group.is_paused);
+            stats.limited_groups += u64::from(of_group.is_at_limit);
             let busy = of_group.in_flight
                 + of_group.backing_off
                 + self.dispatch.waiting_for_keys(queue, group);
 
             // With several groups: what the one has that is furthest behind.
-            figures.ready = figures.ready.max(of_group.lag.saturating_sub(busy));
+            stats.ready = stats.ready.max(of_group.lag.saturating_sub(busy));
             largest_lag = largest_lag.max(of_group.lag);
             if groups {
-                figures.groups.push(GroupFigures { name: group.name.clone(), ..of_group });
+                stats.groups.push(GroupStats { name: group.name.clone(), ..of_group });
             }
         }
 
-        figures.groups.sort_by(|a, b| a.name.cmp(&b.name));
+        stats.groups.sort_by(|a, b| a.name.cmp(&b.name));
         if queue.groups().is_empty() {
             // The first group will find all messages ready. A stream keeps messages by design, so
             // they do not count as unclaimed.
-            figures.ready = queue.messages().count();
-            figures.unclaimed = if is_stream || figures.is_paused { 0 } else { figures.ready };
+            stats.ready = queue.messages().count();
+            stats.unclaimed = if is_stream || stats.is_paused { 0 } else { stats.ready };
         }
 
-        figures.backlog = if is_stream { largest_lag } else { figures.depth };
-        if figures.holds_dead_letters() {
+        stats.backlog = if is_stream { largest_lag } else { stats.depth };
+        if stats.holds_dead_letters() {
             let first = queue.messages().first_since(now.saturating_sub(LATELY_MS));
-            figures.arrived_lately =
-                first.map_or(0, |first| queue.next_seq() - first).min(figures.depth);
+            stats.arrived_lately =
+                first.map_or(0, |first| queue.next_seq() - first).min(stats.depth);
         }
 
-        if figures.schema_version != 0 && figures.has_no_messages() {
+        if stats.schema_version != 0 && stats.has_no_messages() {
             let left = self.clients.last_responder(queue.id);
-            figures.awaits_responder =
+            stats.awaits_responder =
                 left.is_some_and(|(_, at)| now < at.max(self.dispatch.began_at()) + GRACE_MS);
         }
 
         if schedules_waiting > 0 {
             let due = overdue_schedule(self.state, self.agenda, queue.id);
-            figures.schedule_overdue_ms =
+            stats.schedule_overdue_ms =
                 due.map_or(0, |(due, ..)| self.clock.wall_at(now).saturating_sub(due));
         }
 
         for (ahead_ms, key) in schedules_ahead(self.state, queue.id, self.clock.wall_at(now)) {
-            figures.schedule_ahead_ms = figures.schedule_ahead_ms.max(ahead_ms);
-            figures.schedules_waiting += u64::from(self.agenda.waiting(key).is_none());
+            stats.schedule_ahead_ms = stats.schedule_ahead_ms.max(ahead_ms);
+            stats.schedules_waiting += u64::from(self.agenda.waiting(key).is_none());
         }
-        figures
+        stats
     }
 
     /// How long the oldest message has waited that some group has not got. `None`: none waits.
@@ -153,11 +153,11 @@ impl View<'_> {
     }
 
     /// A group's figures, without its name.
-    fn group_figures(&self, queue: &Queue, group: &Group, now: Millis) -> GroupFigures {
+    fn group_stats(&self, queue: &Queue, group: &Group, now: Millis) -> GroupStats {
         let is_paused = queue.rules(group).pause().holds(now);
         let stats = self.dispatch.group_stats(GroupKey { queue: queue.id, group: group.id });
         let waiting_since = self.dispatch.waiting_since(queue, group);
-        GroupFigures {
+        GroupStats {
             name: String::new(),
             ack_floor: group.ack_floor(),
             lag: queue.lag(group),

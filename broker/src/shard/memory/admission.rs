@@ -136,7 +136,7 @@ impl Shard {
         let session = self.sessions.get(command.requester.session);
         let is_visible = |name: &str| {
             name == command.publish.queue
-                || session.is_some_and(|session| session.caller.who.may(Right::Look, name))
+                || session.is_some_and(|session| session.caller.principal.may(Right::Look, name))
         };
         let largest = self.memory.survey.largest_queue.and_then(|(id, held)| {
             let name = &self.state.queue(id)?.name;

@@ -429,16 +429,16 @@ mod tests {
 
     #[tokio::test]
     async fn a_backup_ends_with_the_reason_when_its_reader_stalls_or_the_disk_gets_low() {
-        type Trouble = fn(&mut Shard);
-        let stalls: Trouble =
+        type Problem = fn(&mut Shard);
+        let stalls: Problem =
             |shard| shard.leader.backups.running.as_mut().unwrap().sent_at -= STALL_TIMEOUT;
-        let fills: Trouble = |shard| {
+        let fills: Problem = |shard| {
             (shard.space.shortage, shard.space.checked_at) =
                 (crate::store::Shortage(1), runtime::now() + Duration::from_secs(3_600))
         };
         let data = tempfile::tempdir().unwrap();
         let mut stepped = Stepped::start(data.path());
-        for (trouble, code) in [(stalls, "timeout"), (fills, "storage-full")] {
+        for (problem, code) in [(stalls, "timeout"), (fills, "storage-full")] {
             let offset = stepped.ask_backup(0, false).await.unwrap().data.len();
             assert_eq!(stepped.ask_backup(0, false).await.unwrap_err().name, "overloaded");
             assert_eq!(
@@ -446,7 +446,7 @@ mod tests {
                 "invalid-argument",
                 "it is not whole"
             );
-            trouble(&mut stepped.shard);
+            problem(&mut stepped.shard);
             stepped.turn();
             assert!(
                 stepped.shard.leader.backups.running.is_none(),

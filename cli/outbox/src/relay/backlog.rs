@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_postgres::types::Type;
 
-use super::monitor::Figures;
+use super::monitor::Metrics;
 use super::rows::READ_SETTINGS;
 use crate::database::{Database, Problem};
 use crate::status::ms_since;
@@ -36,16 +36,16 @@ impl Sampler {
     pub(super) async fn sample(
         &mut self,
         database: &Database,
-        figures: &Figures,
+        metrics: &Metrics,
     ) -> Result<(), Problem> {
         if Instant::now() < self.due {
             return Ok(());
         }
         if let Some(ms) = oldest_ms(database).await? {
-            figures.oldest_ms.set(ms);
+            metrics.oldest_ms.set(ms);
         }
         if let Some(rows) = self.refused_rows(database).await? {
-            figures.refused_backlog.set(rows);
+            metrics.refused_backlog.set(rows);
         }
         self.due = Instant::now() + INTERVAL;
         Ok(())

@@ -37,7 +37,7 @@ use crate::database::{Database, DatabaseArgs, Needs, Problem, Settings, Table, s
 use backlog::Sampler;
 use batch::Destination;
 use lease::Lease;
-use monitor::Figures;
+use monitor::Metrics;
 use rounds::Rounds;
 
 /// Text that `--help` prints after the flags.
@@ -122,16 +122,16 @@ pub(crate) fn run(args: &RelayArgs) -> Result<(), Failure> {
         "the last batch did not finish in time; the next relay will resend it",
     );
     block_on(async {
-        let figures = Arc::new(Figures::default());
-        let address = monitor::serve(args.bind, args.metrics_port, Arc::clone(&figures)).await?;
+        let metrics = Arc::new(Metrics::default());
+        let address = monitor::serve(args.bind, args.metrics_port, Arc::clone(&metrics)).await?;
         say(format!("the relay has started: http {address}"))?;
         let lease = Lease::new(args.lease, args.rebind);
-        let rounds = Rounds::new(args.poll, Arc::clone(&figures));
+        let rounds = Rounds::new(args.poll, Arc::clone(&metrics));
         Relay {
             args,
             settings,
             stop,
-            figures,
+            metrics,
             lease,
             rounds,
             sampler: Sampler::new(),
@@ -173,7 +173,7 @@ struct Relay<'a> {
     args: &'a RelayArgs,
     settings: Settings,
     stop: Interruption,
-    figures: Arc<Figures>,
+    metrics: Arc<Metrics>,
     lease: Lease,
     rounds: Rounds,
     sampler: Sampler,
@@ -226,7 +226,7 @@ impl Relay<'_> {
             shape::check(&database).await?;
             tracing::info!(server = %database.address(), "connected to the database");
             self.database = Some(database);
-            self.figures.has_database.store(true, Relaxed);
+            self.metrics.has_database.store(true, Relaxed);
         }
         if self.broker.is_none() {
             let broker = self.connect_broker().await?;
@@ -245,7 +245,7 @@ impl Relay<'_> {
         let database = self.database.as_ref().expect("the database connects first");
         let mut connecting = pin!(self.args.broker.builder().name("qwer-q-outbox").connect());
         loop {
-            self.sampler.sample(database, &self.figures).await?;
+            self.sampler.sample(database, &self.metrics).await?;
             if let Ok(connected) = timeout_at(self.sampler.due(), &mut connecting).await {
                 return Ok(connected?);
             }
@@ -262,15 +262,15 @@ impl Relay<'_> {
             if broker.state() == ConnectionState::Closed {
                 return Err(qwerq::Error::Closed.into());
             }
-            self.sampler.sample(database, &self.figures).await?;
+            self.sampler.sample(database, &self.metrics).await?;
             if self.lease.due() <= Instant::now() {
                 let broker_id = broker.broker_id();
                 self.lease
                     .renew(database, broker_id.as_deref(), &self.rounds.held_queues())
                     .await?;
                 // A broker counts for readiness only once it is known to be the right one.
-                self.figures.has_broker.store(true, Relaxed);
-                self.figures.works.store(self.lease.until().is_some(), Relaxed);
+                self.metrics.has_broker.store(true, Relaxed);
+                self.metrics.works.store(self.lease.until().is_some(), Relaxed);
             }
 
             match self.lease.until() {
@@ -304,18 +304,18 @@ impl Relay<'_> {
 
     /// Drops the connection that has failed.
     async fn close(&mut self, lost: Lost) -> Problem {
-        self.figures.works.store(false, Relaxed);
+        self.metrics.works.store(false, Relaxed);
         self.rounds.rest();
         match lost {
             Lost::Database(problem) => {
                 self.database = None;
-                self.figures.has_database.store(false, Relaxed);
+                self.metrics.has_database.store(false, Relaxed);
                 self.lease.doubt();
                 problem
             }
             Lost::Broker(problem) => {
                 self.broker = None;
-                self.figures.has_broker.store(false, Relaxed);
+                self.metrics.has_broker.store(false, Relaxed);
                 // Another relay may reach the broker.
                 self.give_up_lease().await;
                 problem

@@ -47,7 +47,7 @@ impl Sampled {
 
 /// The relay's metrics.
 #[derive(Debug, Default)]
-pub(super) struct Figures {
+pub(super) struct Metrics {
     pub(super) has_database: AtomicBool,
     pub(super) has_broker: AtomicBool,
     pub(super) works: AtomicBool,
@@ -59,7 +59,7 @@ pub(super) struct Figures {
     pub(super) poll_us: AtomicU64,
 }
 
-impl Figures {
+impl Metrics {
     /// Why the relay is not ready. One that stands by is ready, so that a rollout can replace the
     /// one that works.
     fn lack(&self) -> Option<&'static str> {
@@ -135,7 +135,7 @@ impl Figures {
 pub(super) async fn serve(
     host: IpAddr,
     port: Option<u16>,
-    figures: Arc<Figures>,
+    metrics: Arc<Metrics>,
 ) -> Result<SocketAddr, Failure> {
     let address = SocketAddr::new(host, port.unwrap_or(DEFAULT_PORT));
     let listener = match TcpListener::bind(address).await {
@@ -151,11 +151,11 @@ pub(super) async fn serve(
     };
     let listener = listener.map_err(failure)?;
     let bound = listener.local_addr().map_err(failure)?;
-    tokio::spawn(accept(listener, figures));
+    tokio::spawn(accept(listener, metrics));
     Ok(bound)
 }
 
-async fn accept(listener: TcpListener, figures: Arc<Figures>) {
+async fn accept(listener: TcpListener, metrics: Arc<Metrics>) {
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     while let Ok(place) = Arc::clone(&places).acquire_owned().await {
         let Ok((socket, _)) = listener.accept().await else {
@@ -164,9 +164,9 @@ async fn accept(listener: TcpListener, figures: Arc<Figures>) {
             continue;
         };
 
-        let figures = Arc::clone(&figures);
+        let metrics = Arc::clone(&metrics);
         let service = service_fn(move |request: Request<Incoming>| {
-            std::future::ready(Ok::<_, Infallible>(figures.answer(request.uri().path())))
+            std::future::ready(Ok::<_, Infallible>(metrics.answer(request.uri().path())))
         });
         let connection = http1::Builder::new()
             .keep_alive(false)

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::batch::{self, Destination, Stop};
 use super::contracts::Contracts;
 use super::keys::Keys;
-use super::monitor::Figures;
+use super::monitor::Metrics;
 use super::rows::{self, BATCH_BYTES_MAX, BATCH_ROWS_MAX, Head, Refused, Scope, Seen};
 use super::{Lost, REMINDER};
 use crate::database::{Database, Problem};
@@ -46,7 +46,7 @@ const HELD_QUEUES_NAMED_MAX: usize = 100;
 
 pub(super) struct Rounds {
     poll: Duration,
-    figures: Arc<Figures>,
+    metrics: Arc<Metrics>,
     queues: BTreeMap<String, Queue>,
     /// `None`: the next step begins one.
     round: Option<Round>,
@@ -85,8 +85,8 @@ struct Hold {
 }
 
 impl Rounds {
-    pub(super) fn new(poll: Duration, figures: Arc<Figures>) -> Rounds {
-        Rounds { poll, figures, queues: BTreeMap::new(), round: None }
+    pub(super) fn new(poll: Duration, metrics: Arc<Metrics>) -> Rounds {
+        Rounds { poll, metrics, queues: BTreeMap::new(), round: None }
     }
 
     /// Gives the next queue its turn, or ends the round. Returns how long to wait before the next
@@ -123,7 +123,7 @@ impl Rounds {
 
     /// This relay does not work for now.
     pub(super) fn rest(&self) {
-        self.figures.held_queues.store(0, Relaxed);
+        self.metrics.held_queues.store(0, Relaxed);
     }
 
     /// A line for each queue that takes no messages: its name, a space and the reason.
@@ -143,12 +143,12 @@ impl Rounds {
             queue.contracts.stop_waiting();
         }
 
-        self.figures.held_queues.store(
+        self.metrics.held_queues.store(
             self.queues.values().filter(|queue| queue.hold.is_some()).count() as u64,
             Relaxed,
         );
-        self.figures.oldest_ms.set(round.oldest_ms);
-        self.figures
+        self.metrics.oldest_ms.set(round.oldest_ms);
+        self.metrics
             .poll_us
             .store(u64::try_from(round.slowest_look.as_micros()).unwrap_or(u64::MAX), Relaxed);
         if round.has_more {
@@ -178,7 +178,7 @@ impl Rounds {
         let lock_timeout_ms =
             if queue.hold.is_some() { HELD_LOCK_TIMEOUT_MS } else { LOCK_TIMEOUT_MS };
         let scope = Scope { database, queue: &head.queue, lock_timeout_ms };
-        match queue.relay(scope, target, head, &self.figures).await {
+        match queue.relay(scope, target, head, &self.metrics).await {
             Err(Lost::Database(problem)) if problem.is_row_level => {
                 queue.hold(&head.queue, rows::storable(&problem.failure.sentence()), 0);
                 Ok(false)
@@ -207,17 +207,17 @@ impl Queue {
         scope: Scope<'_>,
         target: Destination<'_>,
         head: &Head,
-        figures: &Figures,
+        metrics: &Metrics,
     ) -> Result<bool, Lost> {
         // A lock can outlast the broker's deduplication, so these rows must not be sent again.
         if !self.sent.is_empty() {
-            self.delete_sent(scope, figures).await?;
+            self.delete_sent(scope, metrics).await?;
             return Ok(true);
         }
 
         let unread = refused_unread(head);
         if !unread.is_empty() {
-            refuse(scope, &unread, figures).await?;
+            refuse(scope, &unread, metrics).await?;
             return Ok(true);
         }
 
@@ -226,8 +226,8 @@ impl Queue {
         let outcome = batch::send(target, scope.queue, claimed, &mut self.contracts).await;
         let rows_sent = outcome.sent.len();
         self.sent = outcome.sent;
-        refuse(scope, &outcome.refused, figures).await?;
-        self.delete_sent(scope, figures).await?;
+        refuse(scope, &outcome.refused, metrics).await?;
+        self.delete_sent(scope, metrics).await?;
 
         let reason = match outcome.stop {
             None => {
@@ -243,10 +243,10 @@ impl Queue {
         Ok(false)
     }
 
-    async fn delete_sent(&mut self, scope: Scope<'_>, figures: &Figures) -> Result<(), Problem> {
+    async fn delete_sent(&mut self, scope: Scope<'_>, metrics: &Metrics) -> Result<(), Problem> {
         rows::delete(scope, &self.sent).await?;
         let deleted = std::mem::take(&mut self.sent);
-        figures.relayed.fetch_add(deleted.len() as u64, Relaxed);
+        metrics.relayed.fetch_add(deleted.len() as u64, Relaxed);
         Ok(())
     }
 
@@ -306,10 +306,10 @@ fn refused_unread(head: &Head) -> Vec<Refused> {
     head.rows.iter().filter(|row| row.bytes > ROW_BYTES_MAX).map(too_large).collect()
 }
 
-async fn refuse(scope: Scope<'_>, refused: &[Refused], figures: &Figures) -> Result<(), Problem> {
+async fn refuse(scope: Scope<'_>, refused: &[Refused], metrics: &Metrics) -> Result<(), Problem> {
     let Some(first) = refused.first() else { return Ok(()) };
     rows::refuse(scope, refused).await?;
-    figures.refused.fetch_add(refused.len() as u64, Relaxed);
+    metrics.refused.fetch_add(refused.len() as u64, Relaxed);
     let table = &scope.database.tables.refused;
     let error = rows::storable(&first.error);
     tracing::warn!(

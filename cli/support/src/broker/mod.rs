@@ -17,7 +17,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use qwerq::{Client, ClientBuilder, Reconnect};
-use qwerq_broker::troubles::shell_word;
+use qwerq_broker::problems::shell_word;
 use qwerq_proto::secret::Secret;
 use qwerq_proto::{COMMAND_LINE, ErrorCode, name};
 use qwerq_tls::{CertificateRefused, FileError};

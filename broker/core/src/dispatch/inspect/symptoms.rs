@@ -3,7 +3,7 @@
 //!
 //! Each of these states is normal for a moment, so each has a minimum duration. A symptom ends with
 //! its cause. Only the time at which a group fell behind is remembered from one check to the next.
-//! The work for a healthy group is a few comparisons. The broker's module `troubles` ranks the
+//! The work for a healthy group is a few comparisons. The broker's module `problems` ranks the
 //! symptoms.
 
 use rustc_hash::FxHashMap;

@@ -280,11 +280,10 @@ impl Planner<'_> {
 
     fn new_record(&self, queue: &Queue, command: &RegisterCommand) -> SchemaRecord {
         let contract = &command.contract;
-        let by = self
-            .view
-            .sessions
-            .get(command.requester.session)
-            .map(|session| registered_by(&session.client.to_string(), &session.caller.who));
+        let by =
+            self.view.sessions.get(command.requester.session).map(|session| {
+                registered_by(&session.client.to_string(), &session.caller.principal)
+            });
         SchemaRecord {
             version: queue.schemas().next_version(),
             message_type: contract.message_type().to_owned(),

@@ -90,8 +90,9 @@ impl Committer<'_> {
     /// Sends SCHEMA_CHANGED to the connections that have asked for it.
     pub(in crate::shard::admin) fn notify_schema_changed(&mut self, id: QueueId) {
         let queue = self.state().queue(id).expect("the caller has just changed it");
-        let listens =
-            |session: &Session| session.schema_events && session.caller.who.knows(&queue.name);
+        let listens = |session: &Session| {
+            session.schema_events && session.caller.principal.knows(&queue.name)
+        };
         let listeners: Vec<_> = self
             .view()
             .sessions

@@ -137,7 +137,7 @@ impl Admin<'_> {
                 .sessions
                 .get(requester.session)
                 .ok_or_else(|| ErrorCode::Cancelled.with("the client has gone"))?;
-            session.caller.who.demand(Right::Publish, name)?;
+            session.caller.principal.demand(Right::Publish, name)?;
             self.planner().redrive_target(name)
         });
         let to = match to {

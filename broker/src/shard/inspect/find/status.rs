@@ -17,7 +17,7 @@ use crate::shard::connections::reply::Handled;
 use crate::shard::inspect::{Reader, View};
 use crate::shard::jobs::budget::Meter;
 use crate::shard::lookup::{check_name, group_of, queue_of};
-use crate::token::{Right, Who};
+use crate::token::{Principal, Right};
 
 impl View<'_> {
     pub(in crate::shard) fn message_status(
@@ -33,7 +33,7 @@ impl View<'_> {
                 return Err(records_off(queue).into());
             }
             if queue.schemas().active().is_some_and(|active| active.result_type.is_some()) {
-                check_sees_results(self.who(requester)?, &queue.name)?;
+                check_sees_results(self.principal(requester)?, &queue.name)?;
             }
         }
         let job = FindJob::for_status(requester, queue, id, request.clone(), group);
@@ -102,7 +102,7 @@ impl Reader<'_> {
             )
         });
         let queue = queue_of(self.view.state, &job.name)?;
-        let sees_results = check_sees_results(self.view.who(job.requester)?, &queue.name);
+        let sees_results = check_sees_results(self.view.principal(job.requester)?, &queue.name);
         let entry = newest.unwrap_or_else(|| wire::Tracked {
             state: state::UNKNOWN.to_owned(),
             ..wire::Tracked::default()
@@ -135,15 +135,15 @@ fn is_unexplained(entry: &wire::Tracked) -> bool {
 }
 
 /// Ids can be guessed, so the right to publish is not enough for results and errors.
-fn check_sees_results(who: &Who, queue: &str) -> Result<(), wire::Error> {
-    if who.may(Right::Look, queue) {
+fn check_sees_results(principal: &Principal, queue: &str) -> Result<(), wire::Error> {
+    if principal.may(Right::Look, queue) {
         return Ok(());
     }
     let explained = |error: wire::Error| wire::Error {
         message: format!("a result needs the right `call` or `look`: {}", error.message),
         ..error
     };
-    who.demand(Right::Call, queue).map_err(explained)
+    principal.demand(Right::Call, queue).map_err(explained)
 }
 
 fn response(

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use qwerq_core::QueueId;
 use qwerq_core::dispatch::{GroupKey, SymptomKind};
 
+use crate::problems::{CommonCause, Problem};
 use crate::shard::Fault;
 use crate::shard::inspect::Reader;
-use crate::troubles::{CommonCause, Trouble};
 
 /// How many queues have their dead letters read in one turn of the shard.
 const DEAD_LETTER_QUEUES_AT_ONCE: usize = 5;
@@ -17,16 +17,16 @@ impl Reader<'_> {
     /// its work it may stop early, but it always handles the first problem.
     pub(in crate::shard) fn common_causes(
         &mut self,
-        troubles: &[(Arc<str>, Option<String>, Trouble)],
+        problems: &[(Arc<str>, Option<String>, Problem)],
     ) -> Result<Vec<Option<CommonCause>>, Fault> {
         let mut causes = Vec::new();
         let mut read = 0;
-        for (queue, router, trouble) in troubles {
+        for (queue, router, problem) in problems {
             causes.push(match self.view.state.queue_named(queue) {
-                Some(queue) => self.common_cause(queue.id, router.as_deref(), *trouble)?,
+                Some(queue) => self.common_cause(queue.id, router.as_deref(), *problem)?,
                 None => None,
             });
-            read += usize::from(router.is_some() && matches!(trouble, Trouble::DeadLetters { .. }));
+            read += usize::from(router.is_some() && matches!(problem, Problem::DeadLetters { .. }));
             if read == DEAD_LETTER_QUEUES_AT_ONCE {
                 break;
             }
@@ -38,17 +38,17 @@ impl Reader<'_> {
         &mut self,
         id: QueueId,
         router: Option<&str>,
-        trouble: Trouble,
+        problem: Problem,
     ) -> Result<Option<CommonCause>, Fault> {
-        let queue = self.view.troubled(id);
+        let queue = self.view.affected_queue(id);
         let of_client = |name: &str| (!name.is_empty()).then(|| CommonCause::Client(name.into()));
         let of_router = |detail: &str| {
             Some(CommonCause::Router { name: router?.into(), detail: detail.into() })
         };
         let of_error = |error: &str| of_router(error).filter(|_| !error.is_empty());
 
-        Ok(match trouble {
-            Trouble::Group(group, symptom) => {
+        Ok(match problem {
+            Problem::Group(group, symptom) => {
                 let key = GroupKey { queue: id, group };
                 let Some(group) = queue.groups().get(&group) else { return Ok(None) };
                 match symptom.kind {
@@ -65,7 +65,7 @@ impl Reader<'_> {
                     SymptomKind::Hanging { .. } => None,
                 }
             }
-            Trouble::DeadLetters { .. } if router.is_some() => {
+            Problem::DeadLetters { .. } if router.is_some() => {
                 let Some(dlq) = self.view.state.queue_named(&queue.dlq_name()) else {
                     return Ok(None);
                 };
@@ -75,14 +75,14 @@ impl Reader<'_> {
                     _ => None,
                 }
             }
-            Trouble::NoResponder => {
+            Problem::NoResponder => {
                 self.view.clients.last_responder(id).and_then(|(name, _)| of_client(name))
             }
-            Trouble::Paused(Some(_)) => of_router("groups"),
-            Trouble::Paused(None) | Trouble::NeverConsumed(_) | Trouble::ScheduleWaits(_) => {
+            Problem::Paused(Some(_)) => of_router("groups"),
+            Problem::Paused(None) | Problem::NeverConsumed(_) | Problem::ScheduleWaits(_) => {
                 of_router("")
             }
-            Trouble::ClockSetBack(_) => Some(CommonCause::Clock),
+            Problem::ClockSetBack(_) => Some(CommonCause::Clock),
             _ => None,
         })
     }

@@ -5,11 +5,11 @@ use qwerq_core::Queue;
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::options::OnUnmatched;
 
+use crate::problems::{Report, remedy};
 use crate::quantity::{age, counted};
 use crate::shard::filters::matcher::Matcher;
 use crate::shard::inspect::View;
 use crate::shard::inspect::controls::expression_of;
-use crate::troubles::{Report, remedy};
 
 impl View<'_> {
     pub(super) fn unmatched(&self, report: &mut Report, queue: &Queue) {
@@ -30,11 +30,11 @@ impl View<'_> {
     pub(super) fn unevaluated(&self, report: &mut Report, queue: &Queue) {
         let all = self.queue_stats(queue, true).activity.unevaluated;
         report.since(self.clock.wall_at(all.first_at)).detail("unevaluated", all.count);
-        let troubles = queue.groups().values().map(|group| {
-            (self.filters.groups.trouble(GroupKey { queue: queue.id, group: group.id }), group)
+        let problems = queue.groups().values().map(|group| {
+            (self.filters.groups.problem(GroupKey { queue: queue.id, group: group.id }), group)
         });
         let worst =
-            troubles.filter(|((count, _), _)| *count > 0).max_by_key(|((count, _), _)| *count);
+            problems.filter(|((count, _), _)| *count > 0).max_by_key(|((count, _), _)| *count);
         let Some(((count, error), group)) = worst else {
             report
                 .text(" had filters that could not evaluate ")

@@ -6,11 +6,11 @@ use qwerq_core::stored::Fields;
 use qwerq_core::{Group, GroupId, Queue, QueueId, Seq, Space};
 
 use super::arrival;
+use crate::problems::{Report, remedy};
 use crate::quantity::{age, counted};
 use crate::shard::Fault;
 use crate::shard::clients::seen::Role;
 use crate::shard::inspect::{Reader, View};
-use crate::troubles::{Report, remedy};
 
 impl Reader<'_> {
     pub(super) fn symptom(
@@ -28,7 +28,7 @@ impl Reader<'_> {
             _ => head.as_ref().and_then(|head| head.seq),
         };
         let (ordering_key, lane) = self.key_and_lane(id, seq)?;
-        let queue = self.view.troubled(id);
+        let queue = self.view.affected_queue(id);
         let group = &queue.groups()[&group];
         let age_ms = symptom.age_ms;
         report
@@ -97,7 +97,7 @@ impl Reader<'_> {
     fn key_and_lane(&mut self, id: QueueId, seq: Option<Seq>) -> Result<(String, String), Fault> {
         let has_names = |seq: &Seq| {
             self.view
-                .troubled(id)
+                .affected_queue(id)
                 .messages()
                 .get(*seq)
                 .is_some_and(|facts| facts.properties.key | facts.properties.lane != 0)
@@ -148,7 +148,6 @@ impl View<'_> {
                 report.text(". The last consumer was ").client(last).text("; start it again.")
             }
             None => report.text(". The broker knows of none so far; start one."),
-
         };
         report
             .detail("waiting", waiting)
@@ -253,7 +252,6 @@ fn at_limit(report: &mut Report, queue: &Queue, group: &Group, obstacle: Obstacl
         Scope::Lane | Scope::LaneOfQueue => {
             report.text("the lane ").name(lane).detail("lane", lane)
         }
-
     };
     report.text(format!(" {limit}."));
     if let Some(remedy) =

@@ -4,10 +4,10 @@
 use qwerq_core::dispatch::{Consumer, GroupKey};
 use qwerq_core::{Group, Queue};
 
+use crate::problems::{Report, remedy};
 use crate::quantity::{age, count, counted};
 use crate::shard::inspect::View;
 use crate::shard::inspect::diagnosis::explanation::duration;
-use crate::troubles::{Report, remedy};
 
 impl View<'_> {
     pub(super) fn late(&self, report: &mut Report, queue: &Queue, group: &Group, age_ms: u64) {

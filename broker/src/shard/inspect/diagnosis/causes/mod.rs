@@ -1,4 +1,4 @@
-//! Adds causes and remedies to the problems that `crate::troubles` detects, using details such as
+//! Adds causes and remedies to the problems that `crate::problems` detects, using details such as
 //! lease holders and last errors.
 //!
 //! The work per problem is bounded. `groups.rs` and `lateness.rs` cover groups, `filters.rs`
@@ -18,21 +18,21 @@ use std::sync::Arc;
 use qwerq_core::{Millis, Queue, QueueId, Seq, SessionId};
 use qwerq_proto::wire;
 
+use crate::problems::{Problem, Report};
 use crate::shard::Fault;
 use crate::shard::inspect::{Reader, View};
-use crate::troubles::{Report, Trouble};
 
 impl Reader<'_> {
     /// Describes troubles. It returns `None` for those whose queue or group was deleted since they
     /// were found.
     pub(in crate::shard) fn causes(
         &mut self,
-        troubles: &[(Arc<str>, Trouble)],
+        problems: &[(Arc<str>, Problem)],
     ) -> Result<Vec<Option<wire::Trouble>>, Fault> {
         let mut described = Vec::new();
-        for (queue, trouble) in troubles {
+        for (queue, problem) in problems {
             described.push(match self.view.state.queue_named(queue) {
-                Some(queue) => self.cause(queue.id, *trouble)?,
+                Some(queue) => self.cause(queue.id, *problem)?,
                 None => None,
             });
         }
@@ -42,32 +42,32 @@ impl Reader<'_> {
     pub(in crate::shard) fn cause(
         &mut self,
         id: QueueId,
-        trouble: Trouble,
+        problem: Problem,
     ) -> Result<Option<wire::Trouble>, Fault> {
-        let queue = self.view.troubled(id);
-        let mut report = Report::of_queue(trouble.kind(), trouble.severity(), &queue.name);
-        match trouble {
-            Trouble::Group(group, _) if !queue.groups().contains_key(&group) => return Ok(None),
-            Trouble::Group(group, symptom) => self.symptom(&mut report, id, group, symptom)?,
-            Trouble::DeadLetters { stored, .. } => {
+        let queue = self.view.affected_queue(id);
+        let mut report = Report::of_queue(problem.kind(), problem.severity(), &queue.name);
+        match problem {
+            Problem::Group(group, _) if !queue.groups().contains_key(&group) => return Ok(None),
+            Problem::Group(group, symptom) => self.symptom(&mut report, id, group, symptom)?,
+            Problem::DeadLetters { stored, .. } => {
                 self.stored_dead_letters(&mut report, id, stored)?
             }
-            Trouble::Refused(_)
-            | Trouble::UnregisteredContract(_)
-            | Trouble::InvalidMessages(_) => self.view.publishers(&mut report, queue, trouble),
-            Trouble::Unmatched(_) => self.view.unmatched(&mut report, queue),
-            Trouble::Unevaluated(_) => self.view.unevaluated(&mut report, queue),
-            Trouble::NoResponder => self.view.no_responder(&mut report, queue),
-            Trouble::Paused(_) => self.view.paused(&mut report, queue),
-            Trouble::NearFull(percent) => self.view.near_full(&mut report, queue, percent),
-            Trouble::NeverConsumed(waiting) => {
+            Problem::Refused(_)
+            | Problem::UnregisteredContract(_)
+            | Problem::InvalidMessages(_) => self.view.publishers(&mut report, queue, problem),
+            Problem::Unmatched(_) => self.view.unmatched(&mut report, queue),
+            Problem::Unevaluated(_) => self.view.unevaluated(&mut report, queue),
+            Problem::NoResponder => self.view.no_responder(&mut report, queue),
+            Problem::Paused(_) => self.view.paused(&mut report, queue),
+            Problem::NearFull(percent) => self.view.near_full(&mut report, queue, percent),
+            Problem::NeverConsumed(waiting) => {
                 self.view.never_consumed(&mut report, queue, waiting)
             }
-            Trouble::StuckSets(sets) => self.view.sets_are_stuck(&mut report, queue, sets),
-            Trouble::ScheduleWaits(overdue_ms) => {
+            Problem::StuckSets(sets) => self.view.sets_are_stuck(&mut report, queue, sets),
+            Problem::ScheduleWaits(overdue_ms) => {
                 self.view.schedule_waits(&mut report, queue, overdue_ms)
             }
-            Trouble::ClockSetBack(ahead_ms) => {
+            Problem::ClockSetBack(ahead_ms) => {
                 self.view.clock_set_back(&mut report, queue, ahead_ms)
             }
         }
@@ -76,7 +76,7 @@ impl Reader<'_> {
 }
 
 impl<'a> View<'a> {
-    pub(in crate::shard) fn troubled(&self, id: QueueId) -> &'a Queue {
+    pub(in crate::shard) fn affected_queue(&self, id: QueueId) -> &'a Queue {
         self.state.queue(id).expect("the caller has just found it")
     }
 

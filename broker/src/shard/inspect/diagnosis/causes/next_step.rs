@@ -6,9 +6,9 @@ use qwerq_core::dispatch::{Head, Obstacle, SymptomKind};
 use qwerq_core::{QueueId, Seq};
 use qwerq_proto::wire;
 
+use crate::problems::{self, Problem, Surroundings, remedy};
 use crate::shard::Fault;
 use crate::shard::inspect::Reader;
-use crate::troubles::{self, Surroundings, Trouble, remedy};
 
 /// The most explanations of one reply that get the cause of a trouble. The others get only the next
 /// step for their obstacle.
@@ -24,26 +24,26 @@ impl Reader<'_> {
         (heads, lanes): (&BTreeMap<String, Head>, &BTreeMap<Seq, String>),
         is_about_groups: bool,
     ) -> Result<(), Fault> {
-        let queue = self.view.troubled(id);
+        let queue = self.view.affected_queue(id);
         let surroundings = Surroundings::of_refusals(&self.view.parts.metrics, &queue.name);
         let name = queue.name.clone();
-        let found =
-            troubles::troubles(&self.view.queue_stats(queue, true), None, &surroundings).troubles;
+        let found = problems::check_queue(&self.view.queue_stats(queue, true), None, &surroundings)
+            .problems;
         let of_publishers =
-            found.iter().find(|trouble| is_about_groups && is_of_publishers(**trouble));
+            found.iter().find(|problem| is_about_groups && is_of_publishers(**problem));
         let of_publishers =
-            of_publishers.map(|trouble| self.cause(id, *trouble)).transpose()?.flatten();
+            of_publishers.map(|problem| self.cause(id, *problem)).transpose()?.flatten();
         let of_sets = found
             .iter()
-            .find(|trouble| is_about_groups && matches!(trouble, Trouble::StuckSets(_)));
-        let of_sets = of_sets.map(|trouble| self.cause(id, *trouble)).transpose()?.flatten();
-        let mut of_groups = BTreeMap::<String, Vec<Trouble>>::new();
-        for trouble in found {
-            if let Trouble::Group(group, _) = trouble {
+            .find(|problem| is_about_groups && matches!(problem, Problem::StuckSets(_)));
+        let of_sets = of_sets.map(|problem| self.cause(id, *problem)).transpose()?.flatten();
+        let mut of_groups = BTreeMap::<String, Vec<Problem>>::new();
+        for problem in found {
+            if let Problem::Group(group, _) = problem {
                 of_groups
-                    .entry(self.view.troubled(id).groups()[&group].name.clone())
+                    .entry(self.view.affected_queue(id).groups()[&group].name.clone())
                     .or_default()
-                    .push(trouble);
+                    .push(problem);
             }
         }
 
@@ -69,13 +69,13 @@ impl Reader<'_> {
             let other = |head: &Head| {
                 of_group.first().filter(|_| is_about_groups && !is_set_by_operator(root(head).1))
             };
-            let trouble = head.and_then(|head| {
-                of_group.iter().find(|trouble| explains(**trouble, head)).or_else(|| other(head))
+            let problem = head.and_then(|head| {
+                of_group.iter().find(|problem| explains(**problem, head)).or_else(|| other(head))
             });
             let mut has_trouble = false;
-            if let Some(trouble) = trouble.filter(|_| causes < CAUSES_MAX) {
+            if let Some(problem) = problem.filter(|_| causes < CAUSES_MAX) {
                 causes += 1;
-                if let Some(cause) = self.cause(id, *trouble)? {
+                if let Some(cause) = self.cause(id, *problem)? {
                     add(explanation, &cause, true);
                     has_trouble = true;
                 }
@@ -83,7 +83,7 @@ impl Reader<'_> {
 
             if let Some(cause) = &of_publishers {
                 if explanation.cause == Obstacle::Idle.name()
-                    && cause.kind == Trouble::Refused(0).kind()
+                    && cause.kind == Problem::Refused(0).kind()
                 {
                     explanation.cause.clone_from(&cause.kind);
                     explanation.text = format!(
@@ -105,10 +105,10 @@ impl Reader<'_> {
     }
 }
 
-fn is_of_publishers(trouble: Trouble) -> bool {
+fn is_of_publishers(problem: Problem) -> bool {
     matches!(
-        trouble,
-        Trouble::Refused(_) | Trouble::UnregisteredContract(_) | Trouble::InvalidMessages(_)
+        problem,
+        Problem::Refused(_) | Problem::UnregisteredContract(_) | Problem::InvalidMessages(_)
     )
 }
 
@@ -128,8 +128,8 @@ fn root(head: &Head) -> (Option<Seq>, &Obstacle) {
 }
 
 /// Whether a trouble of a group is the reason for an obstacle in it.
-fn explains(trouble: Trouble, head: &Head) -> bool {
-    let (Trouble::Group(_, symptom), (of, obstacle)) = (trouble, root(head)) else { return false };
+fn explains(problem: Problem, head: &Head) -> bool {
+    let (Problem::Group(_, symptom), (of, obstacle)) = (problem, root(head)) else { return false };
     let are_busy = matches!(
         obstacle,
         Obstacle::NoCredit(_)
@@ -150,7 +150,7 @@ fn explains(trouble: Trouble, head: &Head) -> bool {
 /// next step.
 fn add(explanation: &mut wire::Explanation, cause: &wire::Trouble, is_main: bool) {
     let stop = if explanation.text.ends_with('.') { "" } else { "." };
-    explanation.text = format!("{}{stop} {}", explanation.text, troubles::sentence(cause));
+    explanation.text = format!("{}{stop} {}", explanation.text, problems::sentence(cause));
     if is_main {
         explanation.details.insert("trouble".to_owned(), cause.kind.clone());
         explanation

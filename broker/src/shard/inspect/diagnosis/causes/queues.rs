@@ -11,11 +11,11 @@ use qwerq_proto::wire;
 
 use super::arrival;
 use crate::dead_letter::{ERROR, REASON, SOURCE_QUEUE};
+use crate::problems::{Problem, Report, describe_publishers, remedy};
 use crate::quantity::{age, bytes, count, counted};
 use crate::shard::Fault;
 use crate::shard::inspect::{Reader, View};
 use crate::shard::schedules::{overdue_schedule, schedules_ahead};
-use crate::troubles::{Report, Trouble, describe_publishers, remedy};
 
 /// How many of the newest dead letters are read to find their most frequent error.
 const SAMPLE_MAX: u64 = 50;
@@ -24,13 +24,13 @@ const SAMPLE_MAX: u64 = 50;
 const SAMPLE_BYTES_MAX: u64 = 256 << 10;
 
 impl View<'_> {
-    pub(super) fn publishers(&self, report: &mut Report, queue: &Queue, trouble: Trouble) {
+    pub(super) fn publishers(&self, report: &mut Report, queue: &Queue, problem: Problem) {
         let (option, limit) = nearest_limit(queue);
         let refusals = self.parts.metrics.refusals_of(&queue.name);
         let raise = remedy::raise(&queue.name, option, limit);
         describe_publishers(
             report,
-            trouble,
+            problem,
             (&self.queue_stats(queue, true), &refusals),
             Some(raise),
             self.clock.wall(),
@@ -228,7 +228,7 @@ impl Reader<'_> {
         id: QueueId,
         stored: u64,
     ) -> Result<(), Fault> {
-        let queue = self.view.troubled(id);
+        let queue = self.view.affected_queue(id);
         let own =
             self.view.state.queue_named(&queue.dlq_name()).filter(|own| own.stored_messages() > 0);
         // The name by which `qwer-q dlq` finds them.
@@ -241,7 +241,7 @@ impl Reader<'_> {
             .text(" has ")
             .figure(counted(stored, "dead letter", "dead letters"))
             .detail("dead_letters", stored);
-        let queue = self.view.troubled(id);
+        let queue = self.view.affected_queue(id);
         let dlq = self
             .view
             .state
@@ -270,7 +270,6 @@ impl Reader<'_> {
                         count(times),
                         count(read)
                     )),
-
                 };
                 match reason.as_str() {
                     _ if example.is_empty() => report.quote(&reason),
@@ -290,7 +289,7 @@ impl Reader<'_> {
     /// The queue that the oldest message of a named dead letter queue comes from. If it is no dead
     /// letter: the first one that names it.
     fn source_of_oldest(&mut self, id: QueueId) -> Result<Arc<str>, Fault> {
-        let queue = self.view.troubled(id);
+        let queue = self.view.affected_queue(id);
         let first =
             self.view.state.dead_letter_sources(&queue.name).next().unwrap_or(queue).name.clone();
         let Some(seq) = queue.messages().next_at(0) else { return Ok(first) };
@@ -305,7 +304,7 @@ impl Reader<'_> {
         &mut self,
         id: QueueId,
     ) -> Result<Vec<wire::DeadLetterKind>, Fault> {
-        let dlq = self.view.troubled(id);
+        let dlq = self.view.affected_queue(id);
         let messages = dlq.messages();
         // If the newest ones were redriven or purged, the oldest ones stand for all.
         let first = messages

@@ -3,10 +3,10 @@
 use qwerq_core::{DelayedKey, MissingParts, Queue};
 use qwerq_proto::wire;
 
+use crate::problems::{Problem, Report, remedy};
 use crate::quantity::{age, counted};
 use crate::shard::inspect::View;
 use crate::shard::publish::ties::wire_parts;
-use crate::troubles::{Report, Trouble, remedy};
 
 impl View<'_> {
     /// Describes the stuck set with the earliest deadline.
@@ -62,7 +62,7 @@ impl View<'_> {
                 state = "waits for a set that cannot complete";
                 explanation
                     .details
-                    .insert("trouble".to_owned(), Trouble::StuckSets(1).kind().to_owned());
+                    .insert("trouble".to_owned(), Problem::StuckSets(1).kind().to_owned());
                 explanation.next =
                     Some(remedy::release(&queue.name, queue.delayed().delay_key(waiting)));
             }

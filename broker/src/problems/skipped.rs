@@ -16,7 +16,7 @@ pub struct Skipped {
 }
 
 impl Skipped {
-    pub(crate) fn trouble(&self) -> wire::Trouble {
+    pub(crate) fn problem(&self) -> wire::Trouble {
         Report::of_queue("apply-skipped", "warn", &self.queue)
             .text(" differed from the --apply file at startup")
             .end_title(": ")

@@ -12,31 +12,31 @@ use super::right::Right;
 
 /// The identity that a token proves.
 #[derive(Debug, Clone)]
-pub enum Who {
+pub enum Principal {
     /// Anonymous. The broker has no token, so everybody may do everything. The flag is set when it
     /// gets one.
-    Anybody(Arc<AtomicBool>),
+    Anonymous(Arc<AtomicBool>),
     /// The admin's, `--auth-token`.
     Admin,
     /// One with a name.
     Token(Arc<Named>),
 }
 
-impl Who {
+impl Principal {
     /// Checks that the token is still valid.
     ///
     /// # Errors
     /// `unauthorized`, with the reason.
     pub fn check(&self) -> Result<(), wire::Error> {
         match self {
-            Who::Anybody(is_closed) if is_closed.load(Ordering::Relaxed) => {
+            Principal::Anonymous(is_closed) if is_closed.load(Ordering::Relaxed) => {
                 Err(ErrorCode::Unauthorized.with(
                     "the broker needs a token now; connect again \
                     with --auth-token or QWERQ_AUTH_TOKEN",
                 ))
             }
-            Who::Anybody(_) | Who::Admin => Ok(()),
-            Who::Token(named) => named.check(),
+            Principal::Anonymous(_) | Principal::Admin => Ok(()),
+            Principal::Token(named) => named.check(),
         }
     }
 
@@ -44,8 +44,8 @@ impl Who {
     #[must_use]
     pub fn may(&self, right: Right, queue: &str) -> bool {
         match self {
-            Who::Anybody(_) | Who::Admin => true,
-            Who::Token(named) => named.grants.allow(right, queue),
+            Principal::Anonymous(_) | Principal::Admin => true,
+            Principal::Token(named) => named.grants.allow(right, queue),
         }
     }
 
@@ -53,22 +53,22 @@ impl Who {
     #[must_use]
     pub fn may_consume(&self, queue: &str, group: Option<&str>) -> bool {
         match self {
-            Who::Anybody(_) | Who::Admin => true,
-            Who::Token(named) => named.grants.allow_group(Right::Consume, queue, group),
+            Principal::Anonymous(_) | Principal::Admin => true,
+            Principal::Token(named) => named.grants.allow_group(Right::Consume, queue, group),
         }
     }
 
     /// Whether one of its rights is limited to groups.
     pub(crate) fn names_groups(&self) -> bool {
-        matches!(self, Who::Token(named) if named.names_groups)
+        matches!(self, Principal::Token(named) if named.names_groups)
     }
 
     /// Whether it may do this to some queue, whichever it is.
     #[must_use]
     pub fn may_somewhere(&self, right: Right) -> bool {
         match self {
-            Who::Anybody(_) | Who::Admin => true,
-            Who::Token(named) => named.grants.allow_somewhere(right),
+            Principal::Anonymous(_) | Principal::Admin => true,
+            Principal::Token(named) => named.grants.allow_somewhere(right),
         }
     }
 
@@ -76,8 +76,8 @@ impl Who {
     #[must_use]
     pub fn knows(&self, queue: &str) -> bool {
         match self {
-            Who::Anybody(_) | Who::Admin => true,
-            Who::Token(named) => named.grants.allow_any(queue),
+            Principal::Anonymous(_) | Principal::Admin => true,
+            Principal::Token(named) => named.grants.allow_any(queue),
         }
     }
 
@@ -101,7 +101,7 @@ impl Who {
         }
     }
 
-    /// Refuses a consumer of this group of a queue, unless [`Who::may_consume`] allows it.
+    /// Refuses a consumer of this group of a queue, unless [`Principal::may_consume`] allows it.
     ///
     /// # Errors
     /// `forbidden`.
@@ -123,7 +123,7 @@ impl Who {
         queue: &str,
         group: Option<&str>,
     ) -> Result<(), wire::Error> {
-        let Who::Token(named) = self else { return Ok(()) };
+        let Principal::Token(named) = self else { return Ok(()) };
         if named.grants.allow_group(Right::Manage, queue, group) {
             return Ok(());
         }
@@ -153,8 +153,8 @@ impl Who {
     fn forbidden_group(&self, queue: &str, group: Option<&str>) -> wire::Error {
         let error = self.forbidden(Right::Consume.name(), queue);
         let own = match self {
-            Who::Token(named) => named.grants.groups_of(Right::Consume, queue),
-            Who::Anybody(_) | Who::Admin => Vec::new(),
+            Principal::Token(named) => named.grants.groups_of(Right::Consume, queue),
+            Principal::Anonymous(_) | Principal::Admin => Vec::new(),
         };
         if own.is_empty() {
             return error;
@@ -209,12 +209,12 @@ impl Who {
     }
 }
 
-impl fmt::Display for Who {
+impl fmt::Display for Principal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Who::Anybody(_) => "anybody",
-            Who::Admin => "admin",
-            Who::Token(named) => &named.name,
+            Principal::Anonymous(_) => "anybody",
+            Principal::Admin => "admin",
+            Principal::Token(named) => &named.name,
         })
     }
 }

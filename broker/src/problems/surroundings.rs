@@ -8,7 +8,7 @@ use qwerq_contracts::registry::Registry;
 use qwerq_proto::wire;
 
 use super::publishers::{COUNTS_MS, of_publishers};
-use super::{Report, Trouble, describe_publishers};
+use super::{Problem, Report, describe_publishers};
 use crate::calls::Calls;
 use crate::metrics::{Metrics, QueueStats, now_ms};
 
@@ -66,7 +66,7 @@ impl Surroundings {
             .or_else(|| (queue.schema_version != 0 && can_be_called()).then_some(0))
     }
 
-    pub(super) fn of_publishers(&self, queue: &QueueStats) -> Vec<Trouble> {
+    pub(super) fn of_publishers(&self, queue: &QueueStats) -> Vec<Problem> {
         let Some(refusals) = self.refusals.get(&*queue.name) else { return Vec::new() };
         of_publishers(
             queue,
@@ -89,13 +89,13 @@ impl Surroundings {
         let mut found = Vec::new();
         for (name, refusals) in self.refusals.iter().filter(|(name, _)| is_missing(name)) {
             let queue = QueueStats { name: name.as_str().into(), ..QueueStats::default() };
-            for trouble in self.of_publishers(&queue) {
-                let mut report = Report::of_missing_queue(trouble.kind(), trouble.severity(), name);
-                describe_publishers(&mut report, trouble, (&queue, refusals), None, self.now);
-                found.push((Reverse(trouble.weight()), name, report.finish()));
+            for problem in self.of_publishers(&queue) {
+                let mut report = Report::of_missing_queue(problem.kind(), problem.severity(), name);
+                describe_publishers(&mut report, problem, (&queue, refusals), None, self.now);
+                found.push((Reverse(problem.weight()), name, report.finish()));
             }
         }
         found.sort_by_key(|(weight, name, _)| (*weight, *name));
-        found.into_iter().map(|(.., trouble)| trouble).collect()
+        found.into_iter().map(|(.., problem)| problem).collect()
     }
 }

@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use qwerq_core::dispatch::{Symptom, SymptomKind};
 use qwerq_proto::wire;
 
-use super::{Report, Trouble, remedy};
+use super::{Problem, Report, remedy};
 use crate::metrics::QueueStats;
 use crate::quantity::{count, counted};
 
@@ -18,7 +18,7 @@ const LISTED_MAX: usize = 100;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Finding<'a> {
     pub(crate) queue: &'a QueueStats,
-    pub(crate) trouble: Trouble,
+    pub(crate) problem: Problem,
 }
 
 /// A cause that problems of the same kind can share.
@@ -45,7 +45,7 @@ impl<'a> Alert<'a> {
         let mut index_of = HashMap::new();
         for (finding, cause) in findings {
             let index = cause.map_or(alerts.len(), |cause| {
-                *index_of.entry((finding.trouble.kind(), cause)).or_insert(alerts.len())
+                *index_of.entry((finding.problem.kind(), cause)).or_insert(alerts.len())
             });
             match alerts.get_mut(index) {
                 // Two groups of one queue stay apart, because a merged alert names only queues.
@@ -94,17 +94,17 @@ impl<'a> Alert<'a> {
     fn explain(&self, report: &mut Report, worst: &wire::Trouble, router: Option<&str>) {
         let total: u64 = self.0.iter().map(Finding::messages).sum();
         let waiting = counted(total, "message waits", "messages wait");
-        let trouble = self.worst().trouble;
-        report.text(" ").text(predicate(trouble, total)).end_title(": ");
+        let problem = self.worst().problem;
+        report.text(" ").text(predicate(problem, total)).end_title(": ");
 
-        match (trouble, router) {
-            (Trouble::Paused(None), Some(router)) => {
+        match (problem, router) {
+            (Problem::Paused(None), Some(router)) => {
                 report.text(format!("{waiting}.")).remedy(remedy::resume_router(router));
                 return;
             }
             (
-                Trouble::NeverConsumed(_)
-                | Trouble::Group(_, Symptom { kind: SymptomKind::NoConsumer { .. }, .. }),
+                Problem::NeverConsumed(_)
+                | Problem::Group(_, Symptom { kind: SymptomKind::NoConsumer { .. }, .. }),
                 _,
             ) => match worst.details.get("client") {
                 Some(client) => report
@@ -114,7 +114,6 @@ impl<'a> Alert<'a> {
                 None => report.text(format!("{waiting}. Start a worker.")),
             },
             _ => report.text("for example, ").cite(worst),
-
         };
         if let Some(first) = worst.remedies.first() {
             report.remedy(first.clone());
@@ -125,10 +124,10 @@ impl<'a> Alert<'a> {
 impl Finding<'_> {
     /// Returns the number of messages that the problem affects.
     fn messages(&self) -> u64 {
-        match self.trouble {
-            Trouble::DeadLetters { stored, .. } => stored,
-            Trouble::NeverConsumed(waiting)
-            | Trouble::Group(_, Symptom { kind: SymptomKind::NoConsumer { waiting }, .. }) => {
+        match self.problem {
+            Problem::DeadLetters { stored, .. } => stored,
+            Problem::NeverConsumed(waiting)
+            | Problem::Group(_, Symptom { kind: SymptomKind::NoConsumer { waiting }, .. }) => {
                 waiting
             }
             _ => self.queue.backlog.saturating_sub(self.queue.delayed),
@@ -137,10 +136,10 @@ impl Finding<'_> {
 }
 
 /// Returns the end of a title whose subject is several queues.
-fn predicate(trouble: Trouble, messages: u64) -> String {
-    let text = match trouble {
-        Trouble::DeadLetters { .. } => return format!("have {} dead letters", count(messages)),
-        Trouble::Group(_, symptom) => match symptom.kind {
+fn predicate(problem: Problem, messages: u64) -> String {
+    let text = match problem {
+        Problem::DeadLetters { .. } => return format!("have {} dead letters", count(messages)),
+        Problem::Group(_, symptom) => match symptom.kind {
             SymptomKind::NoConsumer { .. } => "have no consumer",
             SymptomKind::Failing { .. } => "keep failing with the same error",
             SymptomKind::BlockedKeys { .. } => "have keys stuck on the same error",
@@ -148,11 +147,11 @@ fn predicate(trouble: Trouble, messages: u64) -> String {
             SymptomKind::Hanging { .. } => "have handlers that hang",
             SymptomKind::Late => "are falling behind",
         },
-        Trouble::NoResponder => "have no responder",
-        Trouble::NeverConsumed(_) => "have never had a consumer",
-        Trouble::Paused(None) => "are paused",
-        Trouble::Paused(Some(_)) => "have a paused group",
-        Trouble::ScheduleWaits(_) | Trouble::ClockSetBack(_) => "have overdue schedules",
+        Problem::NoResponder => "have no responder",
+        Problem::NeverConsumed(_) => "have never had a consumer",
+        Problem::Paused(None) => "are paused",
+        Problem::Paused(Some(_)) => "have a paused group",
+        Problem::ScheduleWaits(_) | Problem::ClockSetBack(_) => "have overdue schedules",
         _ => "have the same problem",
     };
     text.to_owned()

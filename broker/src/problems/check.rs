@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use qwerq_core::dispatch::LATE_MS;
 use qwerq_proto::name;
 
-use super::{Surroundings, Trouble};
+use super::{Problem, Surroundings};
 use crate::metrics::QueueStats;
 
 /// Dead letters grow if one came within this time.
@@ -24,16 +24,16 @@ pub struct Checked {
     /// The messages in its dead letter queue.
     pub dead_letters: u64,
     /// Worst first.
-    pub troubles: Vec<Trouble>,
+    pub problems: Vec<Problem>,
     /// How many clients answer calls. `None`: nobody can call it.
     pub responders: Option<u64>,
 }
 
 impl Checked {
     /// The worst trouble of each kind, worst first. Several groups may have the same kind.
-    pub fn kinds(&self) -> impl Iterator<Item = Trouble> {
+    pub fn kinds(&self) -> impl Iterator<Item = Problem> {
         let mut seen = HashSet::new();
-        self.troubles.iter().copied().filter(move |trouble| seen.insert(trouble.kind()))
+        self.problems.iter().copied().filter(move |problem| seen.insert(problem.kind()))
     }
 }
 
@@ -49,13 +49,13 @@ pub fn check(queues: &[QueueStats], surroundings: &Surroundings) -> Vec<Checked>
         queues.iter().map(|queue| &*queue.name).filter(|name| dlq_of.contains_key(name)).collect();
     let check = |queue: &QueueStats| match queue.name.strip_suffix(name::DLQ_SUFFIX) {
         Some(owner) if owners.contains(owner) => Checked { is_part: true, ..Checked::default() },
-        _ => troubles(queue, dlq_of.get(&*queue.name).copied(), surroundings),
+        _ => check_queue(queue, dlq_of.get(&*queue.name).copied(), surroundings),
     };
     queues.iter().map(check).collect()
 }
 
 /// Checks one queue with its dead letter queue.
-pub(crate) fn troubles(
+pub(crate) fn check_queue(
     queue: &QueueStats,
     dlq: Option<&QueueStats>,
     surroundings: &Surroundings,
@@ -74,36 +74,36 @@ pub(crate) fn troubles(
         .or((queue.takes_dead_letters && queue.group_count == 0).then_some(queue));
     let found = [
         dlq.filter(|dlq| dlq.depth > 0)
-            .map(|dlq| Trouble::DeadLetters { recent: dlq.arrived_lately, stored: dlq.depth }),
+            .map(|dlq| Problem::DeadLetters { recent: dlq.arrived_lately, stored: dlq.depth }),
         // A queue with a reply type may also be used as a plain queue, and then it needs no
         // responder.
         (responders == Some(0) && queue.has_no_messages() && !queue.awaits_responder)
-            .then_some(Trouble::NoResponder),
+            .then_some(Problem::NoResponder),
         (queue.is_paused || queue.paused_groups > 0)
-            .then_some(Trouble::Paused((!queue.is_paused).then_some(queue.paused_groups))),
-        (queue.unmatched_lately > 0).then_some(Trouble::Unmatched(queue.unmatched_lately)),
-        (queue.unevaluated_lately > 0).then_some(Trouble::Unevaluated(queue.unevaluated_lately)),
+            .then_some(Problem::Paused((!queue.is_paused).then_some(queue.paused_groups))),
+        (queue.unmatched_lately > 0).then_some(Problem::Unmatched(queue.unmatched_lately)),
+        (queue.unevaluated_lately > 0).then_some(Problem::Unevaluated(queue.unevaluated_lately)),
         // A stream that drops its oldest is meant to be full.
         (queue.refuses && fill_percent >= NEAR_FULL_PERCENT)
-            .then_some(Trouble::NearFull(fill_percent)),
+            .then_some(Problem::NearFull(fill_percent)),
         // A dead letter queue without its source queue waits for an operator, not for consumers.
         (queue.unclaimed > 0 && !queue.holds_dead_letters())
-            .then_some(Trouble::NeverConsumed(queue.unclaimed)),
-        (queue.stuck_sets > 0).then_some(Trouble::StuckSets(queue.stuck_sets)),
+            .then_some(Problem::NeverConsumed(queue.unclaimed)),
+        (queue.stuck_sets > 0).then_some(Problem::StuckSets(queue.stuck_sets)),
         (queue.schedule_overdue_ms >= LATE_MS)
-            .then_some(Trouble::ScheduleWaits(queue.schedule_overdue_ms)),
+            .then_some(Problem::ScheduleWaits(queue.schedule_overdue_ms)),
         (queue.schedule_ahead_ms >= LATE_MS)
-            .then_some(Trouble::ClockSetBack(queue.schedule_ahead_ms)),
+            .then_some(Problem::ClockSetBack(queue.schedule_ahead_ms)),
     ];
-    let of_groups = queue.symptoms.iter().map(|(group, symptom)| Trouble::Group(*group, *symptom));
-    let mut troubles: Vec<Trouble> = found
+    let of_groups = queue.symptoms.iter().map(|(group, symptom)| Problem::Group(*group, *symptom));
+    let mut problems: Vec<Problem> = found
         .into_iter()
         .flatten()
         .chain(of_groups)
         .chain(surroundings.of_publishers(queue))
         .collect();
-    troubles.sort_by_key(|trouble| Reverse(trouble.weight()));
-    Checked { is_part: false, dead_letters: dlq.map_or(0, |dlq| dlq.depth), troubles, responders }
+    problems.sort_by_key(|problem| Reverse(problem.weight()));
+    Checked { is_part: false, dead_letters: dlq.map_or(0, |dlq| dlq.depth), problems, responders }
 }
 
 #[cfg(test)]
@@ -113,18 +113,18 @@ mod tests {
 
     use super::*;
     use crate::metrics::Activity;
-    use crate::troubles::worse_first;
+    use crate::problems::worse_first;
 
     fn queue() -> QueueStats {
         QueueStats { depth: 50, refuses: true, consumers: 1, fill: 0.5, ..QueueStats::default() }
     }
 
-    fn found(queue: &QueueStats) -> Vec<Trouble> {
-        troubles(queue, None, &Surroundings::default()).troubles
+    fn found(queue: &QueueStats) -> Vec<Problem> {
+        check_queue(queue, None, &Surroundings::default()).problems
     }
 
-    fn of_group(kind: SymptomKind, age_ms: u64) -> Trouble {
-        Trouble::Group(GroupId(0), Symptom { kind, since: 0, age_ms })
+    fn of_group(kind: SymptomKind, age_ms: u64) -> Problem {
+        Problem::Group(GroupId(0), Symptom { kind, since: 0, age_ms })
     }
 
     #[test]
@@ -145,22 +145,22 @@ mod tests {
     #[test]
     fn each_trouble_is_seen() {
         let late = Symptom { kind: SymptomKind::Late, since: 0, age_ms: LATE_MS };
-        for (queue, trouble) in [
+        for (queue, problem) in [
             (
                 QueueStats { symptoms: vec![(GroupId(0), late)], ..queue() },
                 of_group(SymptomKind::Late, LATE_MS),
             ),
-            (QueueStats { is_paused: true, paused_groups: 2, ..queue() }, Trouble::Paused(None)),
-            (QueueStats { paused_groups: 2, ..queue() }, Trouble::Paused(Some(2))),
-            (QueueStats { fill: 0.8, ..queue() }, Trouble::NearFull(80)),
-            (QueueStats { unclaimed: 50, ..queue() }, Trouble::NeverConsumed(50)),
+            (QueueStats { is_paused: true, paused_groups: 2, ..queue() }, Problem::Paused(None)),
+            (QueueStats { paused_groups: 2, ..queue() }, Problem::Paused(Some(2))),
+            (QueueStats { fill: 0.8, ..queue() }, Problem::NearFull(80)),
+            (QueueStats { unclaimed: 50, ..queue() }, Problem::NeverConsumed(50)),
             (
                 QueueStats { schedule_overdue_ms: LATE_MS, ..queue() },
-                Trouble::ScheduleWaits(LATE_MS),
+                Problem::ScheduleWaits(LATE_MS),
             ),
-            (QueueStats { schedule_ahead_ms: LATE_MS, ..queue() }, Trouble::ClockSetBack(LATE_MS)),
+            (QueueStats { schedule_ahead_ms: LATE_MS, ..queue() }, Problem::ClockSetBack(LATE_MS)),
         ] {
-            assert_eq!(found(&queue), [trouble]);
+            assert_eq!(found(&queue), [problem]);
         }
     }
 
@@ -175,11 +175,11 @@ mod tests {
         };
         let restarting = QueueStats { awaits_responder: true, ..QueueStats::default() };
         assert_eq!(
-            troubles(&QueueStats::default(), None, &with(0)).troubles,
-            [Trouble::NoResponder]
+            check_queue(&QueueStats::default(), None, &with(0)).problems,
+            [Problem::NoResponder]
         );
         for (queue, responders) in [(QueueStats::default(), 1), (used, 0), (restarting, 0)] {
-            assert_eq!(troubles(&queue, None, &with(responders)).troubles, []);
+            assert_eq!(check_queue(&queue, None, &with(responders)).problems, []);
         }
     }
 
@@ -188,22 +188,22 @@ mod tests {
         let stuck = of_group(SymptomKind::BlockedKeys { seq: 0, behind: 1, keys: 2 }, 0);
         let unattended = of_group(SymptomKind::NoConsumer { waiting: 900 }, 0);
         let worst_first = [
-            Trouble::DeadLetters { recent: 1, stored: 1 },
-            Trouble::Refused(1),
+            Problem::DeadLetters { recent: 1, stored: 1 },
+            Problem::Refused(1),
             stuck,
             unattended,
-            Trouble::NoResponder,
+            Problem::NoResponder,
             of_group(SymptomKind::Late, 10 * LATE_MS),
-            Trouble::NearFull(100),
-            Trouble::Paused(None),
+            Problem::NearFull(100),
+            Problem::Paused(None),
             of_group(SymptomKind::Late, LATE_MS),
-            Trouble::NearFull(99),
-            Trouble::NeverConsumed(900),
-            Trouble::DeadLetters { recent: 0, stored: 900 },
+            Problem::NearFull(99),
+            Problem::NeverConsumed(900),
+            Problem::DeadLetters { recent: 0, stored: 900 },
         ];
-        assert!(worst_first.is_sorted_by_key(|trouble| Reverse(trouble.weight())));
+        assert!(worst_first.is_sorted_by_key(|problem| Reverse(problem.weight())));
         assert!(
-            worst_first.is_sorted_by_key(|trouble| trouble.severity()),
+            worst_first.is_sorted_by_key(|problem| problem.severity()),
             "bad stands before warn"
         );
         assert!(
@@ -227,6 +227,6 @@ mod tests {
         let seen: Vec<_> =
             checked.iter().map(|checked| (checked.is_part, checked.dead_letters)).collect();
         assert_eq!(seen, [(false, 0), (false, 3), (true, 0)]);
-        assert_eq!(checked[1].troubles, [Trouble::DeadLetters { recent: 2, stored: 3 }]);
+        assert_eq!(checked[1].problems, [Problem::DeadLetters { recent: 2, stored: 3 }]);
     }
 }

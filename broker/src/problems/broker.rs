@@ -23,19 +23,19 @@ pub(crate) fn of_broker(
     cluster: Option<&ClusterStatus>,
     metrics: &Metrics,
 ) -> Vec<wire::Trouble> {
-    let mut troubles = cluster.map(|cluster| of_cluster(cluster, stats.at_ms)).unwrap_or_default();
-    troubles.extend(of_disk(stats));
-    troubles.extend(of_memory(stats));
-    troubles.extend(of_evicted_records(stats));
+    let mut problems = cluster.map(|cluster| of_cluster(cluster, stats.at_ms)).unwrap_or_default();
+    problems.extend(of_disk(stats));
+    problems.extend(of_memory(stats));
+    problems.extend(of_evicted_records(stats));
     for (at, peers) in ["clients", "nodes"].into_iter().enumerate() {
         let valid = (
             metrics.tls_valid_from[at].get().saturating_mul(1_000),
             metrics.tls_valid_until[at].get().saturating_mul(1_000),
         );
-        troubles.extend(of_certificate(peers, valid, stats.at_ms));
+        problems.extend(of_certificate(peers, valid, stats.at_ms));
     }
-    troubles.sort_by_key(|trouble| trouble.severity != "bad");
-    troubles
+    problems.sort_by_key(|problem| problem.severity != "bad");
+    problems
 }
 
 /// The cluster in a few words.
@@ -192,7 +192,6 @@ fn of_certificate(peers: &str, (from, until): (u64, u64), now: u64) -> Option<wi
     match until.checked_sub(now) {
         Some(left) => report.text("expires in ").figure(age(left)).since(since),
         None => report.text("expired ").figure(age(now - until)).text(" ago").since(until),
-
     };
     report
         .end_title(". ")
@@ -204,7 +203,7 @@ fn of_certificate(peers: &str, (from, until): (u64, u64), now: u64) -> Option<wi
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::troubles::sentence;
+    use crate::problems::sentence;
 
     #[test]
     fn a_certificate_is_a_trouble_near_the_end_of_its_life() {
@@ -216,9 +215,9 @@ mod tests {
             (DAY_MS, 8 * HOUR_MS, None),
             (DAY_MS, 5 * HOUR_MS, Some("bad")),
         ] {
-            let trouble = of_certificate("clients", (DAY_MS, DAY_MS + life), DAY_MS + life - left);
+            let problem = of_certificate("clients", (DAY_MS, DAY_MS + life), DAY_MS + life - left);
             assert_eq!(
-                trouble.as_ref().map(|trouble| &*trouble.severity),
+                problem.as_ref().map(|problem| &*problem.severity),
                 severity,
                 "{left} of {life}"
             );
@@ -271,7 +270,7 @@ mod tests {
             };
             of_cluster(&cluster, DAY_MS)
                 .into_iter()
-                .map(|trouble| (trouble.kind, trouble.since_ms))
+                .map(|problem| (problem.kind, problem.since_ms))
                 .collect::<Vec<_>>()
         };
         assert_eq!(kinds([DAY_MS, 0, GRACE_MS - 1]), []);

@@ -16,7 +16,7 @@ const BAD_LEVEL: u8 = 10;
 
 /// One thing that is wrong with a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Trouble {
+pub enum Problem {
     /// It has dead letters.
     DeadLetters {
         /// Those that came in the last ten seconds.
@@ -53,18 +53,18 @@ pub enum Trouble {
     ClockSetBack(u64),
 }
 
-impl Trouble {
+impl Problem {
     /// The stable name of its kind.
     #[must_use]
     pub fn kind(self) -> &'static str {
         match self {
-            Trouble::DeadLetters { .. } => "dead-letters",
-            Trouble::Refused(_) => "refused",
-            Trouble::UnregisteredContract(_) => "unregistered-contract",
-            Trouble::InvalidMessages(_) => "invalid-messages",
-            Trouble::Unmatched(_) => "unmatched",
-            Trouble::Unevaluated(_) => "unevaluated",
-            Trouble::Group(_, symptom) => match symptom.kind {
+            Problem::DeadLetters { .. } => "dead-letters",
+            Problem::Refused(_) => "refused",
+            Problem::UnregisteredContract(_) => "unregistered-contract",
+            Problem::InvalidMessages(_) => "invalid-messages",
+            Problem::Unmatched(_) => "unmatched",
+            Problem::Unevaluated(_) => "unevaluated",
+            Problem::Group(_, symptom) => match symptom.kind {
                 SymptomKind::NoConsumer { .. } => "no-consumer",
                 SymptomKind::Hanging { .. } => "handler-hangs",
                 SymptomKind::BlockedKeys { .. } => "stuck-keys",
@@ -72,13 +72,13 @@ impl Trouble {
                 SymptomKind::Late => "behind",
                 SymptomKind::AtLimit => "at-limit",
             },
-            Trouble::NoResponder => "no-responder",
-            Trouble::Paused(_) => "paused",
-            Trouble::NearFull(_) => "near-full",
-            Trouble::NeverConsumed(_) => "never-consumed",
-            Trouble::StuckSets(_) => "stuck-sets",
-            Trouble::ScheduleWaits(_) => "schedule-waits",
-            Trouble::ClockSetBack(_) => "clock-set-back",
+            Problem::NoResponder => "no-responder",
+            Problem::Paused(_) => "paused",
+            Problem::NearFull(_) => "near-full",
+            Problem::NeverConsumed(_) => "never-consumed",
+            Problem::StuckSets(_) => "stuck-sets",
+            Problem::ScheduleWaits(_) => "schedule-waits",
+            Problem::ClockSetBack(_) => "clock-set-back",
         }
     }
 
@@ -92,24 +92,24 @@ impl Trouble {
     #[must_use]
     pub fn text(self) -> String {
         match self {
-            Trouble::DeadLetters { recent: 0, stored } => {
+            Problem::DeadLetters { recent: 0, stored } => {
                 counted(stored, "dead letter", "dead letters")
             }
-            Trouble::DeadLetters { recent, stored } => {
+            Problem::DeadLetters { recent, stored } => {
                 format!(
                     "{}, {} in 10 s",
                     counted(stored, "dead letter", "dead letters"),
                     count(recent)
                 )
             }
-            Trouble::Refused(messages) => format!("{} refused in 10 min", count(messages)),
-            Trouble::UnregisteredContract(_) => "unregistered contract".to_owned(),
-            Trouble::InvalidMessages(messages) => {
+            Problem::Refused(messages) => format!("{} refused in 10 min", count(messages)),
+            Problem::UnregisteredContract(_) => "unregistered contract".to_owned(),
+            Problem::InvalidMessages(messages) => {
                 counted(messages, "invalid message", "invalid messages")
             }
-            Trouble::Unmatched(messages) => format!("{} unmatched and dropped", count(messages)),
-            Trouble::Unevaluated(messages) => format!("{} not evaluated", count(messages)),
-            Trouble::Group(_, Symptom { kind, age_ms, .. }) => match kind {
+            Problem::Unmatched(messages) => format!("{} unmatched and dropped", count(messages)),
+            Problem::Unevaluated(messages) => format!("{} not evaluated", count(messages)),
+            Problem::Group(_, Symptom { kind, age_ms, .. }) => match kind {
                 SymptomKind::NoConsumer { waiting } => {
                     format!("no consumer, {} waiting", count(waiting))
                 }
@@ -119,25 +119,25 @@ impl Trouble {
                 SymptomKind::Late => format!("backlog of {}", age(age_ms)),
                 SymptomKind::AtLimit => format!("at its limit, backlog of {}", age(age_ms)),
             },
-            Trouble::NoResponder => "no responder".to_owned(),
-            Trouble::Paused(None) => "paused".to_owned(),
-            Trouble::Paused(Some(groups)) => counted(groups, "group paused", "groups paused"),
-            Trouble::NearFull(percent) => format!("{percent}% full"),
-            Trouble::NeverConsumed(waiting) => {
+            Problem::NoResponder => "no responder".to_owned(),
+            Problem::Paused(None) => "paused".to_owned(),
+            Problem::Paused(Some(groups)) => counted(groups, "group paused", "groups paused"),
+            Problem::NearFull(percent) => format!("{percent}% full"),
+            Problem::NeverConsumed(waiting) => {
                 format!("never consumed, {} waiting", count(waiting))
             }
-            Trouble::StuckSets(sets) => counted(sets, "set of parts stuck", "sets of parts stuck"),
-            Trouble::ScheduleWaits(ms) => format!("schedule waits for {}", age(ms)),
-            Trouble::ClockSetBack(ms) => format!("schedule rests for {}", age(ms)),
+            Problem::StuckSets(sets) => counted(sets, "set of parts stuck", "sets of parts stuck"),
+            Problem::ScheduleWaits(ms) => format!("schedule waits for {}", age(ms)),
+            Problem::ClockSetBack(ms) => format!("schedule rests for {}", age(ms)),
         }
     }
 
     /// The level, then the amount. The larger weight is the worse trouble.
     pub(crate) fn weight(self) -> (u8, u64) {
         match self {
-            Trouble::DeadLetters { recent, .. } if recent > 0 => (17, recent),
-            Trouble::Refused(messages) => (16, messages),
-            Trouble::Group(_, Symptom { kind, age_ms, .. }) => match kind {
+            Problem::DeadLetters { recent, .. } if recent > 0 => (17, recent),
+            Problem::Refused(messages) => (16, messages),
+            Problem::Group(_, Symptom { kind, age_ms, .. }) => match kind {
                 SymptomKind::BlockedKeys { keys, .. } => (15, keys),
                 SymptomKind::Hanging { .. } => (14, age_ms),
                 SymptomKind::NoConsumer { waiting } => (13, waiting),
@@ -145,26 +145,26 @@ impl Trouble {
                 SymptomKind::Late | SymptomKind::AtLimit => (7, age_ms),
                 SymptomKind::Failing { .. } => (6, age_ms),
             },
-            Trouble::NoResponder => (12, 0),
-            Trouble::NearFull(percent) if percent >= 100 => (BAD_LEVEL, percent),
-            Trouble::ClockSetBack(ms) if ms >= LONG_WAIT_MS => (BAD_LEVEL, ms),
+            Problem::NoResponder => (12, 0),
+            Problem::NearFull(percent) if percent >= 100 => (BAD_LEVEL, percent),
+            Problem::ClockSetBack(ms) if ms >= LONG_WAIT_MS => (BAD_LEVEL, ms),
             // The first of the warnings, because it may be the cause of the others.
-            Trouble::Paused(_) => (8, 0),
-            Trouble::StuckSets(sets) => (6, sets),
-            Trouble::NearFull(percent) => (5, percent),
-            Trouble::InvalidMessages(messages)
-            | Trouble::Unmatched(messages)
-            | Trouble::Unevaluated(messages) => (4, messages),
-            Trouble::UnregisteredContract(messages) => (3, messages),
-            Trouble::ScheduleWaits(ms) | Trouble::ClockSetBack(ms) => (2, ms),
-            Trouble::NeverConsumed(waiting) => (1, waiting),
-            Trouble::DeadLetters { stored, .. } => (0, stored),
+            Problem::Paused(_) => (8, 0),
+            Problem::StuckSets(sets) => (6, sets),
+            Problem::NearFull(percent) => (5, percent),
+            Problem::InvalidMessages(messages)
+            | Problem::Unmatched(messages)
+            | Problem::Unevaluated(messages) => (4, messages),
+            Problem::UnregisteredContract(messages) => (3, messages),
+            Problem::ScheduleWaits(ms) | Problem::ClockSetBack(ms) => (2, ms),
+            Problem::NeverConsumed(waiting) => (1, waiting),
+            Problem::DeadLetters { stored, .. } => (0, stored),
         }
     }
 }
 
 /// Orders two queues by their troubles, each list with its worst first.
 #[must_use]
-pub fn worse_first(one: &[Trouble], other: &[Trouble]) -> Ordering {
-    other.iter().map(|trouble| trouble.weight()).cmp(one.iter().map(|trouble| trouble.weight()))
+pub fn worse_first(one: &[Problem], other: &[Problem]) -> Ordering {
+    other.iter().map(|problem| problem.weight()).cmp(one.iter().map(|problem| problem.weight()))
 }

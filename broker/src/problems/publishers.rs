@@ -5,7 +5,7 @@
 
 use qwerq_proto::{ErrorCode, wire};
 
-use super::{LATELY_MS, Report, Trouble, remedy};
+use super::{LATELY_MS, Problem, Report, remedy};
 use crate::metrics::{Outcome, QueueStats};
 use crate::quantity::{age, counted};
 
@@ -26,35 +26,35 @@ pub(super) fn of_publishers(
     refusals: &[wire::Refusal],
     refused: u64,
     now: u64,
-) -> Vec<Trouble> {
-    let count = |kind: Trouble| rows(kind, queue, refusals, now).map(|row| row.count).sum::<u64>();
+) -> Vec<Problem> {
+    let count = |kind: Problem| rows(kind, queue, refusals, now).map(|row| row.count).sum::<u64>();
     let found = [
-        (refused > 0 && count(Trouble::Refused(0)) > 0).then_some(Trouble::Refused(refused)),
-        Some(count(Trouble::InvalidMessages(0)))
+        (refused > 0 && count(Problem::Refused(0)) > 0).then_some(Problem::Refused(refused)),
+        Some(count(Problem::InvalidMessages(0)))
             .filter(|count| *count > 0)
-            .map(Trouble::InvalidMessages),
-        Some(count(Trouble::UnregisteredContract(0)))
+            .map(Problem::InvalidMessages),
+        Some(count(Problem::UnregisteredContract(0)))
             .filter(|count| *count > 0)
-            .map(Trouble::UnregisteredContract),
+            .map(Problem::UnregisteredContract),
     ];
     found.into_iter().flatten().collect()
 }
 
 /// The refusals that belong to a kind of trouble, and still count.
 fn rows<'a>(
-    kind: Trouble,
+    kind: Problem,
     queue: &'a QueueStats,
     refusals: &'a [wire::Refusal],
     now: u64,
 ) -> impl Iterator<Item = &'a wire::Refusal> {
     let kind_of = |row: &wire::Refusal| match row {
-        _ if row.outcome == Outcome::Refused.word() => Trouble::Refused(0),
+        _ if row.outcome == Outcome::Refused.word() => Problem::Refused(0),
         _ if row.outcome == Outcome::Accepted.word()
             && row.code == ErrorCode::ContractUnknown.name() =>
         {
-            Trouble::UnregisteredContract(0)
+            Problem::UnregisteredContract(0)
         }
-        _ => Trouble::InvalidMessages(0),
+        _ => Problem::InvalidMessages(0),
     };
     refusals
         .iter()
@@ -86,19 +86,19 @@ fn still_counts(row: &wire::Refusal, queue: &QueueStats, now: u64) -> bool {
 /// `raise` raises the limit of a full queue.
 pub(crate) fn describe_publishers(
     report: &mut Report,
-    trouble: Trouble,
+    problem: Problem,
     (queue, refusals): (&QueueStats, &[wire::Refusal]),
     raise: Option<wire::Remedy>,
     now: u64,
 ) {
     let show = remedy::of_queue("queue-refusals", "Show refusals", &queue.name);
-    let Some(row) = rows(trouble, queue, refusals, now).max_by_key(|row| row.count) else {
+    let Some(row) = rows(problem, queue, refusals, now).max_by_key(|row| row.count) else {
         report.text(" had refusals a moment ago.").remedy(show);
         return;
     };
 
-    let verb = match trouble {
-        Trouble::Refused(_) => " has refused ",
+    let verb = match problem {
+        Problem::Refused(_) => " has refused ",
         _ if row.outcome == Outcome::DeadLettered.word() => " has dead-lettered ",
         _ => " has accepted ",
     };
@@ -116,7 +116,7 @@ pub(crate) fn describe_publishers(
         .detail("outcome", &row.outcome)
         .detail("count", row.count)
         .detail("last_ms", row.last_ms);
-    if let Trouble::UnregisteredContract(_) = trouble {
+    if let Problem::UnregisteredContract(_) = problem {
         report.text(
             "its contract is not registered, so consumers may misread them. Register it, \
             or generate the client again.",
@@ -142,7 +142,7 @@ pub(crate) fn describe_publishers(
         report.detail("rule", &row.rule);
     }
     let others: u64 =
-        rows(trouble, queue, refusals, now).map(|row| row.count).sum::<u64>() - row.count;
+        rows(problem, queue, refusals, now).map(|row| row.count).sum::<u64>() - row.count;
     if others > 0 {
         report.text(format!(
             " Other clients or errors add {}.",
@@ -214,15 +214,15 @@ mod tests {
 
     #[test]
     fn the_outcome_of_a_refusal_decides_its_trouble() {
-        for (code, outcome, trouble) in [
-            (ErrorCode::ContractUnknown, Outcome::Refused, Trouble::Refused(3)),
-            (ErrorCode::ContractUnknown, Outcome::Accepted, Trouble::UnregisteredContract(7)),
-            (ErrorCode::SchemaViolation, Outcome::Accepted, Trouble::InvalidMessages(7)),
-            (ErrorCode::SchemaViolation, Outcome::DeadLettered, Trouble::InvalidMessages(7)),
+        for (code, outcome, problem) in [
+            (ErrorCode::ContractUnknown, Outcome::Refused, Problem::Refused(3)),
+            (ErrorCode::ContractUnknown, Outcome::Accepted, Problem::UnregisteredContract(7)),
+            (ErrorCode::SchemaViolation, Outcome::Accepted, Problem::InvalidMessages(7)),
+            (ErrorCode::SchemaViolation, Outcome::DeadLettered, Problem::InvalidMessages(7)),
         ] {
             assert_eq!(
                 of_publishers(&QueueStats::default(), &[row(code, outcome, 7, (0, 0))], 3, 0),
-                [trouble]
+                [problem]
             );
         }
     }

@@ -3,7 +3,7 @@
 //!
 //! It has two steps (docs/adr/operations/0047-problem-diagnosis.md). [`check`] finds the problems
 //! of all queues from their statistics, which is cheap. Then the shard looks for the causes of the
-//! worst few, in `shard/inspect/diagnosis/causes/`. See `trouble.rs`.
+//! worst few, in `shard/inspect/diagnosis/causes/`. See `problem.rs`.
 
 mod alert;
 mod broker;
@@ -11,22 +11,22 @@ mod check;
 mod clock_skew;
 mod disk_health;
 mod memory;
+mod problem;
 mod publishers;
 pub(crate) mod remedy;
 mod report;
 mod skipped;
 mod surroundings;
-mod trouble;
 
 pub(crate) use alert::{Alert, CommonCause, Finding};
 pub(crate) use broker::{cluster_text, of_broker};
 pub use check::{Checked, check};
-pub(crate) use check::{LATELY_MS, troubles};
+pub(crate) use check::{LATELY_MS, check_queue};
 pub(crate) use disk_health::of_disks;
+pub use problem::{Problem, worse_first};
 pub(crate) use publishers::describe_publishers;
 pub use remedy::shell_word;
 pub(crate) use report::Report;
 pub use report::sentence;
 pub use skipped::Skipped;
 pub use surroundings::Surroundings;
-pub use trouble::{Trouble, worse_first};

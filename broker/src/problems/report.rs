@@ -5,8 +5,8 @@ use qwerq_proto::{excerpt, wire};
 
 /// The sentences of a trouble as plain text.
 #[must_use]
-pub fn sentence(trouble: &wire::Trouble) -> String {
-    trouble.phrases.iter().map(|phrase| phrase.text.as_str()).collect()
+pub fn sentence(problem: &wire::Trouble) -> String {
+    problem.phrases.iter().map(|phrase| phrase.text.as_str()).collect()
 }
 
 /// A trouble that is being written. Text from clients goes through [`Report::name`],

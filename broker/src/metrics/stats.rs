@@ -225,7 +225,7 @@ pub struct QueueStats {
     /// Messages that they have not settled, each group by itself.
     pub lag: u64,
     /// Its groups by name, if they were asked for.
-    pub groups: Vec<GroupFigures>,
+    pub groups: Vec<GroupStats>,
 }
 
 impl QueueStats {
@@ -319,7 +319,7 @@ impl Occurrences {
 
 /// What one group holds.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct GroupFigures {
+pub struct GroupStats {
     /// The group's name, which keeps the naming rule.
     pub name: String,
     /// Everything before it is settled.
@@ -352,7 +352,7 @@ pub struct GroupFigures {
     pub filtered: Option<u64>,
 }
 
-impl GroupFigures {
+impl GroupStats {
     /// How far consumers are behind. Without any the group is not behind, but unattended. A pause
     /// or a limit is not their fault. A consumer that fetches shows only by its leases while it
     /// works.
