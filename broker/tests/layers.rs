@@ -150,6 +150,32 @@ fn the_front_ends_log_as_a_part_of_the_broker() {
 }
 
 #[test]
+fn the_outbox_relay_does_not_import_the_broker() {
+    let dependencies = workspace_dependencies("cli/outbox");
+
+    assert!(dependencies.iter().any(|name| name == "qwerq-text"), "{dependencies:?}");
+    assert!(!dependencies.iter().any(|name| name == "qwerq-broker"), "{dependencies:?}");
+}
+
+#[test]
+fn the_text_formats_depend_on_no_other_crate_of_the_workspace() {
+    assert_eq!(workspace_dependencies("broker/text"), Vec::<String>::new());
+}
+
+/// Returns the crates of the workspace that the manifest in `folder` lists as dependencies.
+fn workspace_dependencies(folder: &str) -> Vec<String> {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(folder).join("Cargo.toml");
+    let manifest = fs::read_to_string(path).expect("the crate has a manifest");
+
+    manifest
+        .lines()
+        .filter(|line| line.starts_with("qwerq"))
+        .filter_map(|line| line.split(['.', ' ']).next())
+        .map(str::to_owned)
+        .collect()
+}
+
+#[test]
 fn the_docs_have_the_order() {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/contributing/architecture.md");
     let page = fs::read_to_string(page).expect("docs/contributing/architecture.md is there");

@@ -4,8 +4,8 @@ use std::time::SystemTime;
 
 use clap::Args;
 use qwerq::{Audit, AuditRecord};
-use qwerq_broker::timestamp;
 use qwerq_json as json;
+use qwerq_text::timestamp;
 
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use clap::Args;
 use qwerq::{Client, ErrorCode, Target};
-use qwerq_broker::quantity::counted;
-use qwerq_broker::timestamp;
 use qwerq_codegen::routers::Routers;
 use qwerq_proto::{duration, wire};
+use qwerq_text::quantity::counted;
+use qwerq_text::timestamp;
 
 use super::{preview, router};
 use crate::broker::setup::pipelined;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use qwerq_broker::doctor::{self, DoctorError, Finding, LostDelays, Published, Report};
-use qwerq_broker::timestamp::format_ms;
+use qwerq_text::timestamp::format_ms;
 
 use crate::failure::Failure;
 use crate::output::Output;

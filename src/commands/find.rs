@@ -6,9 +6,9 @@ use std::time::SystemTime;
 
 use clap::Args;
 use qwerq::{Client, ErrorCode, QueueInfo};
-use qwerq_broker::quantity::{self, counted};
 use qwerq_json::{Event, Findings, TrackedMessage};
 use qwerq_proto::{FIND_VALUE_BYTES_MAX, excerpt, wire};
+use qwerq_text::quantity::{self, counted};
 
 use super::message::view::cut;
 use crate::broker::setup::pipelined;

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use qwerq_broker::backup::{Backup, ReadError};
 use qwerq_broker::doctor;
-use qwerq_broker::quantity::bytes;
-use qwerq_broker::quantity::counted;
 use qwerq_broker::restore::{self, Contents, DueSchedule, Restore, RestoreError, Schedules};
 use qwerq_broker::store::StoreError;
-use qwerq_broker::timestamp::format_ms;
+use qwerq_text::quantity::bytes;
+use qwerq_text::quantity::counted;
+use qwerq_text::timestamp::format_ms;
 
 use super::backup::summary;
 use crate::failure::Failure;

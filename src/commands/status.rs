@@ -7,9 +7,9 @@ use std::time::Duration;
 use clap::Args;
 use qwerq::Client;
 use qwerq_broker::problems::sentence;
-use qwerq_broker::quantity::{age, bytes, count, counted};
 use qwerq_json::Status;
 use qwerq_proto::wire::{QueueMemory, StatusResponse, Trouble};
+use qwerq_text::quantity::{age, bytes, count, counted};
 
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;

@@ -96,7 +96,6 @@ pub(crate) const AREAS: &[Area] = &[
             "session",
             "shard",
             "start_at",
-            "timestamp",
             "tls",
         ],
         ..NOTHING
@@ -139,7 +138,7 @@ pub(crate) const AREAS: &[Area] = &[
     },
     Area {
         name: "cli",
-        crates: &["qwerq-bench", "qwerq-cli-support", "qwerq-demo", "qwerq-outbox"],
+        crates: &["qwerq-bench", "qwerq-cli-support", "qwerq-demo", "qwerq-outbox", "qwerq-text"],
         ..NOTHING
     },
     Area {
@@ -149,7 +148,6 @@ pub(crate) const AREAS: &[Area] = &[
             "config",
             "front_end",
             "metrics",
-            "quantity",
             "token",
             "token_mark",
             "traces",

@@ -25,7 +25,6 @@ pub(crate) use check::{LATELY_MS, check_queue};
 pub(crate) use disk_health::of_disks;
 pub use problem::{Problem, worse_first};
 pub(crate) use publishers::describe_publishers;
-pub use remedy::shell_word;
 pub(crate) use report::Report;
 pub use report::sentence;
 pub use skipped::Skipped;

@@ -8,6 +8,7 @@
 use qwerq_core::Seq;
 use qwerq_core::dispatch::{Obstacle, Scope};
 use qwerq_proto::{printable, rate, wire};
+use qwerq_text::shell_word;
 
 /// A command line that is being written.
 struct Line(wire::Remedy);
@@ -44,14 +45,6 @@ impl Line {
     fn of_group(action: &str, label: &str, queue: &str, group: &str) -> Line {
         Line::new(action, label).with("", "group", group).with("-q", "queue", queue)
     }
-}
-
-/// A text as one word of a POSIX shell.
-#[must_use]
-pub fn shell_word(text: &str) -> String {
-    let is_plain = !text.is_empty()
-        && text.chars().all(|next| next.is_ascii_alphanumeric() || "-_.:@/".contains(next));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 /// A command without arguments, such as `cluster-status`.

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use clap::Args;
-use qwerq_broker::quantity::counted;
 use qwerq_cli_support::failure::Failure;
 use qwerq_cli_support::input::queue_arg::OptionalQueueArg;
 use qwerq_cli_support::output::{Output, say};
+use qwerq_text::quantity::counted;
 use tokio_postgres::types::Type;
 
 use crate::database::{Database, DatabaseArgs, Needs, Table, Tables};

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use clap::Args;
-use qwerq_broker::quantity::{age, count, counted};
 use qwerq_cli_support::failure::Failure;
 use qwerq_cli_support::output::table::{self, Way};
 use qwerq_cli_support::output::{Output, note};
 use qwerq_proto::duration;
+use qwerq_text::quantity::{age, count, counted};
 use serde::Serialize;
 
 use crate::binding;

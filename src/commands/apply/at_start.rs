@@ -12,8 +12,8 @@ use std::time::Duration;
 use qwerq::{Client, Dial, Reconnect};
 use qwerq_broker::front_end::Broker;
 use qwerq_broker::problems::Skipped;
-use qwerq_broker::quantity::counted;
 use qwerq_proto::{COMMAND_LINE, ErrorCode};
+use qwerq_text::quantity::counted;
 use tokio::time::sleep;
 
 use super::plan::{Compiled, Plan, Run, TakeOver, removed_jobs};

@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use qwerq_broker::quantity::counted;
 use qwerq_codegen::diagnostic::{Diagnostic, Diagnostics, Place, Severity};
 use qwerq_contracts::compatibility::{describe, is_break};
 use qwerq_json::Finding;
 use qwerq_proto::controls::named;
 use qwerq_proto::{Excerpt, printable, router};
+use qwerq_text::quantity::counted;
 use serde_json::{Value, json};
 
 use super::ApplyArgs;

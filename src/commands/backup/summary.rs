@@ -2,9 +2,9 @@
 
 use indicatif::{HumanBytes, ProgressBar};
 use qwerq_broker::backup::Manifest;
-use qwerq_broker::quantity::counted;
 use qwerq_broker::restore::{Contents, DamagedMessages};
-use qwerq_broker::timestamp::format_ms;
+use qwerq_text::quantity::counted;
+use qwerq_text::timestamp::format_ms;
 use serde_json::{Value, json};
 
 use crate::output::progress;

@@ -2,8 +2,8 @@
 
 use clap::Args;
 use qwerq::SchemaClient;
-use qwerq_broker::timestamp;
 use qwerq_json as json;
+use qwerq_text::timestamp;
 
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;

@@ -1,8 +1,8 @@
 //! How a version of a contract is shown.
 
 use qwerq::SchemaVersion;
-use qwerq_broker::timestamp;
 use qwerq_contracts::Answer;
+use qwerq_text::timestamp;
 
 use crate::failure::Failure;
 use crate::output::Output;

@@ -4,10 +4,10 @@ use std::time::SystemTime;
 
 use clap::Args;
 use qwerq::{Client, DeadLetterFilter, DeadLetterKind, DeadLetterSelection, MessageId, Peeked};
-use qwerq_broker::problems::shell_word;
 use qwerq_json::Searched;
 use qwerq_proto::name::DLQ_SUFFIX;
 use qwerq_proto::{OWN_DLQ_BASE, queue_option};
+use qwerq_text::shell_word;
 use serde::Serialize;
 use serde_json::{Value, json};
 

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq::Schema;
-use qwerq_broker::quantity::counted;
 use qwerq_broker::queue_options::{merged, options_on_wire};
 use qwerq_core::QueueOptions;
 use qwerq_core::options::SchemaMode;
 use qwerq_proto::controls::{NO_FILTER, named};
 use qwerq_proto::{name, wire};
 use qwerq_sqs::declared::Declared;
+use qwerq_text::quantity::counted;
 use toml::Value;
 
 use super::PROTO;

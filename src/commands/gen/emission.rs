@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use qwerq_broker::quantity::counted;
 use qwerq_codegen::contract::{ContractSource, Request};
 use qwerq_codegen::diagnostic::Diagnostics;
 use qwerq_codegen::groups::Groups;
@@ -13,6 +12,7 @@ use qwerq_codegen::output::{Output as Generated, Stale, generator_version};
 use qwerq_codegen::settings::Settings;
 use qwerq_contracts::compatibility::Version;
 use qwerq_proto::router;
+use qwerq_text::quantity::counted;
 
 use super::conflicts;
 use super::contracts::Input;

@@ -9,8 +9,8 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use qwerq_broker::problems::shell_word;
 use qwerq_codegen::config::CONFIG;
+use qwerq_text::shell_word;
 
 use super::r#gen::Lang;
 use super::r#gen::offline::Project;

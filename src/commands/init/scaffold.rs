@@ -5,8 +5,8 @@
 
 use std::path::Path;
 
-use qwerq_broker::problems::shell_word;
 use qwerq_codegen::config::{self, CONFIG};
+use qwerq_text::shell_word;
 
 use crate::commands::r#gen::Lang;
 use crate::commands::r#gen::go_module::GoModule;

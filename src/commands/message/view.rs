@@ -1,9 +1,9 @@
 //! Text output for message states.
 
 use qwerq::{FailedAttempt, MessageState, StoredMessage};
-use qwerq_broker::quantity;
 use qwerq_json::{DelayedMessage, Event, Letter, Progress, cause_of, id_text};
 use qwerq_proto::wire::Tracked;
+use qwerq_text::quantity;
 
 use crate::input::time;
 use crate::output::table::{Table, Way};

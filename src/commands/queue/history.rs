@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use clap::Args;
-use qwerq_broker::timestamp;
 use qwerq_json::History;
 use qwerq_proto::duration;
 use qwerq_proto::wire::{HistoryResponse, HistoryStep};
+use qwerq_text::timestamp;
 
 use crate::broker::BrokerArgs;
 use crate::failure::Failure;

@@ -1,8 +1,8 @@
 //! `qwer-q queue purge`.
 
 use clap::Args;
-use qwerq_broker::quantity::counted;
 use qwerq_proto::wire;
+use qwerq_text::quantity::counted;
 
 use super::{DestroyArgs, messages};
 use crate::broker;

@@ -2,9 +2,9 @@
 
 use clap::Args;
 use qwerq_broker::metrics::readable_payload;
-use qwerq_broker::timestamp;
 use qwerq_json as json;
 use qwerq_proto::wire::Refusal;
+use qwerq_text::timestamp;
 
 use super::messages;
 use crate::broker::BrokerArgs;

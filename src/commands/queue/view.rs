@@ -1,9 +1,9 @@
 //! Text output for queues: the list table and the detail view.
 
 use qwerq::{QueueInfo, SchemaVersion};
-use qwerq_broker::timestamp;
 use qwerq_proto::size;
 use qwerq_proto::wire::{Controls, RecordsInfo};
+use qwerq_text::timestamp;
 
 use crate::commands::{control, group};
 use crate::failure::Failure;

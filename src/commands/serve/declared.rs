@@ -4,9 +4,9 @@
 //! An error names the line and the key. It quotes no value but a name or a queue, because people
 //! write the secret here by mistake.
 
-use qwerq_broker::timestamp;
 use qwerq_broker::token::{Declared, Right, hash_in_words};
 use qwerq_proto::wire::TokenRight;
+use qwerq_text::timestamp;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 

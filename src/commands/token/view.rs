@@ -3,9 +3,9 @@
 use std::io::{self, IsTerminal};
 
 use qwerq::Token;
-use qwerq_broker::timestamp;
 use qwerq_json as json;
 use qwerq_proto::secret::Secret;
+use qwerq_text::timestamp;
 
 use crate::failure::Failure;
 use crate::output::table::{Table, Way};

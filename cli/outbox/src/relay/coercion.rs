@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
-use qwerq_broker::timestamp;
+use qwerq_text::timestamp;
 use serde_json::value::{RawValue, to_raw_value};
 
 /// Messages below this depth are left as they are. Each level parses its text again.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use qwerq::PublishOptions;
-use qwerq_broker::timestamp;
 use qwerq_proto::excerpt;
+use qwerq_text::timestamp;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 

@@ -17,9 +17,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use qwerq::{Client, ClientBuilder, Reconnect};
-use qwerq_broker::problems::shell_word;
 use qwerq_proto::secret::Secret;
 use qwerq_proto::{COMMAND_LINE, ErrorCode, name};
+use qwerq_text::shell_word;
 use qwerq_tls::{CertificateRefused, FileError};
 
 use crate::failure::Failure;

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use qwerq_broker::timestamp;
 use qwerq_proto::duration;
+use qwerq_text::timestamp;
 
 /// Reads `2026-12-01T11:48:03Z`; the error is a sentence for the user.
 pub fn parse(text: &str) -> Result<SystemTime, String> {

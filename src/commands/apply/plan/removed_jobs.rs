@@ -1,10 +1,10 @@
 //! Finds the job types whose rpcs were removed or renamed. Their queues leave the router, and keep
 //! all messages, groups and schedules.
 
-use qwerq_broker::quantity::counted;
 use qwerq_codegen::diagnostic::Place;
 use qwerq_proto::name::DLQ_SUFFIX;
 use qwerq_proto::router::{self, FORMER_LABEL, LABEL};
+use qwerq_text::quantity::counted;
 
 use super::owners::{is_another_owner, keyless_warning};
 use super::{Action, Kind, Plan, Run};

@@ -16,7 +16,6 @@ use std::str::FromStr;
 
 use clap::Args;
 use qwerq::SchemaFinding;
-use qwerq_broker::quantity::counted;
 use qwerq_codegen::config::{CONFIG, Config, matches};
 use qwerq_codegen::contract::ContractSource;
 use qwerq_codegen::diagnostic::Diagnostics;
@@ -25,6 +24,7 @@ use qwerq_contracts::compatibility::{Verdict, is_break};
 use qwerq_core::QueueOptions;
 use qwerq_core::options::Compatibility;
 use qwerq_json::Finding;
+use qwerq_text::quantity::counted;
 use serde_json::{Value, json};
 
 use self::against::Project;
