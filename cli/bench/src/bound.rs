@@ -7,7 +7,7 @@ use std::path::Path;
 
 use serde::Deserialize;
 
-use crate::figure::{Figures, readable};
+use crate::measurement::{Measurements, readable};
 use qwerq_cli_support::failure::Failure;
 
 /// A file of bounds.
@@ -18,12 +18,12 @@ pub(crate) struct Bounds {
     bounds: Vec<Bound>,
 }
 
-/// Requires `figure` to be at least, or at most, `factor * of + plus`. Without `of`, the factor is
+/// Requires `measurement` to be at least, or at most, `factor * of + plus`. Without `of`, the factor is
 /// an absolute limit.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Bound {
-    figure: String,
+    measurement: String,
     at_least: Option<f64>,
     at_most: Option<f64>,
     of: Option<String>,
@@ -47,7 +47,7 @@ impl Bounds {
         match bounds.bounds.iter().find(|bound| bound.at_least.is_some() == bound.at_most.is_some())
         {
             Some(bound) => {
-                Err(format!("{}: set exactly one of at_least and at_most", bound.figure))
+                Err(format!("{}: set exactly one of at_least and at_most", bound.measurement))
             }
             None => Ok(bounds),
         }
@@ -55,14 +55,18 @@ impl Bounds {
 
     /// Returns a verdict for each bound, and whether all of them hold. With `all_measured`, a
     /// missing measurement violates its bound.
-    pub(crate) fn check(&self, figures: &Figures, all_measured: bool) -> (Vec<String>, bool) {
+    pub(crate) fn check(
+        &self,
+        measurements: &Measurements,
+        all_measured: bool,
+    ) -> (Vec<String>, bool) {
         let mut sentences = Vec::new();
         let mut hold = true;
         for bound in &self.bounds {
-            let (verdict, holds) = match bound.check(figures) {
+            let (verdict, holds) = match bound.check(measurements) {
                 Some((true, detail)) => (format!("holds: {detail}"), true),
                 Some((false, detail)) => (format!("BROKEN: {detail}"), false),
-                None => (format!("not measured: {}", bound.figure), !all_measured),
+                None => (format!("not measured: {}", bound.measurement), !all_measured),
             };
             hold &= holds;
             sentences.push(match &bound.why {
@@ -75,9 +79,9 @@ impl Bounds {
 }
 
 impl Bound {
-    fn check(&self, figures: &Figures) -> Option<(bool, String)> {
-        let value = figures.value(&self.figure)?;
-        let base = self.of.as_ref().map_or(Some(1.0), |of| figures.value(of))?;
+    fn check(&self, measurements: &Measurements) -> Option<(bool, String)> {
+        let value = measurements.value(&self.measurement)?;
+        let base = self.of.as_ref().map_or(Some(1.0), |of| measurements.value(of))?;
         let (limit, holds, word) = match (self.at_least, self.at_most) {
             (Some(factor), _) => {
                 let limit = factor * base + self.plus;
@@ -90,7 +94,7 @@ impl Bound {
         };
         let value = readable(value);
         let limit = readable(limit);
-        Some((holds, format!("{} is {value}, must be {word} {limit}", self.figure)))
+        Some((holds, format!("{} is {value}, must be {word} {limit}", self.measurement)))
     }
 }
 
@@ -99,11 +103,11 @@ mod tests {
     use super::*;
 
     fn checked(bound: &str) -> (String, bool) {
-        let mut figures = Figures::default();
-        figures.add("machine.append_1.p50_us", 113.0, "us");
-        figures.add("latency.fsync.p50_us", 300.0, "us");
+        let mut measurements = Measurements::default();
+        measurements.add("machine.append_1.p50_us", 113.0, "us");
+        measurements.add("latency.fsync.p50_us", 300.0, "us");
         let bounds = Bounds::parse(&format!("[[bound]]\n{bound}")).expect("a good bound");
-        let (sentences, hold) = bounds.check(&figures, true);
+        let (sentences, hold) = bounds.check(&measurements, true);
         (sentences.concat(), hold)
     }
 

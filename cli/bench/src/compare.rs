@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use crate::figure::Figures;
+use crate::measurement::Measurements;
 use crate::pairs::{PAIRS, order, short};
 use crate::process::{BrokerProcess, Launch};
 use crate::scenario::{Bench, Scenario, contract_word};
@@ -25,7 +25,7 @@ pub(crate) async fn run(
     scenario: Scenario,
     old: &Path,
     pairs: Option<usize>,
-    figures: &mut Figures,
+    measurements: &mut Measurements,
 ) -> Result<(), Failure> {
     let is_slow = matches!(scenario, Scenario::Stalls | Scenario::Memory);
     let sides = [bench.launch.clone(), Launch { binary: old.to_owned(), ..bench.launch.clone() }];
@@ -36,9 +36,9 @@ pub(crate) async fn run(
         }
         let [new, old] = values;
         for ((name, new, unit), (_, old, _)) in new.into_iter().zip(old) {
-            figures.add(format!("compare.{name}_over_old"), new / old, "x");
-            figures.add(format!("compare.{name}"), new, unit);
-            figures.add(format!("compare.{name}_of_old"), old, unit);
+            measurements.add(format!("compare.{name}_over_old"), new / old, "x");
+            measurements.add(format!("compare.{name}"), new, unit);
+            measurements.add(format!("compare.{name}_of_old"), old, unit);
         }
     }
     Ok(())
@@ -50,7 +50,7 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
     let load = scenario.load(&bench.load);
     let sample = &bench.sample;
     let contract = bench.contracts.contains(&true);
-    let figure = |name: &str, what: &str, value, unit| {
+    let measurement = |name: &str, what: &str, value, unit| {
         (format!("{name}.{}.{what}", contract_word(contract)), value, unit)
     };
     Ok(match scenario {
@@ -59,8 +59,11 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
                 .await?;
             let p99 = load
                 .rate
-                .map(|_| figure("publish", "p99_us", run.latency.percentile_us(99.0), "us"));
-            [figure("publish", "per_s", run.per_second(), "msg/s")].into_iter().chain(p99).collect()
+                .map(|_| measurement("publish", "p99_us", run.latency.percentile_us(99.0), "us"));
+            [measurement("publish", "per_s", run.per_second(), "msg/s")]
+                .into_iter()
+                .chain(p99)
+                .collect()
         }
         Scenario::Rules => {
             let run = publish::run(
@@ -76,7 +79,7 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
             let run =
                 round_trip::run(&bench.broker_of(launch).await?.target, &load, sample, contract)
                     .await?;
-            vec![figure(
+            vec![measurement(
                 &super::name(scenario).replace('-', "_"),
                 "per_s",
                 run.per_second(),
@@ -93,15 +96,15 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
                 contract,
             )
             .await?;
-            vec![figure("latency", "p50_us", latency.p50_us(), "us")]
+            vec![measurement("latency", "p50_us", latency.p50_us(), "us")]
         }
         Scenario::Call => {
             let run =
                 call::run(&bench.broker_of(launch).await?.target, &short(&load), sample, contract)
                     .await?;
             vec![
-                figure("call", "p50_us", run.latency.p50_us(), "us"),
-                figure("call", "per_s", run.per_second(), "call/s"),
+                measurement("call", "p50_us", run.latency.p50_us(), "us"),
+                measurement("call", "per_s", run.per_second(), "call/s"),
             ]
         }
         Scenario::Cluster => {
@@ -112,7 +115,7 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
             })?;
             let leader = Target::of(&nodes[0]);
             publish::warm_up(&leader, &load, sample).await?;
-            vec![figure(
+            vec![measurement(
                 "cluster.publish",
                 "per_s",
                 publish::run(&leader, &load, sample, contract).await?.per_second(),

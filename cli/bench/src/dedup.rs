@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use qwerq::Message;
 
-use crate::figure::Figures;
 use crate::load::{Load, Until};
+use crate::measurement::Measurements;
 use crate::process::BrokerProcess;
 use crate::scenario::Bench;
 use crate::target::Target;
@@ -51,35 +51,35 @@ fn key(number: u64) -> String {
 
 impl Bench {
     /// The scenario `dedup`. With `--rate` it only sustains round trips with random keys.
-    pub(crate) async fn dedup(&self, figures: &mut Figures) -> Result<(), Failure> {
+    pub(crate) async fn dedup(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         if self.load.rate.is_some() {
             let broker = BrokerProcess::start(&self.launch)?;
             let load = Load { extra: Some(Extra::RandomKey), ..self.load.clone() };
             let run = round_trip::run(&Target::of(&broker), &load, &self.sample, true).await?;
-            figures.add("dedup.sustained.per_s", run.per_second(), "msg/s");
+            measurements.add("dedup.sustained.per_s", run.per_second(), "msg/s");
             return Ok(());
         }
 
-        self.peak_with_keys(figures).await?;
+        self.peak_with_keys(measurements).await?;
         let (plain_bytes, plain_ms) = self.restart_after(None).await?;
         let (bytes, ms) = self.restart_after(Some(Extra::RandomKey)).await?;
-        figures.add("dedup.keys", self.queued_messages() as f64, "");
-        figures.add("dedup.more_anonymous_bytes", bytes - plain_bytes, "B");
-        figures.add("dedup.plain.ready_after_kill_ms", plain_ms, "ms");
-        figures.add("dedup.ready_after_kill_ms", ms, "ms");
+        measurements.add("dedup.keys", self.queued_messages() as f64, "");
+        measurements.add("dedup.more_anonymous_bytes", bytes - plain_bytes, "B");
+        measurements.add("dedup.plain.ready_after_kill_ms", plain_ms, "ms");
+        measurements.add("dedup.ready_after_kill_ms", ms, "ms");
         Ok(())
     }
 
     /// The scenario `writes`.
-    pub(crate) async fn writes(&self, figures: &mut Figures) -> Result<(), Failure> {
+    pub(crate) async fn writes(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         for (name, ordered, random) in [
             ("keys", Extra::RisingKey, Extra::RandomKey),
             ("delays", Extra::SameDelay, Extra::RandomDelay),
         ] {
             let ordered = self.bytes_per_message(ordered).await?;
             let random = self.bytes_per_message(random).await?;
-            figures.add(format!("writes.{name}.ordered_bytes"), ordered, "B");
-            figures.add(format!("writes.{name}.random_over_ordered"), random / ordered, "x");
+            measurements.add(format!("writes.{name}.ordered_bytes"), ordered, "B");
+            measurements.add(format!("writes.{name}.random_over_ordered"), random / ordered, "x");
         }
         Ok(())
     }
@@ -98,7 +98,7 @@ impl Bench {
         target.checkpoint().await
     }
 
-    async fn peak_with_keys(&self, figures: &mut Figures) -> Result<(), Failure> {
+    async fn peak_with_keys(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         let broker = self.broker_of(&self.launch).await?;
         let contract = self.contracts.contains(&true);
         for pair in 0..pairs::PAIRS {
@@ -108,8 +108,8 @@ impl Bench {
                 let run = publish::run(&broker.target, &load, &self.sample, contract).await?;
                 rates[usize::from(extra.is_some())] = run.per_second();
             }
-            figures.add("dedup.publish.per_s", rates[1], "msg/s");
-            figures.add("dedup.publish_over_plain", rates[1] / rates[0], "x");
+            measurements.add("dedup.publish.per_s", rates[1], "msg/s");
+            measurements.add("dedup.publish_over_plain", rates[1] / rates[0], "x");
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! `qwer-q bench`: benchmarks a broker against the machine that it runs on.
 //!
 //! This file defines the flags and drives the run. `machine.rs` measures the baselines,
-//! `scenario.rs` defines the scenarios, `figure.rs` reports results, and `bound.rs` checks
+//! `scenario.rs` defines the scenarios, `measurement.rs` reports results, and `bound.rs` checks
 //! thresholds. Load goes through the public `qwerq` client.
 
 // `output` keeps text from clients from acting on the terminal, and `println!` would bypass it.
@@ -16,7 +16,6 @@ mod contracts;
 mod cores;
 mod dedup;
 mod fairness;
-mod figure;
 mod holding;
 mod http_client;
 mod inside;
@@ -25,6 +24,7 @@ mod lanes;
 mod latency;
 mod load;
 mod machine;
+mod measurement;
 mod memory;
 mod monitoring;
 mod outage;
@@ -60,8 +60,8 @@ use qwerq_cli_support::server::{Server, UNOPTIMISED_WARNING};
 
 use bound::Bounds;
 use cores::Cores;
-use figure::Figures;
 use load::{Load, Sample, Until};
+use measurement::Measurements;
 use process::Launch;
 use scenario::{Bench, Scenario};
 use target::Target;
@@ -168,11 +168,11 @@ pub struct BenchArgs {
 pub fn run(args: BenchArgs, server: Server) -> Result<(), Failure> {
     let bounds = args.check.as_deref().map(Bounds::read).transpose()?;
     let bench = prepare(&args, server)?;
-    let mut figures = Figures::default();
-    measure(&args, &bench, &mut figures)?;
-    report(&args, &figures)?;
+    let mut measurements = Measurements::default();
+    measure(&args, &bench, &mut measurements)?;
+    report(&args, &measurements)?;
     match bounds {
-        Some(bounds) => check(&bounds, &figures, args.scenario.is_empty()),
+        Some(bounds) => check(&bounds, &measurements, args.scenario.is_empty()),
         None => Ok(()),
     }
 }
@@ -246,7 +246,11 @@ fn prepare(args: &BenchArgs, server: Server) -> Result<Bench, Failure> {
 
 /// Runs the scenarios. The machine's load can vary, so the baselines are measured before each
 /// scenario and after the last, and their medians are used.
-fn measure(args: &BenchArgs, bench: &Bench, figures: &mut Figures) -> Result<(), Failure> {
+fn measure(
+    args: &BenchArgs,
+    bench: &Bench,
+    measurements: &mut Measurements,
+) -> Result<(), Failure> {
     let progress = progress::spinner("{spinner} measuring {msg} ({elapsed})");
     bench.launch.cores.take_the_benchs();
     let mut probe = machine::Probe::new(
@@ -258,7 +262,7 @@ fn measure(args: &BenchArgs, bench: &Bench, figures: &mut Figures) -> Result<(),
     broker::block_on(async {
         // Dropping a scenario stops its broker and removes its directory.
         tokio::select! {
-            outcome = measure_all(args, bench, &mut probe, &progress, figures) => outcome,
+            outcome = measure_all(args, bench, &mut probe, &progress, measurements) => outcome,
             () = interruption() => Err(Failure::failed("interrupted")),
         }
     })?;
@@ -271,22 +275,22 @@ async fn measure_all(
     bench: &Bench,
     probe: &mut machine::Probe,
     progress: &ProgressBar,
-    figures: &mut Figures,
+    measurements: &mut Measurements,
 ) -> Result<(), Failure> {
     for scenario in scenarios(args) {
         progress.set_message("the machine itself");
-        measure_machine(probe, bench, figures).map_err(machine_failure)?;
+        measure_machine(probe, bench, measurements).map_err(machine_failure)?;
         if matches!(scenario, Scenario::Publish | Scenario::Latency) {
-            measure_machine_at_rate(probe, bench, figures).map_err(machine_failure)?;
+            measure_machine_at_rate(probe, bench, measurements).map_err(machine_failure)?;
         }
         progress.set_message(name(scenario));
         match &args.compare {
-            Some(old) => compare::run(bench, scenario, old, args.pairs, figures).await?,
-            None => bench.run(scenario, figures).await?,
+            Some(old) => compare::run(bench, scenario, old, args.pairs, measurements).await?,
+            None => bench.run(scenario, measurements).await?,
         }
     }
     progress.set_message("the machine itself");
-    measure_machine(probe, bench, figures).map_err(machine_failure)
+    measure_machine(probe, bench, measurements).map_err(machine_failure)
 }
 
 /// Returns the scenarios to run. With an external broker, omits those that kill it, read its
@@ -308,18 +312,18 @@ fn scenarios(args: &BenchArgs) -> Vec<Scenario> {
 fn measure_machine(
     probe: &mut machine::Probe,
     bench: &Bench,
-    figures: &mut Figures,
+    measurements: &mut Measurements,
 ) -> io::Result<()> {
     for batch in machine::BATCHES {
         // Use the core that the broker's journal writes from, because disk completions reach some
         // cores sooner than others.
         let appends = bench.launch.cores.on_the_brokers(|| probe.appends(batch, MACHINE_TIME))?;
         let name = format!("machine.append_{}", appends.batch);
-        figures.add(format!("{name}.per_s"), appends.per_second, "msg/s");
-        figures.add(format!("{name}.p50_us"), appends.latency.p50_us(), "us");
+        measurements.add(format!("{name}.per_s"), appends.per_second, "msg/s");
+        measurements.add(format!("{name}.p50_us"), appends.latency.p50_us(), "us");
     }
     let ping_pong = machine::ping_pong(bench.launch.cores, bench.load.payload_bytes, MACHINE_TIME)?;
-    figures.add("machine.ping_pong.p50_us", ping_pong.p50_us(), "us");
+    measurements.add("machine.ping_pong.p50_us", ping_pong.p50_us(), "us");
     Ok(())
 }
 
@@ -327,12 +331,12 @@ fn measure_machine(
 fn measure_machine_at_rate(
     probe: &mut machine::Probe,
     bench: &Bench,
-    figures: &mut Figures,
+    measurements: &mut Measurements,
 ) -> io::Result<()> {
     if bench.load.rate.is_some() {
         let pace = Load { connections: 1, ..bench.load.clone() }.pace();
         let latency = bench.launch.cores.on_the_brokers(|| probe.appends_when_due(pace))?;
-        scenario::add_latency(figures, machine::AT_RATE, &latency, &[]);
+        scenario::add_latency(measurements, machine::AT_RATE, &latency, &[]);
     }
     Ok(())
 }
@@ -341,18 +345,18 @@ fn machine_failure(error: io::Error) -> Failure {
     Failure::failed(format!("cannot measure the machine: {error}"))
 }
 
-fn report(args: &BenchArgs, figures: &Figures) -> Result<(), Failure> {
+fn report(args: &BenchArgs, measurements: &Measurements) -> Result<(), Failure> {
     let mut output = Output::stdout();
     match args.json {
-        true => figures.print_json(&mut output)?,
-        false => figures.print_table(&mut output)?,
+        true => measurements.print_json(&mut output)?,
+        false => measurements.print_table(&mut output)?,
     }
     output.flush()
 }
 
 /// The verdicts go to stderr, so that stdout contains only measurements.
-fn check(bounds: &Bounds, figures: &Figures, all_measured: bool) -> Result<(), Failure> {
-    let (sentences, hold) = bounds.check(figures, all_measured);
+fn check(bounds: &Bounds, measurements: &Measurements, all_measured: bool) -> Result<(), Failure> {
+    let (sentences, hold) = bounds.check(measurements, all_measured);
     for sentence in sentences {
         output::note(sentence);
     }

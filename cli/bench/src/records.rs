@@ -6,8 +6,8 @@ use std::time::Instant;
 use qwerq::{Client, QueueOptions};
 use qwerq_proto::wire;
 
-use crate::figure::Figures;
 use crate::load::{Load, Until};
+use crate::measurement::Measurements;
 use crate::process::BrokerProcess;
 use crate::scenario::Bench;
 use crate::target::Target;
@@ -39,7 +39,7 @@ pub(crate) fn options() -> QueueOptions {
 impl Bench {
     /// The scenario `records`: round trips with records against those without, in alternating
     /// pairs.
-    pub(crate) async fn records(&self, figures: &mut Figures) -> Result<(), Failure> {
+    pub(crate) async fn records(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         let broker = self.broker(&self.launch.durability).await?;
         let contract = self.contracts.contains(&true);
         for pair in 0..pairs::PAIRS {
@@ -51,15 +51,15 @@ impl Bench {
                         .await?
                         .per_second();
             }
-            figures.add("records.round_trip.per_s", rates[1], "msg/s");
-            figures.add("records.round_trip_over_none", rates[1] / rates[0], "x");
+            measurements.add("records.round_trip.per_s", rates[1], "msg/s");
+            measurements.add("records.round_trip_over_none", rates[1] / rates[0], "x");
         }
         Ok(())
     }
 
     /// The scenario `find`. Memory per record is derived from how much the second half of the
     /// records adds to a freshly restarted broker.
-    pub(crate) async fn find(&self, figures: &mut Figures) -> Result<(), Failure> {
+    pub(crate) async fn find(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         let (half, is_full) = match self.load.until {
             Until::Elapsed(_) => (RECORDS / 2, true),
             Until::Messages(records) => (records.div_ceil(2), false),
@@ -102,15 +102,15 @@ impl Bench {
             )));
         }
 
-        figures.add("find.records", kept as f64, "msg");
+        measurements.add("find.records", kept as f64, "msg");
         if let [Some(first), Some(both)] = anonymous {
-            figures.add("find.record_bytes", (both as f64 - first as f64) / half as f64, "B");
+            measurements.add("find.record_bytes", (both as f64 - first as f64) / half as f64, "B");
         }
         for (name, value, hits) in
             [("by_id", id.as_str(), 1), ("by_value", SOUGHT, 1), ("nothing", "4712", 0)]
         {
             for _ in 0..SEARCHES {
-                figures.add(
+                measurements.add(
                     format!("find.{name}_ms"),
                     search_ms(&client, &queue, value, hits).await?,
                     "ms",

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
-use crate::figure::Figures;
 use crate::inside::InsideBroker;
 use crate::latency::Latency;
 use crate::load::{Load, Sample, Until};
 use crate::machine::{BATCHES, Probe};
+use crate::measurement::Measurements;
 use crate::monitoring::{Eye, Watcher};
 use crate::process::{BrokerProcess, Launch};
 use crate::stalls::{self, Sizes};
@@ -196,43 +196,45 @@ impl Bench {
     pub(crate) async fn run(
         &self,
         scenario: Scenario,
-        figures: &mut Figures,
+        measurements: &mut Measurements,
     ) -> Result<(), Failure> {
         match scenario {
-            Scenario::Publish => self.publish(figures).await,
-            Scenario::RoundTrip => self.round_trip(figures).await,
+            Scenario::Publish => self.publish(measurements).await,
+            Scenario::RoundTrip => self.round_trip(measurements).await,
             Scenario::Groups => {
-                self.round_trip_of("groups", &scenario.load(&self.load), figures).await
+                self.round_trip_of("groups", &scenario.load(&self.load), measurements).await
             }
-            Scenario::Keys => self.round_trip_of("keys", &scenario.load(&self.load), figures).await,
-            Scenario::Outage => self.outage(figures).await,
-            Scenario::Fairness => self.fairness(figures).await,
-            Scenario::Lanes => self.lanes(figures).await,
-            Scenario::Latency => self.latency(figures).await,
-            Scenario::Call => self.call(figures).await,
-            Scenario::Validation => self.validation(figures).await,
-            Scenario::Rules => self.rules(figures).await,
-            Scenario::Memory => self.memory(figures).await,
-            Scenario::Monitoring => self.monitoring(figures).await,
-            Scenario::Contracts => self.contracts_of_a_broker(figures).await,
-            Scenario::Cluster => self.cluster(figures).await,
-            Scenario::Tls => self.tls(figures).await,
-            Scenario::Sqs => self.sqs(figures).await,
+            Scenario::Keys => {
+                self.round_trip_of("keys", &scenario.load(&self.load), measurements).await
+            }
+            Scenario::Outage => self.outage(measurements).await,
+            Scenario::Fairness => self.fairness(measurements).await,
+            Scenario::Lanes => self.lanes(measurements).await,
+            Scenario::Latency => self.latency(measurements).await,
+            Scenario::Call => self.call(measurements).await,
+            Scenario::Validation => self.validation(measurements).await,
+            Scenario::Rules => self.rules(measurements).await,
+            Scenario::Memory => self.memory(measurements).await,
+            Scenario::Monitoring => self.monitoring(measurements).await,
+            Scenario::Contracts => self.contracts_of_a_broker(measurements).await,
+            Scenario::Cluster => self.cluster(measurements).await,
+            Scenario::Tls => self.tls(measurements).await,
+            Scenario::Sqs => self.sqs(measurements).await,
             Scenario::Json => crate::json::publishes(&self.launch, &self.load)
                 .await
-                .map(|all| figures.add_all(all)),
-            Scenario::RestReads => {
-                crate::json::reads(&self.launch, &self.load).await.map(|all| figures.add_all(all))
-            }
-            Scenario::BareLog => self.bare_log(figures),
-            Scenario::Sizes => self.sizes(figures).await,
-            Scenario::Stalls => self.stalls(figures).await,
-            Scenario::Checkpoint => self.checkpoint(figures).await,
-            Scenario::Dedup => self.dedup(figures).await,
-            Scenario::Writes => self.writes(figures).await,
-            Scenario::Status => self.status(figures).await,
-            Scenario::Records => self.records(figures).await,
-            Scenario::Find => self.find(figures).await,
+                .map(|all| measurements.add_all(all)),
+            Scenario::RestReads => crate::json::reads(&self.launch, &self.load)
+                .await
+                .map(|all| measurements.add_all(all)),
+            Scenario::BareLog => self.bare_log(measurements),
+            Scenario::Sizes => self.sizes(measurements).await,
+            Scenario::Stalls => self.stalls(measurements).await,
+            Scenario::Checkpoint => self.checkpoint(measurements).await,
+            Scenario::Dedup => self.dedup(measurements).await,
+            Scenario::Writes => self.writes(measurements).await,
+            Scenario::Status => self.status(measurements).await,
+            Scenario::Records => self.records(measurements).await,
+            Scenario::Find => self.find(measurements).await,
         }
     }
 
@@ -259,39 +261,44 @@ impl Bench {
         Ok(Running { target, _host: Some(host) })
     }
 
-    async fn publish(&self, figures: &mut Figures) -> Result<(), Failure> {
-        let machine = self.machine_figure();
+    async fn publish(&self, measurements: &mut Measurements) -> Result<(), Failure> {
+        let machine = self.machine_measurement();
         for contract in &self.contracts {
             let broker = self.broker(&self.launch.durability).await?;
             let run = publish::run(&broker.target, &self.load, &self.sample, *contract).await?;
             let name = format!("publish.{}", contract_word(*contract));
-            figures.add_beside(
+            measurements.add_beside(
                 format!("{name}.per_s"),
                 run.per_second(),
                 "msg/s",
                 &[&machine, BARE_LOG],
             );
             if let Some(mean) = run.mean_batch {
-                figures.add(format!("{name}.mean_batch"), mean, "msg");
+                measurements.add(format!("{name}.mean_batch"), mean, "msg");
             }
 
             if self.load.rate.is_some() {
-                add_latency(figures, &name, &run.latency, &[ONE_APPEND]);
-                figures.add(format!("{name}.max_us"), run.latency.max_us(), "us");
+                add_latency(measurements, &name, &run.latency, &[ONE_APPEND]);
+                measurements.add(format!("{name}.max_us"), run.latency.max_us(), "us");
             }
         }
         Ok(())
     }
 
-    async fn round_trip(&self, figures: &mut Figures) -> Result<(), Failure> {
-        let machine = self.machine_figure();
+    async fn round_trip(&self, measurements: &mut Measurements) -> Result<(), Failure> {
+        let machine = self.machine_measurement();
         for contract in &self.contracts {
             let broker = self.broker(&self.launch.durability).await?;
             let run = round_trip::run(&broker.target, &self.load, &self.sample, *contract).await?;
             let word = contract_word(*contract);
             let publish = format!("publish.{word}.per_s");
             let name = format!("round_trip.{word}.per_s");
-            figures.add_beside(name, run.per_second(), "msg/s", &[&machine, &publish, BARE_LOG]);
+            measurements.add_beside(
+                name,
+                run.per_second(),
+                "msg/s",
+                &[&machine, &publish, BARE_LOG],
+            );
         }
         Ok(())
     }
@@ -302,13 +309,13 @@ impl Bench {
         &self,
         name: &str,
         load: &Load,
-        figures: &mut Figures,
+        measurements: &mut Measurements,
     ) -> Result<(), Failure> {
         let contract = self.contracts.contains(&true);
         let broker = self.broker(&self.launch.durability).await?;
         let run = round_trip::run(&broker.target, load, &self.sample, contract).await?;
         let word = contract_word(contract);
-        figures.add_beside(
+        measurements.add_beside(
             format!("{name}.{word}.per_s"),
             run.per_second(),
             "msg/s",
@@ -317,28 +324,28 @@ impl Bench {
         Ok(())
     }
 
-    async fn outage(&self, figures: &mut Figures) -> Result<(), Failure> {
+    async fn outage(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         let contract = self.contracts.contains(&true);
         let broker = self.broker(&self.launch.durability).await?;
         let run = outage::run(&broker.target, &self.load, &self.sample, contract).await?;
-        figures.add("outage.drain.per_s", run.per_second(), "msg/s");
-        figures.add("outage.drain_over_fresh", run.ratio(), "x");
+        measurements.add("outage.drain.per_s", run.per_second(), "msg/s");
+        measurements.add("outage.drain_over_fresh", run.ratio(), "x");
         Ok(())
     }
 
-    async fn fairness(&self, figures: &mut Figures) -> Result<(), Failure> {
+    async fn fairness(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         let (backlog, messages) = match self.load.until {
             Until::Elapsed(time) => (LARGE_LANE, SMALL_LANE.max(time.as_secs())),
             Until::Messages(backlog) => (backlog, (backlog * SMALL_LANE).div_ceil(LARGE_LANE)),
         };
         let waits = fairness::run(&self.launch, &self.sample, backlog, messages).await?;
-        figures.add("fairness.wait.p50_ms", waits.p50_us() / 1e3, "ms");
-        figures.add("fairness.wait.p99_ms", waits.percentile_us(99.0) / 1e3, "ms");
-        figures.add("fairness.wait.messages", waits.count() as f64, "msg");
+        measurements.add("fairness.wait.p50_ms", waits.p50_us() / 1e3, "ms");
+        measurements.add("fairness.wait.p99_ms", waits.percentile_us(99.0) / 1e3, "ms");
+        measurements.add("fairness.wait.messages", waits.count() as f64, "msg");
         Ok(())
     }
 
-    async fn lanes(&self, figures: &mut Figures) -> Result<(), Failure> {
+    async fn lanes(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         let (messages, rounds) = match self.load.until {
             Until::Elapsed(_) => (QUEUED_MESSAGES, LANE_ROUNDS),
             Until::Messages(messages) => (messages, 1),
@@ -346,23 +353,23 @@ impl Bench {
         for round in 0..rounds {
             let [plain, mixed, sorted] =
                 lanes::rates(&self.launch, &self.sample, messages, round).await?;
-            figures.add("lanes.plain.per_s", plain, "msg/s");
-            figures.add("lanes.mixed_over_plain", mixed / plain, "x");
-            figures.add("lanes.sorted_over_plain", sorted / plain, "x");
+            measurements.add("lanes.plain.per_s", plain, "msg/s");
+            measurements.add("lanes.mixed_over_plain", mixed / plain, "x");
+            measurements.add("lanes.sorted_over_plain", sorted / plain, "x");
         }
 
         let [plain, lanes] = lanes::restarts(&self.launch, &self.sample, messages).await?;
         if let Some((plain, lanes)) = plain.anonymous_bytes.zip(lanes.anonymous_bytes) {
-            figures.add("lanes.plain.anonymous_bytes", plain as f64, "B");
-            figures.add("lanes.more_anonymous_bytes", lanes as f64 - plain as f64, "B");
+            measurements.add("lanes.plain.anonymous_bytes", plain as f64, "B");
+            measurements.add("lanes.more_anonymous_bytes", lanes as f64 - plain as f64, "B");
         }
 
-        figures.add(
+        measurements.add(
             "lanes.plain.first_delivery_after_kill_ms",
             plain.first_delivery.as_secs_f64() * 1e3,
             "ms",
         );
-        figures.add(
+        measurements.add(
             "lanes.first_delivery_after_kill_ms",
             lanes.first_delivery.as_secs_f64() * 1e3,
             "ms",
@@ -372,7 +379,7 @@ impl Bench {
 
     /// Measures latency with fsync against one append, and without syncing against the TCP
     /// ping-pong.
-    async fn latency(&self, figures: &mut Figures) -> Result<(), Failure> {
+    async fn latency(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         let contract = self.contracts.contains(&true);
         let durabilities: &[&str] = match (&self.given, self.launch.durability.as_str()) {
             (Some(_), _) => &["given"],
@@ -387,35 +394,35 @@ impl Bench {
                 _ => ONE_APPEND,
             };
             let name = format!("latency.{durability}");
-            add_latency(figures, &name, &latency, &[machine]);
+            add_latency(measurements, &name, &latency, &[machine]);
             if self.load.rate.is_some() {
-                figures.add(format!("{name}.max_us"), latency.max_us(), "us");
+                measurements.add(format!("{name}.max_us"), latency.max_us(), "us");
             }
         }
         Ok(())
     }
 
-    async fn call(&self, figures: &mut Figures) -> Result<(), Failure> {
+    async fn call(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         for contract in &self.contracts {
             let broker = self.broker(&self.launch.durability).await?;
             let run = call::run(&broker.target, &self.load, &self.sample, *contract).await?;
             let name = format!("call.{}", contract_word(*contract));
-            add_latency(figures, &name, &run.latency, &["machine.ping_pong.p50_us"]);
-            figures.add(format!("{name}.per_s"), run.per_second(), "call/s");
+            add_latency(measurements, &name, &run.latency, &["machine.ping_pong.p50_us"]);
+            measurements.add(format!("{name}.per_s"), run.per_second(), "call/s");
         }
         Ok(())
     }
 
-    async fn validation(&self, figures: &mut Figures) -> Result<(), Failure> {
+    async fn validation(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         let ratio = self.publish_ratio([(&self.sample, false), (&self.sample, true)]).await?;
-        figures.add("validation.contract_over_plain", ratio, "x");
+        measurements.add("validation.contract_over_plain", ratio, "x");
         Ok(())
     }
 
-    async fn rules(&self, figures: &mut Figures) -> Result<(), Failure> {
+    async fn rules(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         let ratio =
             self.publish_ratio([(&self.sample, true), (&self.sample.with_rules()?, true)]).await?;
-        figures.add("rules.enforced_over_none", ratio, "x");
+        measurements.add("rules.enforced_over_none", ratio, "x");
         Ok(())
     }
 
@@ -445,24 +452,24 @@ impl Bench {
         }
     }
 
-    async fn memory(&self, figures: &mut Figures) -> Result<(), Failure> {
+    async fn memory(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         let run =
             memory::run(&self.launch, &self.load, &self.sample, self.queued_messages()).await?;
-        figures.add("memory.idle_bytes", run.idle as f64, "B");
-        figures.add("memory.empty_file_bytes", run.empty_files as f64, "B");
-        figures.add("memory.queued_messages", run.queued as f64, "msg");
-        figures.add("memory.queued_anonymous_bytes", run.queued_anonymous as f64, "B");
-        figures.add("memory.queued_file_bytes", run.queued_files as f64, "B");
+        measurements.add("memory.idle_bytes", run.idle as f64, "B");
+        measurements.add("memory.empty_file_bytes", run.empty_files as f64, "B");
+        measurements.add("memory.queued_messages", run.queued as f64, "msg");
+        measurements.add("memory.queued_anonymous_bytes", run.queued_anonymous as f64, "B");
+        measurements.add("memory.queued_file_bytes", run.queued_files as f64, "B");
         let ready = run.ready_after_kill.as_secs_f64() * 1e3;
-        figures.add("memory.ready_after_kill_ms", ready, "ms");
+        measurements.add("memory.ready_after_kill_ms", ready, "ms");
         let one = holding::run(&self.launch).await?;
-        figures.add("memory.queue_bytes", one.queue, "B");
-        figures.add("memory.connection_bytes", one.connection, "B");
-        figures.add("memory.consumer_bytes", one.consumer, "B");
+        measurements.add("memory.queue_bytes", one.queue, "B");
+        measurements.add("memory.connection_bytes", one.connection, "B");
+        measurements.add("memory.consumer_bytes", one.consumer, "B");
         Ok(())
     }
 
-    async fn monitoring(&self, figures: &mut Figures) -> Result<(), Failure> {
+    async fn monitoring(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         let contract = self.contracts.contains(&true);
         let broker = self.broker_of(&self.launch).await?;
         let http = broker.target.http_address.clone().expect("the bench has started it");
@@ -484,69 +491,74 @@ impl Bench {
                 }
                 ratios.push(rates[1] / rates[0]);
             }
-            figures.add(name, pairs::median(ratios), "x");
+            measurements.add(name, pairs::median(ratios), "x");
         }
 
         drop(broker);
         let scrapes = monitoring::scrapes(&self.launch).await?;
-        figures.add("monitoring.scrape_20000_queues_us", scrapes.time.p50_us(), "us");
-        figures.add("monitoring.scrape_20000_queues_bytes", scrapes.bytes as f64, "B");
+        measurements.add("monitoring.scrape_20000_queues_us", scrapes.time.p50_us(), "us");
+        measurements.add("monitoring.scrape_20000_queues_bytes", scrapes.bytes as f64, "B");
         Ok(())
     }
 
-    async fn contracts_of_a_broker(&self, figures: &mut Figures) -> Result<(), Failure> {
+    async fn contracts_of_a_broker(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         let ms = |time: Duration| time.as_secs_f64() * 1e3;
         let large = contracts::large(&self.launch).await?;
         let compile = "contracts.compile_ms";
-        figures.add(compile, ms(large.compile), "ms");
-        figures.add_beside("contracts.register_ms", ms(large.register), "ms", &[compile]);
-        figures.add_beside("contracts.check_ms", ms(large.check), "ms", &[compile]);
+        measurements.add(compile, ms(large.compile), "ms");
+        measurements.add_beside("contracts.register_ms", ms(large.register), "ms", &[compile]);
+        measurements.add_beside("contracts.check_ms", ms(large.check), "ms", &[compile]);
         let many = contracts::many(&self.launch).await?;
-        figures.add("contracts.many", contracts::MANY as f64, "");
-        figures.add_beside(
+        measurements.add("contracts.many", contracts::MANY as f64, "");
+        measurements.add_beside(
             "contracts.many_per_s",
             many.per_second,
             "1/s",
             &["machine.append_1.per_s"],
         );
-        figures.add("contracts.many_anonymous_bytes", many.anonymous as f64, "B");
-        figures.add("contracts.many_file_bytes", many.files as f64, "B");
-        figures.add("contracts.many_ready_after_kill_ms", ms(many.ready_after_kill), "ms");
+        measurements.add("contracts.many_anonymous_bytes", many.anonymous as f64, "B");
+        measurements.add("contracts.many_file_bytes", many.files as f64, "B");
+        measurements.add("contracts.many_ready_after_kill_ms", ms(many.ready_after_kill), "ms");
         Ok(())
     }
 
-    async fn cluster(&self, figures: &mut Figures) -> Result<(), Failure> {
+    async fn cluster(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         let contract = self.contracts.contains(&true);
         // A cluster supports no other durability mode.
         let launch = Launch { durability: "fsync".to_owned(), ..self.launch.clone() };
         let run = cluster::run(&launch, &self.load, &self.sample, contract).await?;
-        figures.add_beside(
+        measurements.add_beside(
             "cluster.publish.per_s",
             run.publish,
             "msg/s",
-            &[&self.machine_figure()],
+            &[&self.machine_measurement()],
         );
-        figures.add("cluster.publish_over_alone", run.publish_over_alone, "x");
-        figures.add("cluster.round_trip_over_alone", run.round_trip_over_alone, "x");
-        figures.add("cluster.failover_gap_ms", run.gap.as_secs_f64() * 1e3, "ms");
+        measurements.add("cluster.publish_over_alone", run.publish_over_alone, "x");
+        measurements.add("cluster.round_trip_over_alone", run.round_trip_over_alone, "x");
+        measurements.add("cluster.failover_gap_ms", run.gap.as_secs_f64() * 1e3, "ms");
         Ok(())
     }
 
     /// The scenario `bare-log`. It runs for as long as a publish scenario.
-    fn bare_log(&self, figures: &mut Figures) -> Result<(), Failure> {
+    fn bare_log(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         let Launch { cores, directory, disk_delay, .. } = &self.launch;
         let Load { payload_bytes, window, until, .. } = self.load;
         let run = Probe::new(directory, payload_bytes, *disk_delay)
             .and_then(|log| bare_log::run(*cores, log, payload_bytes, window, until));
         let run = run
             .map_err(|error| Failure::failed(format!("cannot measure a log over TCP: {error}")))?;
-        figures.add_beside(BARE_LOG, run.per_second(), "msg/s", &[&self.machine_figure()]);
-        figures.add("bare_log.mean_batch", run.mean_batch(), "msg");
+        measurements.add_beside(
+            BARE_LOG,
+            run.per_second(),
+            "msg/s",
+            &[&self.machine_measurement()],
+        );
+        measurements.add("bare_log.mean_batch", run.mean_batch(), "msg");
         Ok(())
     }
 
     /// The scenario `sizes`. Each size has its own broker, so that no backlog carries over.
-    async fn sizes(&self, figures: &mut Figures) -> Result<(), Failure> {
+    async fn sizes(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         const DISK: &str = "machine.write.bytes_per_s";
         let contract = self.contracts.contains(&true);
         for bytes in SIZES {
@@ -555,12 +567,12 @@ impl Bench {
                 .launch
                 .cores
                 .on_the_brokers(|| machine::sequential_write(directory, *disk_delay, MACHINE_TIME));
-            figures.add(DISK, write.map_err(machine_failure)?, "B/s");
+            measurements.add(DISK, write.map_err(machine_failure)?, "B/s");
             let sample = Sample::new(bytes)?;
             let broker = self.broker(&self.launch.durability).await?;
             let run = publish::run(&broker.target, &self.load, &sample, contract).await?;
-            figures.add(format!("sizes.{bytes}.per_s"), run.per_second(), "msg/s");
-            figures.add_beside(
+            measurements.add(format!("sizes.{bytes}.per_s"), run.per_second(), "msg/s");
+            measurements.add_beside(
                 format!("sizes.{bytes}.bytes_per_s"),
                 run.per_second() * bytes as f64,
                 "B/s",
@@ -570,18 +582,18 @@ impl Bench {
         Ok(())
     }
 
-    async fn stalls(&self, figures: &mut Figures) -> Result<(), Failure> {
+    async fn stalls(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         for stall in stalls::run(&self.launch, self.stall_sizes()).await? {
             let name = format!("stalls.{}", stall.during);
-            figures.add(format!("{name}.worst_ms"), stall.worst_ms(), "ms");
-            figures.add(format!("{name}.p99_ms"), stall.waits.percentile_us(99.0) / 1e3, "ms");
+            measurements.add(format!("{name}.worst_ms"), stall.worst_ms(), "ms");
+            measurements.add(format!("{name}.p99_ms"), stall.waits.percentile_us(99.0) / 1e3, "ms");
         }
         Ok(())
     }
 
-    async fn checkpoint(&self, figures: &mut Figures) -> Result<(), Failure> {
+    async fn checkpoint(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         for stall in stalls::of_changed_queues(&self.launch, self.stall_sizes()).await? {
-            figures.add("checkpoint.worst_ms", stall.worst_ms(), "ms");
+            measurements.add("checkpoint.worst_ms", stall.worst_ms(), "ms");
         }
         Ok(())
     }
@@ -594,7 +606,7 @@ impl Bench {
     }
 
     /// Returns the name of the append baseline with the largest batch that fits in the window.
-    fn machine_figure(&self) -> String {
+    fn machine_measurement(&self) -> String {
         let batch = BATCHES.iter().rev().find(|batch| **batch <= self.load.window);
         format!("machine.append_{}.per_s", batch.unwrap_or(&BATCHES[0]))
     }
@@ -606,18 +618,24 @@ pub(crate) fn contract_word(contract: bool) -> &'static str {
 
 /// Adds p50, p99 and p99.9. p50 is compared with the machine baselines; with a rate, p50 and p99
 /// are compared with appends at that rate.
-pub(crate) fn add_latency(figures: &mut Figures, name: &str, latency: &Latency, beside: &[&str]) {
-    let at_rate = ["p50_us", "p99_us"].map(|figure| format!("{}.{figure}", machine::AT_RATE));
-    let [p50, p99] = at_rate.each_ref().map(|figure| {
-        if beside.contains(&ONE_APPEND) { vec![figure.as_str()] } else { Vec::new() }
+pub(crate) fn add_latency(
+    measurements: &mut Measurements,
+    name: &str,
+    latency: &Latency,
+    beside: &[&str],
+) {
+    let at_rate =
+        ["p50_us", "p99_us"].map(|measurement| format!("{}.{measurement}", machine::AT_RATE));
+    let [p50, p99] = at_rate.each_ref().map(|measurement| {
+        if beside.contains(&ONE_APPEND) { vec![measurement.as_str()] } else { Vec::new() }
     });
-    figures.add_beside(
+    measurements.add_beside(
         format!("{name}.p50_us"),
         latency.p50_us(),
         "us",
         &[beside, &p50[..]].concat(),
     );
-    figures.add_beside(format!("{name}.p99_us"), latency.percentile_us(99.0), "us", &p99);
-    figures.add(format!("{name}.p999_us"), latency.percentile_us(99.9), "us");
-    figures.add(format!("{name}.messages"), latency.count() as f64, "msg");
+    measurements.add_beside(format!("{name}.p99_us"), latency.percentile_us(99.0), "us", &p99);
+    measurements.add(format!("{name}.p999_us"), latency.percentile_us(99.9), "us");
+    measurements.add(format!("{name}.messages"), latency.count() as f64, "msg");
 }

@@ -12,9 +12,9 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::figure::Figures;
 use crate::http_client::{HttpClient, Request};
 use crate::load::{Load, Pace};
+use crate::measurement::Measurements;
 use crate::pairs::{PAIRS, median, order, short};
 use crate::process::BrokerProcess;
 use crate::scenario::Bench;
@@ -37,7 +37,7 @@ enum Api {
 }
 
 impl Bench {
-    pub(crate) async fn sqs(&self, figures: &mut Figures) -> Result<(), Failure> {
+    pub(crate) async fn sqs(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         let broker = BrokerProcess::start_with(&self.launch, vec!["--sqs-port=0".to_owned()])?;
         let target = Target::of(&broker);
         let load = short(&self.load);
@@ -54,11 +54,11 @@ impl Bench {
                 })?;
             }
             let [rest, sqs] = rates;
-            figures.add("sqs.rest.per_s", rest, "msg/s");
-            figures.add("sqs.per_s", sqs, "msg/s");
+            measurements.add("sqs.rest.per_s", rest, "msg/s");
+            measurements.add("sqs.per_s", sqs, "msg/s");
             ratios.push(sqs / rest);
         }
-        figures.add("sqs.over_rest", median(ratios), "x");
+        measurements.add("sqs.over_rest", median(ratios), "x");
         Ok(())
     }
 }

@@ -5,8 +5,8 @@ use std::time::Instant;
 use qwerq::{MessageId, Stage};
 
 use crate::dedup::Extra;
-use crate::figure::Figures;
 use crate::load::Load;
+use crate::measurement::Measurements;
 use crate::pairs::median;
 use crate::process::BrokerProcess;
 use crate::scenario::Bench;
@@ -18,7 +18,7 @@ const POLLS: usize = 101;
 
 impl Bench {
     /// The scenario `status`. It asks for the oldest message, which a search reaches last.
-    pub(crate) async fn status(&self, figures: &mut Figures) -> Result<(), Failure> {
+    pub(crate) async fn status(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         for (name, extra) in [("delayed", Some(Extra::RandomDelay)), ("backlog", None)] {
             let mut broker = BrokerProcess::start(&self.launch)?;
             let target = Target::of(&broker);
@@ -27,15 +27,20 @@ impl Bench {
             let queue = load.queue_names().remove(0);
             load.prepare(&target, &self.sample, false).await?;
             let id = target.connect(1).await?.publish(&queue, self.sample.message()).await?.id;
-            figures.add("status.alone_ms", median(poll(&target, &queue, id).await?), "ms");
+            measurements.add("status.alone_ms", median(poll(&target, &queue, id).await?), "ms");
 
             self.store(&target, &load).await?;
             let beside = median(poll(&target, &queue, id).await?);
-            figures.add_beside(format!("status.{name}_ms"), beside, "ms", &["status.alone_ms"]);
+            measurements.add_beside(
+                format!("status.{name}_ms"),
+                beside,
+                "ms",
+                &["status.alone_ms"],
+            );
 
             broker.crash_and_restart()?;
             let first = poll(&Target::of(&broker), &queue, id).await?[0];
-            figures.add(format!("status.{name}.first_after_restart_ms"), first, "ms");
+            measurements.add(format!("status.{name}.first_after_restart_ms"), first, "ms");
         }
         Ok(())
     }

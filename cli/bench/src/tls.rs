@@ -13,9 +13,9 @@ use qwerq_tls::{Trust, server_name};
 use rustls::client::Resumption;
 use rustls::{ClientConfig, ClientConnection};
 
-use crate::figure::Figures;
 use crate::latency::Latency;
 use crate::load::{Load, Sample};
+use crate::measurement::Measurements;
 use crate::pairs::{PAIRS, median, order, short};
 use crate::process::{BrokerProcess, Launch};
 use crate::scenario::Bench;
@@ -34,7 +34,7 @@ const WATCHED: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(1);
 
 impl Bench {
-    pub(crate) async fn tls(&self, figures: &mut Figures) -> Result<(), Failure> {
+    pub(crate) async fn tls(&self, measurements: &mut Measurements) -> Result<(), Failure> {
         let contract = self.contracts.contains(&true);
         let mut brokers = Brokers::start(&self.launch)?;
         let load = short(&self.load);
@@ -48,7 +48,7 @@ impl Bench {
             }
             ratios.push(rates[1] / rates[0]);
         }
-        figures.add("tls.publish_over_plain", median(ratios), "x");
+        measurements.add("tls.publish_over_plain", median(ratios), "x");
 
         // Disk latency would hide the remaining differences.
         brokers.restart_with("none")?;
@@ -64,16 +64,16 @@ impl Bench {
             }
             more.push(p50_us[1] - p50_us[0]);
         }
-        figures.add("tls.latency.p50_more_us", median(more), "us");
+        measurements.add("tls.latency.p50_more_us", median(more), "us");
 
         let target = brokers.target(true);
         let alone = waits(&target, &self.sample).await?;
         let handshakes = Handshakes::begin(&target)?;
         let beside = waits(&target, &self.sample).await?;
-        figures.add("tls.handshakes.per_s", handshakes.per_second(), "1/s");
+        measurements.add("tls.handshakes.per_s", handshakes.per_second(), "1/s");
         drop(handshakes);
-        figures.add("tls.publish_alone.p99_us", alone.percentile_us(99.0), "us");
-        figures.add_beside(
+        measurements.add("tls.publish_alone.p99_us", alone.percentile_us(99.0), "us");
+        measurements.add_beside(
             "tls.publish_beside_handshakes.p99_us",
             beside.percentile_us(99.0),
             "us",

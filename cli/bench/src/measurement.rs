@@ -24,7 +24,7 @@ struct Measured {
 
 /// A measurement as it is reported.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-struct Figure<'a> {
+struct Measurement<'a> {
     /// Such as `publish.contract.per_s`.
     name: &'a str,
     /// The median, if it was measured more than once.
@@ -36,11 +36,11 @@ struct Figure<'a> {
 
 /// All measurements of a run, in the order in which they were first measured.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Figures {
+pub(crate) struct Measurements {
     all: Vec<Measured>,
 }
 
-impl Figures {
+impl Measurements {
     pub(crate) fn add(&mut self, name: impl Into<String>, value: f64, unit: &'static str) {
         self.add_beside(name, value, unit, &[]);
     }
@@ -61,8 +61,8 @@ impl Figures {
         others: &[&str],
     ) {
         let name = name.into();
-        match self.all.iter_mut().find(|figure| figure.name == name) {
-            Some(figure) => figure.values.push(value),
+        match self.all.iter_mut().find(|measurement| measurement.name == name) {
+            Some(measurement) => measurement.values.push(value),
             None => {
                 let beside = others.iter().map(|other| (*other).to_owned()).collect();
                 self.all.push(Measured { name, values: vec![value], unit, beside });
@@ -71,10 +71,10 @@ impl Figures {
     }
 
     pub(crate) fn value(&self, name: &str) -> Option<f64> {
-        self.all.iter().find(|figure| figure.name == name).map(Measured::value)
+        self.all.iter().find(|measurement| measurement.name == name).map(Measured::value)
     }
 
-    fn figures(&self) -> impl Iterator<Item = Figure<'_>> {
+    fn measurements(&self) -> impl Iterator<Item = Measurement<'_>> {
         self.all.iter().map(|measured| {
             let value = measured.value();
             let ratio = |other: &'_ String| Some(value / self.value(other)?);
@@ -83,25 +83,28 @@ impl Figures {
                 .iter()
                 .filter_map(|other| Some((other.as_str(), ratio(other)?)))
                 .collect();
-            Figure { name: &measured.name, value, unit: measured.unit, ratios }
+            Measurement { name: &measured.name, value, unit: measured.unit, ratios }
         })
     }
 
     /// Prints one JSON object per line.
     pub(crate) fn print_json(&self, output: &mut Output) -> Result<(), Failure> {
-        self.figures().try_for_each(|figure| output.json(&figure))
+        self.measurements().try_for_each(|measurement| output.json(&measurement))
     }
 
     pub(crate) fn print_table(&self, output: &mut Output) -> Result<(), Failure> {
         let mut table = Table::new(&["FIGURE", ">VALUE", "UNIT", "BESIDE"])
             .giving_way(&[("BESIDE", Way::KeepStart(16)), ("BESIDE", Way::Out)]);
-        for figure in self.figures() {
-            let beside: Vec<String> =
-                figure.ratios.iter().map(|(name, ratio)| format!("{ratio:.2} x {name}")).collect();
+        for measurement in self.measurements() {
+            let beside: Vec<String> = measurement
+                .ratios
+                .iter()
+                .map(|(name, ratio)| format!("{ratio:.2} x {name}"))
+                .collect();
             table.row(vec![
-                figure.name.to_owned(),
-                readable(figure.value),
-                figure.unit.to_owned(),
+                measurement.name.to_owned(),
+                readable(measurement.value),
+                measurement.unit.to_owned(),
                 beside.join(", "),
             ]);
         }
@@ -138,14 +141,14 @@ mod tests {
 
     #[test]
     fn figures_stand_beside_what_was_measured() {
-        let mut figures = Figures::default();
-        figures.add("machine.append_1024.per_s", 3_000_000.0, "msg/s");
+        let mut measurements = Measurements::default();
+        measurements.add("machine.append_1024.per_s", 3_000_000.0, "msg/s");
         let beside = ["machine.append_1024.per_s", "absent"];
-        figures.add_beside("publish.contract.per_s", 600_000.0, "msg/s", &beside);
+        measurements.add_beside("publish.contract.per_s", 600_000.0, "msg/s", &beside);
         // The machine is measured repeatedly, and the median is used.
-        figures.add("machine.append_1024.per_s", 9_000_000.0, "msg/s");
-        figures.add("machine.append_1024.per_s", 2_900_000.0, "msg/s");
-        let all: Vec<_> = figures.figures().collect();
+        measurements.add("machine.append_1024.per_s", 9_000_000.0, "msg/s");
+        measurements.add("machine.append_1024.per_s", 2_900_000.0, "msg/s");
+        let all: Vec<_> = measurements.measurements().collect();
         assert_eq!((all.len(), all[1].ratios.len()), (2, 1));
         assert!((all[1].ratios["machine.append_1024.per_s"] - 0.2).abs() < 1e-9);
     }
