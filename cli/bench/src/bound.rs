@@ -23,6 +23,7 @@ pub(crate) struct Bounds {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Bound {
+    #[serde(rename = "figure")]
     measurement: String,
     at_least: Option<f64>,
     at_most: Option<f64>,
