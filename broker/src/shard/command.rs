@@ -22,38 +22,38 @@ use qwerq_contracts::{Contract, FilterConflict};
 
 use super::queries::Query;
 
-/// A publish whose payloads were checked by the connection that brought it.
+/// A publish whose payloads the receiving connection has already validated.
 #[derive(Debug)]
 pub struct PublishCommand {
-    /// Who asked.
+    /// The connection and request to reply to.
     pub requester: Requester,
     /// The request.
     pub publish: wire::Publish,
-    /// Its place in the window and in memory; none: it takes none.
+    /// Its share of the publish window and of the memory budget, or `None` if it needs none.
     pub place: Option<PublishPermit>,
-    /// Version of the contract that the payloads keep; 0: the queue had none.
+    /// The contract version that the payloads were validated against, or 0 if the queue had none.
     pub schema_version: u32,
     /// The version of each item, overriding `schema_version`. Empty unless an item names its own
     /// contract.
     pub item_versions: Vec<u32>,
-    /// The publisher's fingerprint is unknown; the active version checked.
+    /// Whether the publisher's fingerprint is unknown, so that the active version was used.
     pub contract_unknown: bool,
-    /// Items that break the contract, by position.
+    /// The items that violate the contract, by position.
     pub violations: Vec<(usize, wire::Error)>,
-    /// What the value rules have added to that.
+    /// The outcome of evaluating the value rules.
     pub rules: RulesChecked,
-    /// `None`: the connection saw no `lane_by`.
+    /// The lanes read from the payloads, or `None` if the connection saw no `lane_by`.
     pub lanes: Option<FieldLanes>,
-    /// When it arrived.
+    /// When the request arrived.
     pub received: Instant,
-    /// Items whose publisher records a trace, if traces are on.
+    /// The items whose publisher records a trace, if tracing is enabled.
     pub traced: Vec<Traced>,
-    /// It creates its queue, if the settings allow that.
+    /// Whether the publish may create its queue, provided that the settings allow it.
     pub may_create: bool,
 }
 
 impl PublishCommand {
-    /// A publish of which nothing is checked yet.
+    /// Returns a publish that has not been validated yet.
     #[inline]
     pub(crate) fn new(
         requester: Requester,
@@ -102,32 +102,32 @@ impl PublishCommand {
     }
 }
 
-/// A message of a publish whose trace is recorded.
+/// A traced message of a publish.
 #[derive(Debug, Clone)]
 pub struct Traced {
-    /// Which item of the publish.
+    /// The item's position in the publish.
     pub(crate) at: usize,
     /// The publisher's span.
     pub(crate) parent: Context,
-    /// When its payload was checked, from and to; `None`: it was not.
+    /// The start and end of the payload's validation, or `None` if it was not validated.
     pub(crate) checked: Option<(Instant, Instant)>,
 }
 
-/// How a fetch with receipts differs from others.
+/// The options of a fetch with receipts.
 #[derive(Debug, Clone, Copy)]
 pub struct WithReceipts {
-    /// It takes runs of ordering keys.
+    /// Whether the fetch takes runs of consecutive messages with the same ordering key.
     pub runs: bool,
-    /// Its leases end at once.
+    /// Whether its leases end immediately.
     pub hides_nothing: bool,
 }
 
-/// What a connection has found by the value rules of a queue.
+/// The outcome of a connection's evaluation of a queue's value rules.
 #[derive(Debug, Default)]
 pub struct RulesChecked {
-    /// The version whose rules it has enforced. `None`: it has enforced none.
+    /// The version whose rules were enforced, or `None` if no rules were.
     pub enforced_by: Option<Arc<ContractVersion>>,
-    /// Items that break a rule of which the queue only warns, by position.
+    /// The items that violate a rule which the queue only warns about, by position.
     pub warnings: Vec<(usize, wire::Error)>,
 }
 
@@ -140,39 +140,39 @@ pub struct FieldLanes {
     pub lanes: Vec<String>,
 }
 
-/// A contract that was compiled and wants to become a queue's.
+/// A request to register a compiled contract for a queue.
 #[derive(Debug)]
 pub struct RegisterCommand {
-    /// Who asked.
+    /// The connection and request to reply to.
     pub requester: Requester,
     /// The queue.
     pub queue: String,
     /// The compiled contract.
     pub contract: Arc<Contract>,
-    /// Source files, when given.
+    /// The source files, if the request included them.
     pub sources: Arc<Vec<wire::SourceFile>>,
-    /// Register although it breaks the queue's rule.
+    /// Whether to register the contract even if it breaks the queue's compatibility rule.
     pub force: bool,
-    /// Only check.
+    /// Whether to check the contract without registering it.
     pub dry_run: bool,
-    /// The queue's new option `rules`. `None`: it stays.
+    /// The new value of the queue's `rules` option, or `None` to keep it.
     pub rules: Option<Rules>,
-    /// Whom a break must hit to refuse it.
+    /// The clients that a breaking change must affect to be refused.
     pub protected: Protected,
-    /// What is known of its compatibility.
+    /// The progress of the compatibility check.
     pub check: Check,
 }
 
-/// A known version that wants to become the active one.
+/// A request to activate a registered version.
 #[derive(Debug)]
 pub struct ActivateCommand {
-    /// Who asked.
+    /// The connection and request to reply to.
     pub requester: Requester,
     /// The request.
     pub select: wire::SchemaSelect,
-    /// Whom a break must hit to refuse it.
+    /// The clients that a breaking change must affect to be refused.
     pub protected: Protected,
-    /// What is known of its compatibility.
+    /// The progress of the compatibility check.
     pub check: Check,
 }
 
@@ -190,10 +190,10 @@ pub enum Protected {
 }
 
 impl Protected {
-    /// Reads `compatibility_for` of a request.
+    /// Parses the `compatibility_for` field of a request.
     ///
     /// # Errors
-    /// When it is another word.
+    /// When the value is unknown.
     pub fn of_request(word: &str) -> Result<Protected, wire::Error> {
         match word {
             "" | "everybody" => Ok(Protected::Everybody),
@@ -206,77 +206,80 @@ impl Protected {
     }
 }
 
-/// For each filter of a queue's groups: why it cannot go on under a version, if it cannot.
+/// Maps each filter of a queue's groups to its conflict with a version, if it has one.
 pub type FilterErrors = std::collections::HashMap<Arc<str>, Option<FilterConflict>>;
 
-/// The compatibility check of a command, as far as it has come.
+/// The progress of a command's compatibility check.
 #[derive(Debug, Default)]
 pub struct Check {
     /// The result of the comparison, if there was one.
     pub verdict: Option<Verdict>,
-    /// The shard sends here what the connection must compare first. If it drops the sender instead,
-    /// it has answered the request.
+    /// The shard sends the versions that the connection must compare first through this channel. If
+    /// it drops the sender instead, it has answered the request.
     pub wanted: Option<oneshot::Sender<Box<Compare>>>,
-    /// The filters that the connection has compiled under the version.
+    /// The results of compiling the groups' filters against the version.
     pub filters: Arc<FilterErrors>,
 }
 
-/// What is to be compared.
+/// The input of a compatibility comparison.
 #[derive(Debug)]
 pub struct Compare {
-    /// The candidate, unless the connection has it.
+    /// The candidate, unless the connection already has it.
     pub candidate: Option<Candidate>,
     /// The versions that it is compared with.
     pub bases: Vec<Candidate>,
-    /// Clients that read one of them.
+    /// The clients that read one of these versions.
     pub readers: Vec<Reader>,
 }
 
-/// What a shard is asked to do.
+/// A command to the shard.
 pub enum Command {
-    /// A connection has said HELLO.
+    /// A connection has completed its HELLO.
     Opened {
         /// The connection.
         session: SessionId,
-        /// Where its frames go.
+        /// The outbox for its frames.
         outbox: Arc<Outbox>,
-        /// Who asks.
+        /// The authenticated caller.
         caller: Arc<Caller>,
-        /// What the client calls itself.
+        /// The name that the client reports.
         client: Excerpt,
-        /// The version that it gives itself; empty: none.
+        /// The version that the client reports. May be empty.
         client_version: Excerpt,
-        /// It wants an event when a contract changes.
+        /// Whether the client wants an event when a contract changes.
         schema_events: bool,
-        /// It only sends requests about the cluster, which any node answers.
+        /// Whether it only sends requests about the cluster, which any node can answer.
         any_node: bool,
     },
-    /// A connection is gone.
+    /// A connection has closed.
     Closed {
         /// The connection.
         session: SessionId,
-        /// The broker closed it, so its leases do not count as attempts. A client that leaves in
-        /// order has unsubscribed before. The shard cannot tell it from a client that was killed.
+        /// Whether the broker closed it, in which case its leases do not count as attempts. A
+        /// client that disconnects cleanly unsubscribes first; otherwise the shard cannot
+        /// distinguish it from a client that was killed.
         graceful: bool,
     },
     /// The client has sent or read something.
     Heartbeat(SessionId),
-    /// The broker does not read from the connection for now, since there is no room for what it
-    /// sends or asks for.
+    /// The broker has paused reading from the connection, because there is no memory for its
+    /// requests or their replies.
     Unheard(SessionId),
-    /// The broker reads from it again.
+    /// The broker has resumed reading from the connection.
     Listening(SessionId),
-    /// The shard drops the sender when it reaches this command. So a connection learns that its
-    /// earlier commands are handled. The mark of a session waits behind that session's commands.
+    /// A barrier. The shard drops the sender when it reaches this command, which shows a connection
+    /// that its earlier commands have been handled. A mark with a session waits behind that
+    /// session's commands.
     Mark(Option<SessionId>, oneshot::Sender<()>),
-    /// A request whose answer may be large. It waits until there is room for the answer; when the
-    /// answer is made, the sender is dropped.
+    /// A request whose reply may be large. It waits until there is memory for the reply. The sender
+    /// is dropped once the reply is built.
     LargeReply(Requester, Box<Operation>, oneshot::Sender<()>),
-    /// A frame that the connection has made itself and that must keep its place among the replies.
+    /// A reply that the connection encoded itself, and that must keep its place among the other
+    /// replies.
     Reply {
         /// The connection.
         session: SessionId,
-        /// Whole frames.
+        /// Complete, encoded frames.
         frames: Vec<u8>,
     },
     /// PROGRESS.
@@ -299,7 +302,7 @@ pub enum Command {
     Unsubscribe(Requester, wire::Unsubscribe),
     /// ACK, NACK, REJECT, RELEASE or EXTEND_VISIBILITY.
     Settle(Requester, Opcode, wire::Settle),
-    /// A request that the connection passes on as it is.
+    /// A request that the connection forwards unchanged.
     Operation(Requester, Box<Operation>),
     /// A change outside of the shard that belongs in the audit trail.
     Audited(Arc<Caller>, Box<wire::AuditRecord>),
@@ -311,31 +314,31 @@ pub enum Command {
     Query(Query),
     /// A spare segment was written.
     Spare(Result<Spare<<DiskFiles as Files>::File>, JournalError>),
-    /// What was appended so far is on the disk; then the checkpoint may be written.
+    /// Everything appended so far has been synced, so the checkpoint, if any, can be written.
     Synced(Result<Synced, JournalError>, Option<Box<Checkpoint>>),
     /// A checkpoint has ended.
     Checkpointed(Result<Checkpointed, StoreError>),
-    /// The thread of costly filters has judged a message of this queue.
+    /// The thread for expensive filters has evaluated a message of this queue.
     Judged(qwerq_core::QueueId),
-    /// The store has noted this format, or has failed to.
+    /// The store has recorded this format, or has failed to.
     FormatNoted(qwerq_core::Format),
     /// These stored messages of a queue can be read without waiting for the disk.
     Prefetched(qwerq_core::QueueId, super::storage::prefetch::Prefetched),
-    /// Something is committed: by the cluster, or a batch that was in flight.
+    /// The cluster has committed an entry, or the sync of a batch in flight has finished.
     Committed,
     /// Stop deliveries before a shutdown. The shard drops the sender when it has drained.
     Drain(oneshot::Sender<()>),
-    /// Commit what there is and end.
+    /// Commit the pending entries and stop.
     Stop,
 }
 
 impl Command {
-    /// The command of an operation.
+    /// Wraps an operation in a command.
     pub(crate) fn operation(requester: Requester, operation: Operation) -> Command {
         Command::Operation(requester, Box::new(operation))
     }
 
-    /// Who waits for an answer, if somebody does.
+    /// Returns the requester that waits for a reply, if any.
     pub(super) fn requester(&self) -> Option<Requester> {
         match self {
             Command::Publish(command) => Some(command.requester),
@@ -373,7 +376,7 @@ impl Command {
         }
     }
 
-    /// The connection that sent it, if one did.
+    /// Returns the connection that sent the command, if any.
     #[must_use]
     pub fn session(&self) -> Option<SessionId> {
         match self {
@@ -392,8 +395,8 @@ impl Command {
         }
     }
 
-    /// Whether it must keep its place behind what its connection sent before: publishes, cancels,
-    /// and what is answered in order.
+    /// Whether the command must not overtake earlier commands of its connection. This applies to
+    /// publishes, cancels, and requests that are answered in order.
     #[must_use]
     pub fn is_in_order(&self) -> bool {
         match self {
@@ -413,27 +416,28 @@ impl Command {
 pub struct ConsumerInfo {
     /// The connection.
     pub session: SessionId,
-    /// What its client calls itself.
+    /// The name that its client reports.
     pub client: String,
-    /// The client's number of the subscription; `None`: a fetch that waits.
+    /// The client's number for the subscription, or `None` for a waiting fetch.
     pub subscription: Option<u32>,
     /// The queue.
     pub queue: String,
-    /// The group; `None`: it reads without one.
+    /// The group, or `None` for a reader without one.
     pub group: Option<String>,
-    /// Messages that it may hold; of a reader, what is left of its last grant.
+    /// The maximum number of messages that it may hold. For a reader, its remaining credit.
     pub prefetch: u32,
-    /// The same in bytes.
+    /// The same limit in bytes.
     pub prefetch_bytes: u64,
-    /// Messages that it works on at once; of a reader 0.
+    /// The number of messages that it processes at once, or 0 for a reader.
     pub concurrency: u32,
-    /// Messages that it holds.
+    /// The number of messages that it holds.
     pub in_flight: u32,
-    /// A lease of it expired, so it gets nothing until its connection shows a sign of life.
+    /// Whether one of its leases expired, so that it receives nothing until its connection is
+    /// active again.
     pub silent: bool,
-    /// The mean time from delivery to settlement of its recent messages. `None`: it has settled
-    /// none.
+    /// The mean time from delivery to settlement of its recent messages, or `None` if it has
+    /// settled none.
     pub settlement_ms: Option<u64>,
-    /// The same without the wait in its prefetch: the estimated time of its handler.
+    /// The estimated handler time: the settlement time minus the wait in the prefetch buffer.
     pub handler_ms: Option<u64>,
 }

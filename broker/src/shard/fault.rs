@@ -13,7 +13,7 @@ pub enum Fault {
     /// The store failed.
     #[error("the store failed")]
     Store(#[from] StoreError),
-    /// A stored contract does not compile any more.
+    /// A stored contract no longer compiles.
     #[error(
         "the stored contract of queue `{queue}`, version {version}, does not compile: {reason}"
     )]
@@ -22,18 +22,18 @@ pub enum Fault {
         queue: String,
         /// The version.
         version: u32,
-        /// What the compiler says.
+        /// The compiler's error.
         reason: String,
     },
-    /// The system refused something.
+    /// An operating system call failed.
     #[error("{action} failed")]
     Io {
-        /// What was tried.
+        /// The action that failed.
         action: String,
         /// Why it failed.
         source: std::io::Error,
     },
-    /// A stored message is damaged on the disk of the node that leads. The other nodes have it.
+    /// A stored message is damaged on the leader's disk. The other nodes have a copy.
     #[error(
         "message {seq} of queue `{queue}` is damaged on this node's disk ({damage}); another node \
          leads now. Check the disk, and replace this node: docs/operations/clustering.md"
@@ -58,11 +58,11 @@ pub enum Fault {
         /// Its index.
         index: u64,
     },
-    /// The shard cannot start again: after a snapshot from the cluster, or after the other nodes
-    /// have said whether a cluster exists.
+    /// The shard failed to restart after it received a snapshot, or after it learned from the other
+    /// nodes whether a cluster exists.
     #[error("the node cannot go on with its data directory")]
     Restart(#[source] Box<super::StartError>),
-    /// This node does not lead any more. The shard handles this itself, so no caller sees it.
+    /// This node is no longer the leader. The shard handles this itself, so no caller sees it.
     #[error("this node does not lead any more")]
     Deposed,
 }

@@ -1,7 +1,8 @@
-//! [`FindField`]: the value by which a queue's messages are found. It is in the field that `find_by` names, or else it is the ordering key.
+//! [`FindField`]: the value by which a queue's messages are found. It is the field that `find_by`
+//! names, or else the ordering key.
 //!
-//! Whoever stores a message takes its hashes from here, and `inspect/find/` verifies a candidate
-//! with the same code. A message without the field is never refused.
+//! All code that stores a message gets its hashes from here, and `inspect/find/` verifies a
+//! candidate with the same code. A message without the field is never refused.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -13,12 +14,12 @@ use qwerq_proto::FIND_VALUE_BYTES_MAX;
 
 use super::Parts;
 
-/// The field of one queue, as it is now.
+/// A queue's current `find_by` field, with the contract needed to read it.
 #[derive(Debug)]
 pub(super) struct FindField(Option<(Box<str>, Arc<QueueContract>)>);
 
 impl FindField {
-    /// A queue that was created with `find_by` has no field until it has a contract.
+    /// Returns the field of `queue`. A queue with `find_by` has no field until it has a contract.
     pub(super) fn of(parts: &Parts, queue: &Queue) -> FindField {
         let path = queue.options.find_by.as_str();
         let contract = if path.is_empty() { None } else { parts.registry.get(&queue.name) };
@@ -29,20 +30,20 @@ impl FindField {
         )
     }
 
-    /// The same if the queue hashes its new messages. Other queues keep their old format.
+    /// Returns the field if the queue hashes its new messages. Other queues keep their old format.
     #[inline]
     pub(super) fn if_hashing(parts: &Parts, queue: &Queue) -> Option<FindField> {
         (queue.keeps_records() || !queue.options.find_by.is_empty())
             .then(|| FindField::of(parts, queue))
     }
 
-    /// Its path. Empty: the ordering key is the value.
+    /// Returns the field's path, which is empty if the ordering key is used.
     pub(super) fn source(&self) -> &str {
         self.0.as_ref().map_or("", |(path, _)| path)
     }
 
-    /// What a payload has in the field if a person means `text`, such as the number of an enum's
-    /// value. `None`: no payload has that.
+    /// Converts user input to the value that a payload would contain, such as an enum name to its
+    /// number. Returns `None` if no payload can have that value.
     pub(super) fn value_named(&self, text: &str) -> Option<String> {
         let (path, contract) = self.0.as_ref()?;
         contract
@@ -54,13 +55,13 @@ impl FindField {
             .filter(|value| !value.is_empty())
     }
 
-    /// The value in a payload that `version` has accepted. `None`: it has none.
+    /// Reads the value from a payload of `version`. Returns `None` if it is missing or empty.
     fn read(&self, version: u32, payload: &[u8]) -> Option<String> {
         let (path, contract) = self.0.as_ref()?;
         Some(contract.field(version, path)?.value(payload)).filter(|value| !value.is_empty())
     }
 
-    /// The value in a stored message or a record, which has these hashes.
+    /// Reads the value from a stored message or record that has these hashes.
     pub(super) fn value_in<'a>(
         &self,
         fields: Fields<'a>,
@@ -103,13 +104,13 @@ impl FindField {
     }
 }
 
-/// The hashes of a stored form that goes into `queue`, or among its dead letters.
+/// Returns the hashes of a stored message that moves into `queue` or its dead letter queue.
 pub(super) fn hashes_in(parts: &Parts, queue: &Queue, stored: &[u8]) -> FindHashes {
     FindField::if_hashing(parts, queue).map_or(FindHashes::NONE, |field| field.hashes_of(stored))
 }
 
-/// The hashes of the record of a message that has the hashes `known`. A record that leaves out the
-/// payload gets the value itself.
+/// Returns the hashes for the record of a message with the hashes `known`. If the record omits the
+/// payload, the value itself is appended to `record`.
 #[inline]
 pub(super) fn complete_record(
     parts: &Parts,

@@ -17,9 +17,9 @@ use super::{Command, Parts, Shard};
 use crate::store::Store;
 
 impl Shard {
-    /// Tells the store and the cluster which format the state needs. The reply to the first use
-    /// waits for the store: the doctor of an older version would take the entry for damage, unless
-    /// the store says that it is too new.
+    /// Reports the format that the state needs to the store and the cluster. The reply to a
+    /// format's first use waits for the store: the doctor of an older version would mistake the
+    /// entry for damage, unless the store is marked as too new.
     pub(super) fn note_format(&mut self) {
         let format = self.state.format();
         if let Some(in_cluster) = &self.in_cluster {
@@ -73,25 +73,26 @@ impl Shard {
         }
     }
 
-    /// The note is written. The replies that have waited for it leave at the end of the turn.
+    /// Called when the store has recorded `format`. The replies that waited for it are sent at the
+    /// end of the turn.
     pub(super) fn format_noted(&mut self, format: Format) {
         self.sessions.format_noted(format);
     }
 }
 
-/// What the store was told of formats.
+/// The progress of recording the data format in the store.
 #[derive(Default)]
 pub(super) struct Note {
-    /// The newest one.
+    /// The newest format that the store was asked to record.
     format: Format,
-    /// The threads that write notes: one for each format at most. The store's write lock may be a
-    /// checkpoint's.
+    /// The threads that record a format, at most one per format. They are needed because a
+    /// checkpoint may hold the store's write lock.
     threads: Vec<JoinHandle<()>>,
 }
 
 impl Drop for Note {
     fn drop(&mut self) {
-        // They hold the store, which the next shard opens. One that panicked has said so.
+        // The threads hold the store, which the next shard opens. A panic has already been logged.
         self.threads.drain(..).for_each(|thread| drop(thread.join()));
     }
 }

@@ -45,10 +45,10 @@ pub(super) struct Leader {
     pub(super) stuck_sets: StuckSets,
     pub(super) pipeline: Pipeline,
     pub(super) replies: Vec<Reply>,
-    /// For each entry that is applied but not answered yet: the sequence of its first message, or 0
-    /// if it is no Publish.
+    /// For each entry that is applied but not answered yet, the sequence number of its first
+    /// message, or 0 if it is not a Publish.
     pub(super) first_seqs: Vec<u64>,
-    /// Since when the batch holds acks that nothing waits for.
+    /// When the batch began to hold acks that nothing waits for.
     pub(super) acks_held_since: Option<Instant>,
     pub(super) waiting: Waiting,
     pub(super) jobs: Jobs,
@@ -60,7 +60,7 @@ pub(super) struct Leader {
     pub(super) fetches: Fetches,
     pub(super) filters: Filters,
     pub(super) postponed: Postponed,
-    /// More delayed messages are due than the last turn moved.
+    /// Whether more delayed messages are due than the last turn moved.
     pub(super) more_due: bool,
     pub(super) rule_time: RuleTime,
     pub(super) cursors: Cursors,
@@ -79,7 +79,7 @@ pub(super) struct Leader {
 }
 
 impl Leader {
-    /// The state of a shard that does not serve.
+    /// Returns the state of a shard that is not serving.
     pub(super) fn empty(commits: Commits) -> Leader {
         Leader {
             dispatch: Dispatch::new(&State::default(), 0),
@@ -119,7 +119,7 @@ impl Leader {
         }
     }
 
-    /// Begins to serve `state`, which has all committed entries.
+    /// Begins to serve `state`, which must include all committed entries.
     pub(super) fn begin(&mut self, state: &State, dispatch: Dispatch) {
         self.dispatch = dispatch;
         self.agenda = Agenda::new(state);

@@ -1,7 +1,7 @@
-//! Finds what a request names: a queue, a group, or a position. If it does not exist, the error
-//! tells the client what to do.
+//! Looks up the queue, group or position that a request names. If it does not exist, the error
+//! explains what to do.
 //!
-//! It only reads the state. Administration and delivery both use it.
+//! This module only reads the state. Administration and delivery both use it.
 
 use std::sync::Arc;
 
@@ -14,12 +14,12 @@ use qwerq_proto::{ErrorCode, excerpt, name, wire};
 use crate::clock::Clock;
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 
-/// A queue by name, or the error that its requester gets.
+/// Looks up a queue by name.
 pub(super) fn queue_of<'a>(state: &'a State, name: &str) -> Result<&'a Queue, wire::Error> {
     state.queue_named(name).ok_or_else(|| queue_not_found(name))
 }
 
-/// The error for a name that no queue has.
+/// Returns the error for a queue that does not exist.
 pub(crate) fn queue_not_found(name: &str) -> wire::Error {
     let name = excerpt(name);
     ErrorCode::QueueNotFound
@@ -45,7 +45,7 @@ pub(super) fn version_with<'a>(
     }
 }
 
-/// A queue and one of its groups by name, or the error that the requester gets.
+/// Looks up a queue and one of its groups by name.
 pub(super) fn group_of<'a>(
     state: &'a State,
     queue: &str,
@@ -64,7 +64,7 @@ pub(super) fn group_of<'a>(
     Ok((queue, found.id))
 }
 
-/// Where a new group begins.
+/// Returns the position at which a new group starts.
 pub(super) fn start_of(queue: &Queue, clock: &Clock, start: Option<&wire::StartAt>) -> Seq {
     match start.and_then(|start| start.at) {
         None | Some(At::Beginning(_)) => queue.first_seq(),
@@ -81,8 +81,8 @@ pub(super) fn stored_from(queue: &Queue, from: Seq) -> impl Iterator<Item = Seq>
     std::iter::successors(queue.messages().next_at(from), |seq| queue.messages().next_at(seq + 1))
 }
 
-/// The positions and sizes of the messages that a PEEK without a filter shows. It shows the first
-/// one whatever its size.
+/// Returns the positions and sizes of the messages for a PEEK without a filter. The first message
+/// is always included, whatever its size.
 pub(super) fn peeked<'a>(
     queue: &'a Queue,
     clock: &Clock,
@@ -114,7 +114,7 @@ pub(super) fn check_new_queue(given: &str) -> Result<(), wire::Error> {
     }
 }
 
-/// Checks the name of a queue or a group; `what` says which.
+/// Validates the name of a queue or group. `what` is the noun for the error.
 pub(super) fn check_name(what: &str, given: &str) -> Result<(), wire::Error> {
     if name::is_valid(given) {
         return Ok(());

@@ -1,13 +1,14 @@
-//! A shard: one state, one dispatch, one journal, one store, and the thread that owns them.
+//! The shard: one state, dispatch, journal and store, and the thread that owns them.
 //!
-//! The thread works in turns: take what has arrived, admit it into a batch, commit the batch with
-//! one sync, apply it, answer, deliver. While it waits for the disk, connections collect the next
-//! batch; that is the whole of group commit. If a batch is large or the disk is slow, the turn does
-//! not wait for the commit (`commit/pipeline/mod.rs`). Nothing leaves the shard before the commit
-//! of what it depends on. It never waits for a socket: frames go into outboxes.
+//! The thread works in turns. It takes the commands that have arrived, admits them into a batch,
+//! commits the batch with one sync, applies it, replies and delivers. While it waits for the disk,
+//! the commands of the next batch accumulate, which results in group commit. If a batch is large or
+//! the disk is slow, the turn does not wait for the commit (`commit/pipeline/mod.rs`). Nothing
+//! leaves the shard before the entries that it depends on are committed. The shard never waits for
+//! a socket: it appends frames to outboxes.
 //!
-//! See `turn` below. A message then passes through `publish/`, `commit/` and `delivery/`. A
-//! command that cannot run yet waits in `waiting.rs`, and a long request becomes a job (`jobs/`).
+//! See `turn` below. A message then passes through `publish/`, `commit/` and `delivery/`. A command
+//! that cannot run yet waits in `waiting.rs`, and a long request becomes a job (`jobs/`).
 //! docs/contributing/architecture.md lists all folders.
 
 mod admin;
@@ -97,23 +98,24 @@ pub(crate) use replication::simulated::Member;
 pub use start::StartError;
 pub(crate) use start::{Parts, Started};
 
-/// Commands taken in one turn at most, so that replies and deliveries are not put off for long.
+/// The maximum number of commands per turn, so that replies and deliveries are not delayed for
+/// long.
 const COMMANDS_PER_TURN: usize = 4_096;
 
-/// How long a turn works on what has arrived before it answers.
+/// The maximum time that a turn spends on commands before it replies.
 const TURN_TIME: Duration = Duration::from_millis(20);
 
-/// One shard.
+/// The owner of all queue state. See the module documentation.
 pub struct Shard {
-    /// What it shares with the rest of the broker. A shard that replaces this one starts with the
-    /// same parts.
+    /// The components shared with the rest of the broker. A shard that replaces this one takes them
+    /// over.
     parts: Parts,
     store: Arc<Store>,
     commands: Receiver<Command>,
     clock: Clock,
     ids: MessageIds,
     state: State,
-    /// All that ends with a leadership.
+    /// The state that is discarded when leadership ends.
     leader: Leader,
     log: Log,
     payloads: Payloads,
@@ -130,30 +132,30 @@ pub struct Shard {
     token_mark: TokenMark,
     format_note: format::Note,
     stopping: bool,
-    /// In a cluster: whether and how this shard serves.
+    /// The replication state, or `None` on a single broker.
     in_cluster: Option<Box<InCluster>>,
-    /// A snapshot from the cluster is to replace the files.
+    /// Whether a snapshot from the cluster is about to replace the data files.
     replaced: bool,
 }
 
 /// How a shard ended.
 pub(crate) enum Ended {
-    /// It was told to. Its history is still to be saved.
+    /// It was asked to stop. Its history has yet to be saved.
     Stopped(Option<Unsaved>),
-    /// A snapshot is there for it to start anew from.
+    /// It must restart from a snapshot.
     Replaced(Parts, Receiver<Command>),
 }
 
 impl Shard {
-    /// Works until told to stop.
+    /// Runs turns until the shard is asked to stop.
     ///
     /// # Errors
-    /// A [`Fault`]: the process must end, and nothing unacknowledged has been acknowledged.
+    /// A [`Fault`], after which the process must exit. Nothing uncommitted has been acknowledged.
     pub(crate) fn run(self) -> Result<Ended, Fault> {
         self.run_watched(|_| {})
     }
 
-    /// Like [`Shard::run`]; `watch` sees the shard between its turns.
+    /// Like [`Shard::run`], but calls `watch` after each turn.
     fn run_watched(mut self, mut watch: impl FnMut(&Shard)) -> Result<Ended, Fault> {
         while !self.stopping {
             match self.turn(true) {
@@ -183,12 +185,12 @@ impl Shard {
         Ok(Ended::Stopped(history))
     }
 
-    /// One turn. With `may_wait` it waits for a command until the next timer is due.
+    /// Runs one turn. If `may_wait` is set, it waits for a command until the next timer is due.
     fn turn(&mut self, may_wait: bool) -> Result<(), Fault> {
         if self.follows() {
             return self.follow(may_wait);
         }
-        // Entries that a job adds, and replies that are ready, do not wait for the next command.
+        // Do not wait for a command if a job has added entries, or replies are ready.
         let has_work = self.begin_turn()? || !self.leader.jobs.is_empty();
         self.run_timers(Stage::Start)?;
         let first = self.receive(may_wait && !has_work && self.leader.replies.is_empty());
@@ -213,7 +215,8 @@ impl Shard {
         self.run_timers(Stage::End)
     }
 
-    /// Takes the next command. With `may_wait` it waits for one until the next timer is due.
+    /// Returns the next command. If `may_wait` is set, it waits for one until the next timer is
+    /// due.
     fn receive(&mut self, may_wait: bool) -> Option<Command> {
         let arrived = self.commands.try_recv().ok();
         let has_waited = arrived.is_none();
@@ -227,7 +230,8 @@ impl Shard {
         Some(command)
     }
 
-    /// Takes what else has arrived. Returns whether it may have left some for the next turn.
+    /// Handles further commands until the batch should end. Returns whether commands may be left
+    /// for the next turn.
     fn collect(&mut self) -> Result<bool, Fault> {
         let patience = self.parts.config.batch_interval;
         let mut began = runtime::now();
@@ -321,7 +325,8 @@ impl Shard {
                 schema_events,
                 any_node: _,
             } => {
-                // The audit trail and the known clients store the name.
+                // Redact secrets, because the audit trail and the list of known clients store the
+                // name.
                 let client = qwerq_proto::excerpt(&qwerq_proto::secret::hidden(&client));
                 self.leader.clients.opened(session, &client, &client_version);
                 self.sessions.open(session, outbox, caller, client, schema_events);
@@ -386,7 +391,7 @@ impl Shard {
                 self.leader.dispatch.payloads_ready(queue);
                 self.resume(Reason::Disk(queue))?;
             }
-            // It only wakes the shard. The turn takes committed batches by itself.
+            // This only wakes the shard. Every turn picks up the committed batches.
             Command::Committed => {}
             Command::Drain(waiter) => self.drain_for_shutdown(waiter),
             Command::Stop => self.stopping = true,

@@ -15,7 +15,7 @@ use super::{Fault, Shard};
 use crate::session::local::LocalRequest;
 use crate::session::{Operation, Requester};
 
-/// A `match` over all operations. Each arm must give the type of reply that the table names.
+/// A `match` over all operations. Each arm must return the reply type that the opcode table names.
 macro_rules! handle {
     ($shard:ident, $requester:ident, $operation:ident, { $($name:ident($request:pat) => $handler:expr,)* }) => {
         match $operation {
@@ -28,7 +28,7 @@ macro_rules! handle {
 }
 
 impl Shard {
-    /// Carries out an operation and replies. An operation with a large reply may run again, so it
+    /// Runs an operation and queues its reply. An operation with a large reply may run again, so it
     /// must change nothing.
     pub(super) fn operate(
         &mut self,
@@ -129,7 +129,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Carries out a request that only a front end can make, and replies.
+    /// Runs a request that only a front end can make, and queues its reply.
     pub(super) fn execute_local(
         &mut self,
         requester: Requester,
@@ -148,7 +148,8 @@ impl Shard {
         self.respond(requester, Opcode::Done, handled).map(drop)
     }
 
-    /// SCHEMA_REGISTER or SCHEMA_ACTIVATE, whose connection has compiled the contract.
+    /// Runs a SCHEMA_REGISTER or SCHEMA_ACTIVATE whose connection has compiled the contract, and
+    /// queues its reply.
     pub(super) fn change_contract(
         &mut self,
         requester: Requester,
@@ -158,8 +159,8 @@ impl Shard {
         self.respond(requester, Opcode::SchemaResponse, handled).map(drop)
     }
 
-    /// Queues the frame for what a handler has returned: its reply under `opcode`, or ERROR.
-    /// Returns whether it was a reply.
+    /// Queues the frame for a handler's result: its reply under `opcode`, or an ERROR. Returns
+    /// whether the handler succeeded with a reply.
     fn respond(
         &mut self,
         requester: Requester,

@@ -1,5 +1,6 @@
-//! Queries: what metrics, STATUS and front ends read from the shard. A query belongs to no session,
-//! changes no durable state, and is answered at once, also by a follower. The caller checks rights.
+//! Queries, with which metrics, STATUS and front ends read from the shard. A query belongs to no
+//! session, changes no durable state, and is answered at once, even by a follower. The caller
+//! checks permissions.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -57,26 +58,26 @@ impl Query {
     }
 }
 
-/// What a query may call, besides [`Shard::stats`] and
-/// [`Shard::backlog_trends`].
+/// The methods that a query may call, besides [`Shard::stats`] and [`Shard::backlog_trends`].
 impl Shard {
-    /// The figures of one queue.
+    /// Returns the metrics of one queue.
     pub(crate) fn stats_of(&self, queue: &str) -> Option<QueueStats> {
         self.state.queue_named(queue).map(|queue| self.view().queue_stats(queue, false))
     }
 
-    /// The options and labels of one queue.
+    /// Returns the options and labels of one queue.
     pub(crate) fn view_of(&self, queue: &str) -> Option<Arc<QueueView>> {
         let leads = !self.follows();
         self.view().view_of(queue, leads)
     }
 
-    /// One page of names of queues.
+    /// Returns one page of queue names.
     pub(crate) fn queue_names(&self, wanted: &QueueNames) -> Vec<Arc<str>> {
         self.view().names(wanted)
     }
 
-    /// The causes and remedies of troubles. Each trouble comes with the name of its queue.
+    /// Returns the cause and remedy of each problem. Each problem is paired with the name of its
+    /// queue.
     pub(crate) fn causes(
         &mut self,
         problems: &[(Arc<str>, Problem)],
@@ -102,7 +103,7 @@ impl Shard {
         self.planner(RequestContext::BROKER).filters_of(queue)
     }
 
-    /// The name of the queue of a lease. `None`: the lease is stale.
+    /// Returns the name of a lease's queue, or `None` if the lease is stale.
     pub(crate) fn leased_from(&self, lease: &[u8]) -> Option<Arc<str>> {
         let queue = self.leader.dispatch.queue_of(LeaseId::from_bytes(lease)?)?;
         self.state.queue(queue).map(|queue| Arc::clone(&queue.name))

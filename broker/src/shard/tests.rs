@@ -1,5 +1,5 @@
-//! The shard with commands and outboxes, without sockets: requests that are as large as their
-//! limits allow.
+//! Tests of the shard through commands and outboxes, without sockets. Most use requests at their
+//! size limits.
 
 use std::path::Path;
 use std::sync::mpsc::{Sender, channel};
@@ -26,7 +26,7 @@ use crate::token::Tokens;
 
 pub(super) const CLIENT: Requester = Requester::in_tests(SessionId(1), None);
 
-/// A shard and one client.
+/// A shard on its own thread, and one client.
 struct Scene {
     commands: Sender<Command>,
     outbox: Arc<Outbox>,
@@ -35,7 +35,7 @@ struct Scene {
     _data: TempDir,
 }
 
-/// A shard that does nothing yet, and the way to it.
+/// Returns a shard that is not running yet, and its command channel.
 fn shard_in(data: &Path) -> (Shard, Sender<Command>) {
     shard_with(Config { durability: Durability::None, ..Config::in_tests(data) })
 }
@@ -67,7 +67,7 @@ fn shard_with(config: Config) -> (Shard, Sender<Command>) {
     (Shard::start(parts, inbox).expect("a data directory"), commands)
 }
 
-/// A shard and one client, whose turns the test takes itself.
+/// A shard whose turns the test runs itself, and one client.
 pub(super) struct Stepped {
     pub(super) shard: Shard,
     commands: Sender<Command>,
@@ -79,7 +79,7 @@ impl Stepped {
         Stepped::over(shard_in(data))
     }
 
-    /// One that syncs what it commits.
+    /// Starts a shard that syncs its commits.
     pub(super) fn start_durable(data: &Path) -> Stepped {
         Stepped::over(shard_with(Config::in_tests(data)))
     }
@@ -119,14 +119,14 @@ impl Stepped {
         )));
     }
 
-    /// Takes a turn, which waits for nothing; whether there is more to do at once.
+    /// Runs one turn without waiting. Returns whether more work is pending.
     pub(super) fn turn(&mut self) -> bool {
         self.shard.turn(false).expect("no fault");
         self.shard.await_format_notes();
         self.shard.next_timeout() == Timeout::Busy
     }
 
-    /// The frames that the client has got since the last call. There must be some.
+    /// Returns the frames received since the last call. There must be at least one.
     pub(super) async fn frames(&self) -> Vec<qwerq_proto::Frame> {
         let taken = self.outbox.take(Vec::new()).await.expect("an open connection");
         self.outbox.wrote(taken.len());
@@ -171,8 +171,8 @@ impl Scene {
         self.commands.send(command).expect("the shard runs");
     }
 
-    /// The next frame, which a client can read. Deliveries come at any time, and are passed over
-    /// unless they are meant.
+    /// Decodes the next frame. Deliveries can arrive at any time, and are skipped unless `opcode`
+    /// asks for one.
     async fn answer<Answer: Message + Default>(&mut self, opcode: Opcode) -> Answer {
         loop {
             let frame = FrameDecoder::new(MAX_FRAME_BYTES)
@@ -260,7 +260,7 @@ impl Scene {
     }
 }
 
-/// Options of a queue that takes the largest messages that there can be.
+/// Returns the options of a queue that accepts the largest possible messages.
 fn roomy() -> wire::QueueOptions {
     wire::QueueOptions {
         max_message_bytes: Some(u64::from(MESSAGE_BYTES_MAX)),
@@ -268,8 +268,8 @@ fn roomy() -> wire::QueueOptions {
     }
 }
 
-/// As many messages as a PUBLISH takes, with all that makes them longer in the journal than in the
-/// frame.
+/// Returns a PUBLISH with the maximum number of items, each with the fields that take more space in
+/// the journal than in the frame.
 fn many(atomic: bool) -> wire::Publish {
     let item = |number: usize| wire::PublishItem {
         payload: vec![7; 239].into(),
@@ -295,7 +295,7 @@ async fn the_most_messages_of_a_publish_are_stored() {
     };
     scene.create("orders", late).await;
 
-    // What is atomic is written at once, and so much does not fit.
+    // An atomic publish must fit into one batch, and this one does not.
     let results = scene.publish(many(true), Vec::new()).await;
     let refused = |result: &wire::PublishResult| {
         result.error.as_ref().is_some_and(|error| error.message.contains("not as atomic"))
@@ -437,7 +437,7 @@ async fn the_next_large_answer_waits_until_the_last_one_is_read() {
         made.push(is_made);
     }
 
-    // Somebody else is answered meanwhile, once a turn.
+    // Another client still gets a reply in each turn.
     let other = Requester::in_tests(SessionId(2), None);
     let outbox: Arc<Outbox> = Arc::default();
     let client = "another".to_owned();
@@ -489,7 +489,7 @@ async fn a_consumer_that_reads_nothing_is_not_sent_more_and_more() {
     scene.send(Command::Consume(CLIENT, Box::new(consume)));
     let _: wire::ConsumeAck = scene.answer(Opcode::ConsumeAck).await;
 
-    // It says that it lives until its leases have expired, and goes on with that.
+    // The consumer sends heartbeats until its leases have expired, and for ten more rounds.
     let mut after = 0;
     while after < 10 {
         scene.send(Command::Heartbeat(CLIENT.session));
@@ -499,7 +499,7 @@ async fn a_consumer_that_reads_nothing_is_not_sent_more_and_more() {
 
     let unread = scene.outbox.waiting_bytes();
     assert!(unread < 3 * MESSAGE as u64, "{unread} bytes wait for a client that does not read");
-    // Once it reads, it gets them again.
+    // Once it reads, the messages are redelivered.
     let mut attempts = 0;
     while attempts < 2 {
         let delivered: wire::Deliver = scene.answer(Opcode::Message).await;
@@ -554,7 +554,7 @@ async fn a_wall_clock_that_is_set_back_ends_no_lease_and_changes_no_delay() {
     const HOUR: u64 = 3_600_000;
     let data = tempfile::tempdir().expect("a folder");
     let mut stepped = Stepped::start(data.path());
-    // Up to now the wall clock was an hour ahead of what it shows.
+    // Simulate a wall clock that was an hour ahead until now.
     stepped.shard.clock.set_offset(HOUR.cast_signed());
     let message = |delay_ms| wire::PublishItem { delay_ms, ..wire::PublishItem::default() };
     stepped.publish(1, "orders", message(None));
@@ -587,7 +587,7 @@ async fn a_wall_clock_that_is_set_back_ends_no_lease_and_changes_no_delay() {
     let due = stepped.shard.state.next_due().expect("one is delayed");
     assert!(due > now + HOUR / 2 && due <= now + HOUR, "due in {} ms", due - now);
     drop(stepped);
-    // The next run goes on from there.
+    // The clock continues from there after a restart.
     let shard = Stepped::start(data.path()).shard;
     assert!(
         shard.clock.now() > now

@@ -1,9 +1,9 @@
-//! The table of timers: everything that makes the shard take a turn although no command has
-//! arrived.
+//! The table of timers, which lists every reason for the shard to take a turn although no command
+//! has arrived.
 //!
-//! A row says when a timer is due, and what the turn does for it. The state behind a timer stays
-//! with its subject. To add a timer, add a row to [`TIMERS`]. Times come from `runtime.rs`, so the
-//! simulation controls them.
+//! Each row defines when a timer is due, and what the turn does for it. A timer's state stays in
+//! the module of its subject. To add a timer, add a row to [`TIMERS`]. Times come from
+//! `runtime.rs`, so the simulation controls them.
 
 use std::time::Duration;
 
@@ -22,18 +22,18 @@ use crate::system::past;
 
 /// When a timer is due.
 enum Due {
-    /// The last turn has left work.
+    /// Immediately, because the last turn left work.
     Now,
     /// At this logical time.
     At(Millis),
-    /// After this long.
+    /// After this duration.
     In(Duration),
 }
 
-/// What a turn does for a timer. Every turn calls the function, so the function itself checks what
-/// is due.
+/// The work of a timer. Every turn calls the function, so the function itself must check whether
+/// anything is due.
 enum Action {
-    /// Nothing but the turn itself.
+    /// Only wakes the shard.
     Wake,
     /// At [`Stage::Start`].
     Start(fn(&mut Shard) -> Result<(), Fault>),
@@ -58,15 +58,15 @@ pub(super) enum Stage {
 /// How long the shard may wait for a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Timeout {
-    /// Not at all: it has work left.
+    /// It must not wait, because it has work left.
     Busy,
-    /// So long; `None`: without a limit.
+    /// It may wait for this duration, or indefinitely if `None`.
     Idle(Option<Duration>),
 }
 
 /// A reason to take a turn.
 struct Timer {
-    /// `None`: the timer is not set.
+    /// Returns `None` if the timer is not set.
     due: fn(&Shard) -> Option<Due>,
     action: Action,
 }
@@ -74,7 +74,7 @@ struct Timer {
 /// All timers, in the order in which they run.
 #[expect(clippy::unit_arg, reason = "`Ok(..)` around a call that cannot fail keeps its row short")]
 const TIMERS: &[Timer] = &[
-    // The filter of a group has messages to judge.
+    // A group's filter has messages to evaluate.
     Timer {
         due: |shard| shard.leader.dispatch.has_to_filter().then_some(Due::Now),
         action: Action::Start(|shard| Ok(shard.leader.filters.begin_turn())),
@@ -133,12 +133,12 @@ const TIMERS: &[Timer] = &[
         due: |shard| shard.leader.dispatch.claimable_due().map(Due::At),
         action: Action::Batch(|shard, now| Ok(shard.store_claimable(now))),
     },
-    // Dead letters have waited, and have room now.
+    // Postponed dead letters can be written now.
     Timer {
         due: |shard| shard.may_resume_dead_letters().then_some(Due::Now),
         action: Action::Batch(|shard, now| Ok(shard.resume_dead_letters(now))),
     },
-    // A fetch has waited as long as its client allows.
+    // A waiting fetch times out.
     Timer {
         due: |shard| shard.leader.fetches.next_deadline().map(Due::At),
         action: Action::Batch(|shard, now| Ok(shard.expire_fetches(now))),
@@ -148,7 +148,7 @@ const TIMERS: &[Timer] = &[
         due: |shard| shard.leader.clients.noted.until_due().map(Due::In),
         action: Action::Batch(|shard, now| Ok(shard.note_clients(now))),
     },
-    // The sums of refusals are to be written to the audit trail.
+    // The refusal counts are to be written to the audit trail.
     Timer {
         due: |shard| until_denials_due(&shard.parts, &shard.clock).map(Due::In),
         action: Action::Batch(|shard, _| Ok(shard.write_denials())),
@@ -171,7 +171,7 @@ const TIMERS: &[Timer] = &[
         due: |shard| shard.leader.stuck_sets.next_step().map(Due::At),
         action: Action::Batch(|shard, now| Ok(shard.leader.stuck_sets.step(&shard.state, now))),
     },
-    // A schedule is due, or tries its queue again.
+    // A schedule is due, or retries its publish.
     Timer {
         due: |shard| shard.next_schedule().map(Due::At),
         action: Action::Batch(|shard, _| Ok(shard.run_schedules())),
@@ -181,7 +181,7 @@ const TIMERS: &[Timer] = &[
         due: |shard| shard.leader.backups.until_due().map(Due::In),
         action: Action::Batch(|shard, _| Ok(shard.serve_backup())),
     },
-    // The last turn has left messages that it could deliver.
+    // The last turn left deliverable messages.
     Timer { due: |shard| shard.leader.frames.has_more.then_some(Due::Now), action: Action::Wake },
     // Acks have waited long enough for the sync of another entry.
     Timer { due: |shard| shard.until_acks_are_due().map(Due::In), action: Action::Wake },
@@ -210,7 +210,7 @@ const TIMERS: &[Timer] = &[
         due: |shard| shard.parts.tokens.until_next_end().map(Due::In),
         action: Action::End(|shard| Ok(shard.admin(RequestContext::BROKER).expire_tokens())),
     },
-    // The first token was created, or the last one revoked, and the data directory is to say so.
+    // The first token was created or the last one revoked, so the marker file must be updated.
     Timer {
         due: |shard| shard.token_mark.is_stale(&shard.state).then_some(Due::Now),
         action: Action::End(|shard| Ok(shard.token_mark.follow(&shard.state))),
@@ -220,7 +220,7 @@ const TIMERS: &[Timer] = &[
         due: |shard| shard.until_space_check().map(Due::In),
         action: Action::End(Shard::check_space_if_due),
     },
-    // A step of the history ends, or its pass through the queues goes on.
+    // A history interval ends, or its pass over the queues continues.
     Timer {
         due: |shard| {
             shard
@@ -234,7 +234,7 @@ const TIMERS: &[Timer] = &[
         due: |shard| shard.leader.pipeline.oldest_proposal().map(|_| Due::In(LEADER_HEARTBEAT)),
         action: Action::Wake,
     },
-    // A follower has left committed entries to apply.
+    // A follower has committed entries left to apply.
     Timer { due: |shard| shard.has_entries_left().then_some(Due::Now), action: Action::Wake },
     // A node that was elected checks whether it may begin to serve.
     Timer {
@@ -251,7 +251,7 @@ impl Shard {
         let mut after = None;
         for Timer { due, action } in TIMERS {
             // A follower does not run these stages. Their timers would stay due, and it would never
-            // rest.
+            // sleep.
             if follows && matches!(action, Action::Start(_) | Action::Batch(_)) {
                 continue;
             }
@@ -284,7 +284,7 @@ fn earlier<T: Ord + Copy>(known: Option<T>, time: T) -> Option<T> {
 }
 
 impl Shard {
-    /// Records a wall clock that was set.
+    /// Detects that the wall clock was set, and adds the new offset to the batch.
     pub(super) fn follow_wall_clock(&mut self) {
         // A skip between the readings of the two clocks would look like a step.
         if !past::behind().is_zero() {

@@ -1,8 +1,8 @@
-//! Commands that cannot run yet. Each session has one queue of them, so its commands keep their
-//! order. Other sessions go on.
+//! Commands that cannot run yet. Each session has its own queue of them, so its commands keep their
+//! order while other sessions continue.
 //!
-//! [`Reason`] lists why a command waits. Whoever removes a reason calls [`Shard::resume`], and the
-//! commands are handled again from the start.
+//! [`Reason`] lists why a command waits. The code that removes a reason calls [`Shard::resume`],
+//! which handles the commands again from the start.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +42,7 @@ pub(super) struct Queued {
 
 #[derive(Default)]
 struct SessionQueue {
-    /// At most two: [`Reason::Checkpoint`], and the reason of a command that has passed it.
+    /// At most two reasons: [`Reason::Checkpoint`], and that of a command which bypassed it.
     reasons: Vec<Reason>,
     commands: Vec<Queued>,
 }
@@ -63,7 +63,8 @@ impl Waiting {
         self.by_reason.contains_key(&reason)
     }
 
-    /// The reason of the earlier commands of its session that `command` must not overtake.
+    /// Returns the reason for which earlier commands of the same session wait, if `command` must
+    /// not overtake them.
     #[inline]
     pub(super) fn ahead_of(&self, command: &Command) -> Option<Reason> {
         if self.sessions.is_empty() {
@@ -111,7 +112,7 @@ impl Waiting {
 }
 
 impl Shard {
-    /// Why a command cannot run now. `None`: it can.
+    /// Returns why a command must wait, or `None` if it can run now.
     #[inline]
     pub(super) fn reason_to_wait(&mut self, command: &Command) -> Option<Reason> {
         let reason = (self.leader.waiting.ahead_of(command))

@@ -10,14 +10,14 @@ use crate::config::Durability;
 use crate::runtime;
 use crate::shard::Shard;
 
-/// How long an ack waits for another entry. docs/operations/guarantees.md names this time.
+/// How long an ack waits for another entry. docs/operations/guarantees.md documents this value.
 const HELD_MAX: Duration = Duration::from_millis(5);
 
-/// So many acks are worth a sync of their own.
+/// The number of held acks that justifies a sync of their own.
 const ACKS_MAX: u64 = 64;
 
 impl Shard {
-    /// Whether the turn leaves its batch to a later one.
+    /// Whether this turn leaves its batch open for a later turn to commit.
     pub(super) fn holds_acks(&mut self) -> bool {
         let since = self.leader.acks_held_since.take();
         if since.is_some_and(|since| runtime::since(since) >= HELD_MAX)
@@ -57,7 +57,8 @@ mod tests {
     use crate::shard::Command;
     use crate::shard::tests::{CLIENT, Stepped};
 
-    /// A shard with messages of one ordering key, in the turn after the first one was acknowledged.
+    /// Returns a shard with `count` messages of one ordering key, one turn after the first message
+    /// was acknowledged.
     async fn after_an_ack(data: &std::path::Path, count: u32, confirm: bool) -> Stepped {
         let mut stepped = Stepped::start_durable(data);
         let item =

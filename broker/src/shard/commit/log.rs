@@ -1,5 +1,5 @@
-//! The batch being collected and the journal that it goes to. Entries are written straight into the
-//! batch's buffer; acks of one group share an entry.
+//! The batch being collected, and the journal that it is written to. Entries are encoded directly
+//! into the batch's buffer, and the acks of one group share an entry.
 
 use bytes::Bytes;
 use qwerq_core::dispatch::{DeadLetter, GroupKey};
@@ -25,7 +25,7 @@ pub(in crate::shard) struct Logged {
     pub(in crate::shard) body: Body,
     pub(super) payload_at: usize,
     payload_end: usize,
-    /// Only the leader knows them.
+    /// The unique keys of the entry's messages, which only the leader tracks.
     pub(super) unique_keys: Vec<UniqueItem>,
 }
 
@@ -41,19 +41,19 @@ impl Logged {
 /// An entry that did not fit its batch, with its payload.
 pub(super) type Overflow = (Logged, Vec<u8>);
 
-/// What a settlement takes in a batch at most.
+/// The maximum encoded size of a settlement.
 const SETTLEMENT_BYTES: usize = 10;
 
-/// What an ended attempt takes at most.
+/// The maximum encoded size of an ended attempt.
 const ENDED_BYTES: usize = 32;
 
-/// What the entries of a group's settlements and ended attempts take besides them.
+/// The fixed overhead of the entries for one group's settlements and ended attempts.
 const SETTLE_ENTRY_BYTES: usize = 128;
 
-/// The sync of a batch that was written ahead.
+/// The outstanding sync of a batch that was written without waiting for the disk.
 pub(super) type AheadOnDisk = PipelinedSync<<DiskFiles as Files>::File>;
 
-/// A batch that is durable as far as the durability mode goes.
+/// A batch that is as durable as the durability mode requires.
 pub(in crate::shard) struct Committed {
     pub(in crate::shard) appended: Appended,
     pub(in crate::shard) entries: Vec<Logged>,
@@ -65,16 +65,16 @@ pub(in crate::shard) struct Log {
     journal: Option<Journal<DiskFiles>>,
     batch_bytes_max: usize,
     batch: Draft,
-    /// Memory for the batch after it.
+    /// A recycled buffer for the next batch.
     spare: Vec<u8>,
     entries: Vec<Logged>,
     settles: FxHashMap<GroupKey, Vec<Seq>>,
     ended: FxHashMap<GroupKey, Vec<Ended>>,
-    /// Groups with settles or ended attempts, in the order in which they came up.
+    /// The groups with settlements or ended attempts, in order of first appearance.
     groups: Vec<GroupKey>,
     /// Dead letters, whose payloads have to be read before they can be written.
     dead_letters: Vec<DeadLetter>,
-    /// The same for other endings whose outcome matters, and about their bytes.
+    /// Other endings whose outcome must be recorded, and their approximate size in bytes.
     finishing: Vec<Finishing>,
     finishing_bytes: usize,
 }
@@ -84,7 +84,8 @@ impl Log {
         Log::with(journal.batch_bytes_max(), Some(journal), Draft::records())
     }
 
-    /// A log whose batches are proposed to a cluster, whose journals accept batches of this size.
+    /// Returns a log that proposes its batches to a cluster. `batch_bytes_max` is the largest batch
+    /// that the nodes' journals accept.
     pub(in crate::shard) fn proposing(batch_bytes_max: usize) -> Log {
         Log::with(batch_bytes_max, None, Draft::proposal(Vec::new()))
     }
@@ -105,17 +106,17 @@ impl Log {
         }
     }
 
-    /// The journal, of a single broker.
+    /// Returns the journal, or `None` in a cluster.
     pub(in crate::shard) fn journal(&mut self) -> Option<&mut Journal<DiskFiles>> {
         self.journal.as_mut()
     }
 
-    /// What the journal takes on the disk, of a single broker.
+    /// Returns the disk space used by the journal, or `None` in a cluster.
     pub(in crate::shard) fn journal_bytes(&self) -> Option<u64> {
         self.journal.as_ref().map(Journal::disk_bytes)
     }
 
-    /// Entries so far.
+    /// Returns the number of entries in the batch.
     pub(in crate::shard) fn len(&self) -> usize {
         self.entries.len()
     }
@@ -145,12 +146,12 @@ impl Log {
         std::mem::take(&mut self.finishing)
     }
 
-    /// Bytes of the batch so far.
+    /// Returns the current size of the batch, including the endings that are still to be written.
     pub(in crate::shard) fn bytes(&self) -> usize {
         self.batch.len() + self.finishing_bytes
     }
 
-    /// Settlements and ended attempts so far.
+    /// Returns the number of settlements and ended attempts in the batch.
     pub(super) fn settlements(&self) -> u64 {
         let of = |group| {
             self.settles.get(group).map_or(0, Vec::len) + self.ended.get(group).map_or(0, Vec::len)
@@ -165,7 +166,7 @@ impl Log {
         self.groups.iter().map(of).chain(self.entries.iter().map(finished)).sum::<usize>() as u64
     }
 
-    /// The settled messages of each group, if the batch has some and nothing else.
+    /// Returns the settled messages of each group, if the batch contains only settlements.
     pub(super) fn only_settlements(&self) -> Option<impl Iterator<Item = (GroupKey, &[Seq])>> {
         let has_others =
             !self.entries.is_empty() || !self.dead_letters.is_empty() || !self.finishing.is_empty();
@@ -183,7 +184,7 @@ impl Log {
 
     /// Adds an entry that carries no payloads.
     pub(in crate::shard) fn push(&mut self, now: Millis, body: Body) {
-        // Earlier settlements must stand before a seek, or they would count after it.
+        // Earlier settlements must precede a seek, or they would apply to the new position.
         if matches!(body, Body::Sought { .. }) {
             self.gather(now);
         }
@@ -217,7 +218,7 @@ impl Log {
         self.batch.buffer()
     }
 
-    /// Ends a Publish entry; one without items leaves no trace.
+    /// Ends a Publish entry. An entry without items is discarded.
     pub(in crate::shard) fn end_publish(
         &mut self,
         now: Millis,
@@ -232,14 +233,14 @@ impl Log {
         self.end_entry(now, Body::Publish(Publish { queue, items: writer.finish() }), payload_at);
     }
 
-    /// Notes the unique keys of the Publish entry that has just ended, if it has any.
+    /// Attaches unique keys to the entry that has just ended.
     pub(in crate::shard) fn note_unique_keys(&mut self, keys: Vec<UniqueItem>) {
         if let Some(logged) = self.entries.last_mut().filter(|_| !keys.is_empty()) {
             logged.unique_keys = keys;
         }
     }
 
-    /// Adds a Moved entry, with a message for each that the origin names.
+    /// Adds a Moved entry. `messages` has one element for each message that `origin` names.
     pub(in crate::shard) fn push_moved(
         &mut self,
         now: Millis,
@@ -276,8 +277,8 @@ impl Log {
         self.end_entry(now, Body::Finished(Box::new(finished)), payload_at);
     }
 
-    /// Ends the batch, and takes the entries out of it that do not fit. [`Log::push_overflow`] puts
-    /// them into the next one.
+    /// Ends the batch, and removes the entries that do not fit. [`Log::push_overflow`] adds them to
+    /// the next batch.
     pub(super) fn take_overflow(&mut self, now: Millis) -> Vec<Overflow> {
         self.gather(now);
         if self.has_room(0) {
@@ -287,7 +288,7 @@ impl Log {
         let mut overflow = Vec::new();
         for logged in std::mem::take(&mut self.entries) {
             let payload = whole.buffer()[logged.payload_at..logged.payload_end].to_vec();
-            // A record of the audit trail stays with its change. The slack has room for it.
+            // An audit record stays in the same batch as its change. The slack leaves space for it.
             let is_record = |body: &Body| matches!(body, Body::Audited { .. });
             let stays = self
                 .entries
@@ -302,7 +303,7 @@ impl Log {
         overflow
     }
 
-    /// Adds an entry that did not fit the batch before.
+    /// Adds an entry that did not fit the previous batch.
     pub(super) fn push_overflow(&mut self, (logged, payload): Overflow) {
         self.batch.begin_entry(logged.body.kind());
         let payload_at = self.batch.buffer().len();
@@ -311,7 +312,7 @@ impl Log {
         self.note_unique_keys(logged.unique_keys);
     }
 
-    /// Adds what dispatch proposes.
+    /// Adds a proposal from dispatch to the batch.
     pub(in crate::shard) fn propose(&mut self, now: Millis, proposal: Proposal) {
         match proposal {
             Proposal::Settle { group, seq, .. } => {
@@ -349,9 +350,9 @@ impl Log {
         }
     }
 
-    /// Whether the next batch may be collected before this one is applied. That is so if this one
-    /// has only new and due messages, cancels by delay key, leases, settlements, records, ended
-    /// attempts, and notes that admission does not read, and need not be split.
+    /// Whether the next batch may be collected before this one is applied. This batch must not need
+    /// splitting, and may contain only new and due messages, cancels by delay key, leases,
+    /// settlements, records, ended attempts, and bookkeeping entries that admission does not read.
     pub(super) fn may_overlap(&self) -> bool {
         let is_simple = |logged: &Logged| match &logged.body {
             Body::Finished(finished) => {
@@ -382,8 +383,8 @@ impl Log {
             && self.has_room(self.groups.iter().map(settle_bytes).sum())
     }
 
-    /// Writes the batch; with the durability mode `fsync` it is on the disk when this returns.
-    /// `None`: there was nothing to write.
+    /// Writes the batch, and syncs it in the durability mode `fsync`. Returns `None` if the batch
+    /// is empty.
     pub(in crate::shard) fn commit(
         &mut self,
         now: Millis,
@@ -393,14 +394,14 @@ impl Log {
         Ok(Some(Committed { appended, entries }))
     }
 
-    /// Writes the batch, which is not empty, and leaves its sync to a later batch.
+    /// Writes a non-empty batch, and leaves its sync to a later batch.
     pub(super) fn write_deferred(&mut self, now: Millis) -> Result<Committed, JournalError> {
         let (batch, entries) = self.take_records(now).expect("the batch is not empty");
         Ok(Committed { appended: self.own_journal().append_deferred(batch)?, entries })
     }
 
-    /// Writes the batch, which is not empty, without waiting for the disk. It is committed once its
-    /// sync has run, and those of all batches before it.
+    /// Writes a non-empty batch without waiting for the disk. It is committed once its own sync and
+    /// those of all earlier batches have finished.
     pub(super) fn write_ahead(
         &mut self,
         now: Millis,
@@ -426,7 +427,7 @@ impl Log {
         Some((batch, std::mem::take(&mut self.entries)))
     }
 
-    /// The batch as a proposal to the cluster. `None`: there was nothing to propose.
+    /// Takes the batch as a proposal to the cluster. Returns `None` if the batch is empty.
     pub(in crate::shard) fn proposal(
         &mut self,
         now: Millis,
@@ -454,7 +455,7 @@ impl Log {
         std::mem::replace(&mut self.batch, next)
     }
 
-    /// Forgets the batch.
+    /// Discards the batch.
     pub(in crate::shard) fn discard(&mut self) {
         self.batch = self.batch.next(Vec::new());
         self.entries.clear();
@@ -465,7 +466,7 @@ impl Log {
         self.take_finishing();
     }
 
-    /// Makes entries of the collected settlements and ended attempts.
+    /// Turns the collected settlements and ended attempts into entries.
     fn gather(&mut self, now: Millis) {
         for group in std::mem::take(&mut self.groups) {
             let settles = self.settles.get_mut(&group).map(std::mem::take).unwrap_or_default();
@@ -499,7 +500,7 @@ impl Log {
         self.spare = Vec::new();
     }
 
-    /// Lets a later batch use this memory.
+    /// Keeps `buffer` for reuse by a later batch.
     pub(super) fn reuse(&mut self, buffer: Vec<u8>) {
         self.spare = buffer;
     }

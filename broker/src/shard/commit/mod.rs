@@ -23,12 +23,12 @@ use crate::store::Location;
 use log::Committed;
 
 impl Shard {
-    /// Adds a proposal of dispatch to the batch, and counts how messages end.
+    /// Adds a proposal from dispatch to the batch, and counts its outcome in the metrics.
     pub(super) fn propose(&mut self, now: qwerq_core::Millis, proposal: Proposal) {
         self.propose_with(now, proposal, Remarks::default());
     }
 
-    /// The same with what a record keeps of the end of a delivery.
+    /// Like [`Shard::propose`], with the error or result to keep in the message's record.
     pub(super) fn propose_with(
         &mut self,
         now: qwerq_core::Millis,
@@ -77,7 +77,7 @@ impl Shard {
         }
     }
 
-    /// Makes the batch durable, applies it, and answers what waited for it.
+    /// Makes the batch durable, applies it, and sends the replies that waited for it.
     pub(super) fn commit(&mut self) -> Result<(), Fault> {
         self.write_endings()?;
         self.dead_letter_damaged()?;
@@ -89,21 +89,21 @@ impl Shard {
         Ok(())
     }
 
-    /// Makes room for another `bytes` in the batch. If it is too full, it is written and applied;
-    /// its replies wait for the next commit.
+    /// Ensures that another `bytes` fit into the batch. If the batch is too full, it is written and
+    /// applied, and its replies wait for the next commit.
     pub(super) fn make_room(&mut self, bytes: usize) -> Result<(), Fault> {
         if self.log.has_room(bytes) { Ok(()) } else { self.apply_pending() }
     }
 
-    /// Writes and applies all that was admitted. The replies wait for the next commit.
+    /// Writes and applies everything admitted so far. The replies wait for the next commit.
     pub(super) fn apply_pending(&mut self) -> Result<(), Fault> {
         self.write()?;
         self.leader.pending.clear();
         Ok(())
     }
 
-    /// Makes what is in the batch durable and applies it; nobody is answered yet. A batch that does
-    /// not fit a segment is written in parts.
+    /// Makes the batch durable and applies it, without sending replies. A batch that does not fit
+    /// into a segment is split.
     pub(super) fn write(&mut self) -> Result<(), Fault> {
         loop {
             let overflow = self.log.take_overflow(self.clock.now());
@@ -130,8 +130,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Writes and applies a batch of leases without a sync. The broker must run alone, and have no
-    /// batch under way.
+    /// Writes and applies a batch of leases without a sync. Requires a single broker with no batch
+    /// in flight.
     pub(super) fn write_deferred(&mut self) -> Result<(), Fault> {
         let committed = self.log.write_deferred(self.clock.now())?;
         self.checkpoints.grew(committed.appended.buffer.len());
@@ -143,7 +143,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Applies a batch that is durable now, with so many new messages.
+    /// Records the metrics of a batch that has become durable, and applies it. `messages` is the
+    /// number of new messages in it.
     pub(super) fn wrote(&mut self, started: Instant, committed: Committed, messages: u64) {
         self.syncs.deferred_at = None;
         self.parts.metrics.journal_sync_us.observe_duration(runtime::since(started));

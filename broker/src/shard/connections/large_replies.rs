@@ -1,7 +1,7 @@
-//! Requests whose replies may be large, such as PEEK. A turn makes a limited number of bytes of
+//! Requests whose replies may be large, such as PEEK. A turn builds a limited number of bytes of
 //! such replies, so that other clients do not wait long. A request also waits while its reply does
-//! not fit: its client has not read earlier replies, or other clients have left much unread. The
-//! broker does not read from the connection meanwhile, so no later request overtakes it.
+//! not fit in memory, because its client or other clients have not read earlier replies. The broker
+//! does not read from the connection meanwhile, so no later request overtakes it.
 
 use std::time::{Duration, Instant};
 
@@ -17,35 +17,35 @@ use crate::shard::jobs::{Job, Rest};
 use crate::shard::lookup::peeked;
 use crate::shard::{Fault, Shard};
 
-/// Bytes of such answers after which a turn makes no more.
+/// Maximum bytes of large replies to build in one turn.
 const MADE_PER_TURN: usize = 1 << 20;
 
-/// How often the shard checks whether there is room again.
+/// How often blocked requests are retried.
 const AGAIN: Duration = Duration::from_millis(5);
 
-/// A request that waits.
+/// A request with a large reply.
 struct Request {
     requester: Requester,
     operation: Box<Operation>,
-    /// The connection is read from again when this is dropped.
+    /// Dropping this sender resumes reading from the connection.
     taken: oneshot::Sender<()>,
-    /// Bytes of its answer, as far as they are known.
+    /// The size of the reply, as far as it is known.
     bytes: u64,
-    /// How many came before it.
+    /// Its position in order of arrival.
     number: u64,
 }
 
-/// The requests that wait.
+/// The requests with large replies that are waiting.
 #[derive(Default)]
 pub(in crate::shard) struct LargeReplies {
-    /// They wait until their reply fits.
+    /// The requests whose replies do not fit yet.
     blocked: Vec<Request>,
     last_try: Option<Instant>,
-    /// How many have come.
+    /// The number of requests received so far.
     count: u64,
-    /// The next search among the blocked requests begins with the newest.
+    /// Whether the next search among the blocked requests begins with the newest.
     from_the_end: bool,
-    /// Bytes of answers that this turn has made.
+    /// The bytes of large replies built in this turn.
     made: usize,
 }
 
@@ -56,12 +56,12 @@ impl LargeReplies {
         (!self.blocked.is_empty()).then(|| AGAIN.saturating_sub(since))
     }
 
-    /// Whether this turn has made as much as it should.
+    /// Whether this turn has reached its limit.
     pub(in crate::shard) fn are_enough(&self) -> bool {
         self.made >= MADE_PER_TURN
     }
 
-    /// Counts an answer that was made.
+    /// Counts a reply against this turn's limit.
     pub(in crate::shard) fn made(&mut self, bytes: usize) {
         self.made += bytes;
     }
@@ -74,7 +74,7 @@ impl Job for Request {
 }
 
 impl Shard {
-    /// Answers such a request, or lets it wait.
+    /// Answers a request with a large reply now, or defers it until the reply fits.
     pub(in crate::shard) fn reply_when_room(
         &mut self,
         requester: Requester,
@@ -90,7 +90,7 @@ impl Shard {
         };
         self.leader.large_replies.count += 1;
 
-        // Usually there is room for the largest possible reply, and its size need not be estimated.
+        // Usually the largest possible reply fits, so its size need not be estimated.
         if !self.leader.large_replies.are_enough() && self.has_room(&request) {
             return self.make(request);
         }
@@ -140,8 +140,7 @@ impl Shard {
             .is_none_or(|session| session.outbox.takes_answer(request.bytes))
     }
 
-    /// Makes an answer. If it turns out that there is no room for it, it is made again when there
-    /// is.
+    /// Builds a reply. If it turns out not to fit, it is dropped and built again later.
     fn make(&mut self, mut request: Request) -> Result<(), Fault> {
         let before = self.leader.replies.len();
         self.operate(request.requester.into(), request.requester, &request.operation)?;
@@ -155,7 +154,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Bytes of the messages that a PEEK shows, without reading them.
+    /// Returns the total size of the messages that a PEEK would return, without reading them.
     fn peeked_bytes(&self, peek: &wire::Peek) -> u64 {
         let Some(queue) = self.state.queue_named(&peek.queue) else { return 0 };
         peeked(queue, &self.clock, peek).map(|(_, size)| size as u64).sum()

@@ -39,8 +39,8 @@ impl Shard {
                 }
                 Reply::Fetch(fetch) => self.begin_fetch(fetch)?,
                 Reply::End(session) => {
-                    // Its frames leave now and not at the end of the turn, so the lease is checked
-                    // now.
+                    // Its frames are sent now and not at the end of the turn, so check the leader's
+                    // lease now.
                     self.confirm_leadership()?;
                     self.sessions.end(session);
                 }
@@ -50,7 +50,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Every ERROR among the replies passes through here, so this is where it is counted.
+    /// Counts an ERROR frame in the metrics. Every ERROR among the replies passes through here.
     fn count_refusal(&self, frames: &[u8]) {
         if let Some(error) = reply::refusal_in(frames) {
             self.parts.metrics.refused(&error);
@@ -128,7 +128,8 @@ impl Shard {
             Durability::None => wire::Durability::None,
         };
 
-        // Free the place before the reply leaves, because the client may publish again at once.
+        // Release the permit before the reply is sent, because the client may publish again at
+        // once.
         drop(reply.place);
         self.send(reply.requester.session, |out| {
             reply::put_publish_ack(
@@ -142,8 +143,8 @@ impl Shard {
         self.scratch = results;
     }
 
-    /// Appends frames to a connection's outbox, if it is still there. Returns how many bytes its
-    /// client has not read by then.
+    /// Appends frames to a connection's outbox, if it is still open. Returns the number of bytes
+    /// that its client has yet to read.
     pub(super) fn send(&mut self, id: SessionId, write: impl FnOnce(&mut Vec<u8>)) -> u64 {
         self.sessions.send(id, write)
     }
@@ -165,19 +166,19 @@ impl Shard {
             self.note_failure(&proposal, "");
             self.propose_with(now, proposal, Remarks::error("the consumer's connection ended"));
         }
-        // The outbox is closed behind the replies that still wait for the commit.
+        // The outbox is closed after the replies that still wait for the commit.
         self.leader.replies.push(Reply::End(session));
     }
 
-    /// Pauses deliveries to a connection that has much left to read, until it catches up.
+    /// Pauses deliveries to a connection with many unread frames, until it catches up.
     pub(super) fn throttle_if_behind(&mut self, session: SessionId) {
         if self.sessions.get(session).is_some_and(|session| session.outbox.falls_behind()) {
             self.leader.dispatch.throttle(session);
         }
     }
 
-    /// Notes a sign of life. It does not count while the client has unread frames, because the
-    /// client would only get more of them.
+    /// Resumes deliveries to a throttled connection that has shown activity. Activity does not
+    /// count while the client has unread frames, because it would only receive more.
     pub(super) fn heard(&mut self, session: SessionId) {
         if self.leader.dispatch.is_throttled(session)
             && self.sessions.get(session).is_none_or(|session| session.outbox.has_read())

@@ -1,5 +1,5 @@
-//! Replies wait for the commit of everything before them. So the broker confirms nothing before it
-//! is durable, and each connection gets its replies in the order of its requests.
+//! Replies, which wait for the commit of everything before them. The broker therefore confirms
+//! nothing before it is durable, and each connection receives its replies in request order.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,21 +26,22 @@ use crate::shard::fault::Fault;
 pub(in crate::shard) enum Reply {
     /// PUBLISH_ACK.
     Publish(PublishReply),
-    /// FETCHED, made when the reply's turn comes, unless it waits for a message.
+    /// FETCHED, which is built when the reply is due to be sent, unless the fetch waits for a
+    /// message.
     Fetch(Fetch),
-    /// The connection is gone: nothing follows.
+    /// The connection has closed. No reply follows.
     End(qwerq_core::SessionId),
-    /// Anything whose bytes are known.
+    /// Any reply that is already encoded.
     Frames {
-        /// Whose.
+        /// The recipient.
         session: qwerq_core::SessionId,
-        /// Whole frames.
+        /// Complete, encoded frames.
         bytes: Vec<u8>,
     },
 }
 
 impl Reply {
-    /// Bytes that it takes, as far as they are known.
+    /// Returns the size of the reply, or 0 if it is not encoded yet.
     pub(in crate::shard) fn bytes(&self) -> usize {
         match self {
             Reply::Frames { bytes, .. } => bytes.len(),
@@ -53,7 +54,7 @@ impl Reply {
 #[derive(Debug)]
 pub(in crate::shard) struct PublishReply {
     pub(in crate::shard) requester: Requester,
-    /// What is given back when it is answered.
+    /// The permit that is released with the reply.
     pub(in crate::shard) place: Option<PublishPermit>,
     pub(in crate::shard) schema_version: u32,
     /// Overrides `schema_version` for each item, unless it is empty.
@@ -62,23 +63,23 @@ pub(in crate::shard) struct PublishReply {
     pub(in crate::shard) items: Vec<ItemReply>,
     /// When the request arrived.
     pub(in crate::shard) received: Instant,
-    /// Items whose publisher records a trace, and the queue, which is not looked at otherwise.
+    /// The queue's name and the items whose publisher records a trace, if there are any.
     pub(in crate::shard) traced: Option<(Arc<str>, Vec<Traced>)>,
 }
 
-/// What became of one item.
+/// The outcome of one item of a publish.
 #[derive(Debug)]
 pub(in crate::shard) enum ItemReply {
-    /// Stored by an entry of the batch, at a position in it.
+    /// Stored as item `at` of the batch's entry number `entry`.
     Stored { id: MessageId, entry: usize, at: u32, replaced: bool, late: bool },
     /// Stored until it falls due; it has no position yet.
     Delayed { id: MessageId, replaced: bool, late: bool },
-    /// It breaks the contract, and went to the dead letters.
+    /// Dead-lettered because it violates the contract.
     DeadLettered { id: MessageId, error: Box<wire::Error> },
-    /// Seen before; the first may have had no position yet.
+    /// A duplicate of a committed message. `seq` is `None` if the original had no position yet.
     Duplicate { id: MessageId, seq: Option<Seq> },
-    /// Seen before in the same batch; its position is remembered with its idempotency key or its
-    /// unique key.
+    /// A duplicate of a message that is not committed yet. Its position is looked up later, by
+    /// idempotency key or unique key.
     DuplicateOfPending {
         id: MessageId,
         queue: qwerq_core::QueueId,
@@ -89,17 +90,17 @@ pub(in crate::shard) enum ItemReply {
     Refused(Box<wire::Error>),
 }
 
-/// What the handler of a request returns.
+/// The result of a request handler.
 pub(in crate::shard) type Handled<T> = Result<T, NoReply>;
 
 /// Why a handler has no reply.
 pub(in crate::shard) enum NoReply {
     /// The client gets this error.
     Refused(wire::Error),
-    /// The shard cannot go on.
+    /// The shard cannot continue.
     Fault(Fault),
-    /// The handler has seen to the reply itself: now, in a job, or in a second run of the request.
-    /// Or the client is gone.
+    /// The handler takes care of the reply: now, in a job, or when the request runs again. Also
+    /// used if the client has disconnected.
     Deferred,
 }
 
@@ -115,14 +116,14 @@ impl From<Fault> for NoReply {
     }
 }
 
-/// The result of a handler that replies by itself.
+/// Returns the result of a handler that sends its own reply.
 pub(in crate::shard) fn deferred<T>(outcome: Result<(), Fault>) -> Handled<T> {
     outcome?;
     Err(NoReply::Deferred)
 }
 
-/// Encodes a reply. One that does not fit into a frame becomes an error; lists that can grow so
-/// long are cut before.
+/// Encodes a reply. A reply that does not fit into a frame becomes an error, so handlers truncate
+/// long lists beforehand.
 pub(in crate::shard) fn frame(
     requester: Requester,
     opcode: Opcode,
@@ -154,7 +155,7 @@ pub(in crate::shard) fn error(requester: Requester, error: &wire::Error) -> Repl
     frame(requester, Opcode::Error, error)
 }
 
-/// The error that frames begin with, if they do.
+/// Decodes the first frame if it is an ERROR.
 pub(in crate::shard) fn refusal_in(frames: &[u8]) -> Option<wire::Error> {
     if frames.first() != Some(&(Opcode::Error as u8)) {
         return None;
@@ -163,7 +164,7 @@ pub(in crate::shard) fn refusal_in(frames: &[u8]) -> Option<wire::Error> {
     wire::Error::decode(frame.payload).ok()
 }
 
-/// A flag of a result, by the number of its field.
+/// A flag of a `PublishResult`. The value is its field number.
 #[derive(Clone, Copy)]
 pub(super) enum ResultFlag {
     Duplicate = 4,
@@ -184,8 +185,7 @@ impl ResultFlag {
     }
 }
 
-/// One result of a PUBLISH_ACK, appended as a field of it. Written by hand, since there is one for
-/// each message.
+/// Appends one result to a PUBLISH_ACK. It is encoded by hand, because there is one per message.
 #[inline]
 pub(super) fn put_stored_result(
     out: &mut Vec<u8>,
@@ -219,8 +219,8 @@ fn shorten_if_full(out: &[u8], error: wire::Error) -> wire::Error {
     if out.len() < PUBLISH_ACK_LONG_BYTES { error } else { brief(error) }
 }
 
-/// The errors for the items of a publish that is refused as a whole. They are as short as in the
-/// reply, so they take no more memory.
+/// Repeats `error` for each item of a publish that is refused as a whole. Later copies are
+/// shortened as in the reply, so they take no more memory than it does.
 pub(crate) fn for_each_item(error: &wire::Error) -> impl Iterator<Item = wire::Error> + use<> {
     let in_full = PUBLISH_ACK_LONG_BYTES.div_ceil(error.encoded_len());
     std::iter::repeat_n(error.clone(), in_full).chain(std::iter::repeat(brief(error.clone())))
@@ -231,7 +231,7 @@ fn brief(error: wire::Error) -> wire::Error {
     wire::Error { message, details: HashMap::new(), ..error }
 }
 
-/// A refused item's result, appended as a field of a PUBLISH_ACK.
+/// Appends the result of a refused item to a PUBLISH_ACK.
 pub(super) fn put_refused_result(out: &mut Vec<u8>, refused: wire::Error) {
     let result = wire::PublishResult {
         error: Some(shorten_if_full(out, refused)),
@@ -240,7 +240,7 @@ pub(super) fn put_refused_result(out: &mut Vec<u8>, refused: wire::Error) {
     field_bytes(out, 1, &result.encode_to_vec());
 }
 
-/// The result of an item that went to the dead letters, appended as a field of a PUBLISH_ACK.
+/// Appends the result of a dead-lettered item to a PUBLISH_ACK.
 pub(super) fn put_dead_lettered_result(out: &mut Vec<u8>, id: MessageId, violation: wire::Error) {
     let result = wire::PublishResult {
         id: Bytes::copy_from_slice(&id.0),
@@ -266,7 +266,7 @@ pub(super) fn put_publish_ack(
     encode_payload_frame(out, Opcode::PublishAck, requester.request_id, results);
 }
 
-/// The error that a [`qwerq_core::Rejection`] is on the wire.
+/// Converts a [`qwerq_core::Rejection`] to a wire error.
 pub(in crate::shard) fn refusal(rejection: &qwerq_core::Rejection) -> wire::Error {
     use qwerq_core::{Obstacle, Rejection};
     let text = rejection.to_string();
@@ -303,7 +303,7 @@ pub(in crate::shard) fn refusal(rejection: &qwerq_core::Rejection) -> wire::Erro
     }
 }
 
-/// A lease id from the wire.
+/// Parses a lease id from the wire.
 pub(in crate::shard) fn lease_id(bytes: &Bytes) -> Result<qwerq_core::LeaseId, wire::Error> {
     qwerq_core::LeaseId::from_bytes(bytes).ok_or_else(|| {
         ErrorCode::StaleLease.with(format!("a lease id has 24 bytes, this one {}", bytes.len()))

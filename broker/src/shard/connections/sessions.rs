@@ -1,6 +1,6 @@
-//! The sessions of a shard, and their outboxes. Frames leave once a turn. In a cluster they are
-//! held until the leader's lease is checked again, because another node may lead by the end of the
-//! turn.
+//! The sessions of a shard, and their outboxes. Frames are flushed once per turn. In a cluster they
+//! are held until the leader's lease is checked again, because another node may lead by the end of
+//! the turn.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use rustc_hash::FxHashMap;
 use crate::session::{Caller, Outbox};
 use crate::shard::delivery::transit::Transit;
 
-/// A turn that answers at most so many connections writes to them itself. For more, their writers
-/// work beside the next turn.
+/// The maximum number of connections that a turn writes to directly. With more, their writer tasks
+/// run in parallel with the next turn.
 const DIRECT_MAX: usize = 2;
 
 /// A connection as the shard sees it.
@@ -21,28 +21,28 @@ pub(in crate::shard) struct Session {
     pub(in crate::shard) outbox: Arc<Outbox>,
     pub(in crate::shard) caller: Arc<Caller>,
     pub(in crate::shard) client: Excerpt,
-    /// Its client wants an event when a contract changes.
+    /// Whether its client wants an event when a contract changes.
     pub(in crate::shard) schema_events: bool,
-    /// Something was appended this turn.
+    /// Whether frames were appended in this turn.
     touched: bool,
-    /// Answers to it that wait for batches in flight.
+    /// The number of its replies that wait for batches in flight.
     pub(in crate::shard) awaited: usize,
     pub(in crate::shard) transit: Transit,
-    /// The newest format that it has asked to store.
+    /// The newest format that its requests have needed.
     pub(in crate::shard) format: Cell<Format>,
-    /// Its frames are held until the store has noted that format.
+    /// Whether its frames are held until the store has recorded that format.
     awaits_note: bool,
 }
 
-/// The connections.
+/// All open connections.
 pub(in crate::shard) struct Sessions {
     all: FxHashMap<SessionId, Session>,
-    /// Those that got something this turn.
+    /// The sessions that received frames in this turn.
     touched: Vec<SessionId>,
-    /// Frames are held until [`Sessions::flush`].
+    /// Whether frames are held until [`Sessions::flush`].
     holds_frames: bool,
-    /// The format that the store has noted, and the one that it is noting. They are equal most of
-    /// the time.
+    /// The format that the store has recorded, and the one that it is recording. They are equal
+    /// most of the time.
     noted: Format,
     noting: Format,
 }
@@ -99,8 +99,8 @@ impl Sessions {
         self.all.iter().map(|(id, session)| (*id, session))
     }
 
-    /// Appends frames to a connection's outbox, if it is still there. Returns how many bytes its
-    /// client has not read by then.
+    /// Appends frames to a connection's outbox, if it is still open. Returns the number of bytes
+    /// that its client has yet to read.
     #[inline]
     pub(in crate::shard) fn send(
         &mut self,
@@ -121,7 +121,7 @@ impl Sessions {
         unread
     }
 
-    /// Sends what connections got this turn.
+    /// Sends the frames that were appended in this turn.
     pub(in crate::shard) fn flush(&mut self) {
         let are_few = self.touched.len() <= DIRECT_MAX;
         for id in self.touched.drain(..) {
@@ -146,7 +146,7 @@ impl Sessions {
         self.noting = format;
     }
 
-    /// Lets those frames leave with the next flush.
+    /// Releases the frames held for `format` with the next flush.
     pub(in crate::shard) fn format_noted(&mut self, format: Format) {
         self.noted = self.noted.max(format);
         for (id, session) in
@@ -157,7 +157,7 @@ impl Sessions {
         }
     }
 
-    /// Closes a connection after the frames in its outbox.
+    /// Closes a connection once the frames in its outbox are sent.
     pub(in crate::shard) fn end(&mut self, id: SessionId) {
         if let Some(session) = self.all.remove(&id) {
             session.outbox.release();

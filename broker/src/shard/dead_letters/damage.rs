@@ -1,13 +1,13 @@
-//! A stored message that the disk has damaged becomes a dead letter with the reason `damaged`. It
-//! has no payload, because no consumer may process a wrong one. The other messages of its queue are
-//! still delivered.
+//! Turns a stored message that is damaged on disk into a dead letter with the reason `damaged`. The
+//! dead letter has no payload, because no consumer may process a corrupt one. The other messages of
+//! the queue are still delivered.
 //!
-//! If some groups have already settled the message, each of the others gets a dead letter of its
-//! own. A redrive then repeats no work.
+//! If some groups have already settled the message, each remaining group gets its own dead letter,
+//! so that a redrive repeats no work.
 //!
-//! This uses entries that every version reads: the message leaves all groups, and the dead letter
-//! arrives. In a cluster the other nodes have the message, so the node that cannot read it stops
-//! and another one leads. A cluster of one node behaves like a single broker.
+//! Only entries that every version can read are used: the message leaves all groups, and the dead
+//! letter is added. In a cluster the other nodes have a copy, so the node that cannot read it stops
+//! and another one leads. A single-node cluster behaves like a single broker.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::limits::DEAD_LETTER_OVERHEAD_BYTES;
 use crate::replay::damage::{Damage, DamageEntry, Lost, replacing_entries};
 use crate::shard::{Fault, Shard};
 
-/// Damaged messages that were found and are not dead letters yet.
+/// Damaged messages that have been detected but not yet dead-lettered.
 #[derive(Default)]
 pub(in crate::shard) struct Damages(BTreeMap<(QueueId, Space, u64), Damage>);
 
@@ -37,7 +37,7 @@ impl Damages {
 }
 
 impl Shard {
-    /// Writes what becomes of the damaged messages that were found since the last commit.
+    /// Dead-letters the damaged messages that were detected since the last commit.
     pub(in crate::shard) fn dead_letter_damaged(&mut self) -> Result<(), Fault> {
         if self.payloads.damages.is_empty() {
             return Ok(());
@@ -63,7 +63,7 @@ impl Shard {
             }
 
             if space == Space::Delayed {
-                // The position that it gets must be known.
+                // Apply the batch first, so that the position which the message will get is known.
                 self.write()?;
                 self.leader.pending.clear();
             }
@@ -73,8 +73,8 @@ impl Shard {
         Ok(())
     }
 
-    /// A damaged record makes no dead letter and stops no node. It is removed, unless other nodes
-    /// have it.
+    /// Handles a damaged record, which creates no dead letter and stops no node. It is removed,
+    /// unless other nodes have a copy.
     fn skip_damaged_record(
         &mut self,
         id: QueueId,

@@ -1,5 +1,5 @@
-//! Dead letters: a message that failed moves to its queue's dead letter queue in one entry, with
-//! headers that say why.
+//! Dead letters. One entry moves a failed message to its queue's dead letter queue, with headers
+//! that describe the failure.
 
 pub(super) mod damage;
 mod named;
@@ -29,7 +29,7 @@ impl Shard {
             BTreeMap::new();
         self.leader.postponed.admitted_bytes = 0;
         for dead_letter in self.log.take_dead_letters() {
-            // No group has ended what no filter matches.
+            // A message that no filter matches has no outcome in any group.
             let needs_outcome = dead_letter.reason != Reason::Unmatched
                 && self.state.needs_outcome(dead_letter.queue, dead_letter.seq);
             by_group
@@ -87,7 +87,7 @@ impl Shard {
         Ok(())
     }
 
-    /// The message with its headers; none when it is gone.
+    /// Returns the message with its failure headers, or `None` if it is gone or damaged.
     fn make_dead_letter(
         &mut self,
         dead_letter: &DeadLetter,
@@ -118,7 +118,7 @@ impl Shard {
         Ok(Some(self.with_cause(queue, stored, facts.size, facts.properties, cause, now)))
     }
 
-    /// The dead letter of a message that required all parts of `set` to succeed.
+    /// Builds the dead letter of a message that required all parts of `set` to succeed.
     pub(super) fn dead_letter_of_set(
         &self,
         queue: &Queue,
@@ -151,7 +151,7 @@ impl Shard {
         self.with_cause(queue, stored, message.size, message.properties, cause, now)
     }
 
-    /// Turns a message of `queue` into the form in which it arrives in the dead letter queue.
+    /// Converts a message of `queue` to the form in which the dead letter queue stores it.
     fn with_cause(
         &self,
         queue: &Queue,

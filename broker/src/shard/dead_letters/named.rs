@@ -15,16 +15,16 @@ use crate::shard::publish::priority_of;
 use crate::shard::publish::scheduled::SCHEDULE_HEADERS;
 use crate::shard::publish::ties::PARTS_HEADERS;
 
-/// What a message had from being a dead letter before.
+/// The history of a message that has been a dead letter before.
 #[derive(Default)]
 pub(super) struct Earlier {
     pub(super) attempts: u32,
-    /// The bytes of the headers that it has lost, and of one that it has got.
+    /// The size of the headers that were removed, and of the one that was added.
     pub(super) lost_bytes: usize,
     pub(super) added_bytes: usize,
 }
 
-/// Whether a header stays when a dead letter moves on.
+/// Whether a header is kept when a dead letter moves to another queue.
 pub(in crate::shard) fn is_kept(header: &str) -> bool {
     !header.starts_with(RESERVED_HEADER)
         || SCHEDULE_HEADERS.contains(&header)
@@ -44,7 +44,7 @@ pub(in crate::shard) fn arriving_in(
     }
 }
 
-/// The queue whose contract has accepted a message of `holder`, if one has.
+/// Returns the queue whose contract validated a message of `holder`, if any.
 pub(in crate::shard) fn contract_queue<'a>(
     holder: &'a Queue,
     message: &'a wire::Delivered,
@@ -61,8 +61,8 @@ pub(in crate::shard) fn contract_queue<'a>(
     header(CONTRACT_QUEUE).or(own).or_else(|| header(SOURCE_QUEUE)).filter(|_| is_accepted)
 }
 
-/// The number that a version of the contract of `from` has in that of `queue`; the active one's if
-/// `queue` lacks it. 0: there is none.
+/// Translates a contract version of `from` to its number in the contract of `queue`. Falls back to
+/// the active version, or to 0 if there is none.
 pub(in crate::shard) fn version_in(queue: &Queue, from: &Queue, version: u32) -> u32 {
     let schemas = queue.schemas();
     let version = from.schemas().version(version);
@@ -71,8 +71,8 @@ pub(in crate::shard) fn version_in(queue: &Queue, from: &Queue, version: u32) ->
         .map_or(0, |found| found.version)
 }
 
-/// Makes a stored form of `source` ready for the headers of a dead letter. It loses such headers if
-/// it has them, and gets the number that its version has in the contract of `target`.
+/// Prepares a stored message of `source` for dead letter headers. Removes any earlier ones, and
+/// translates its contract version to that of `target`.
 pub(super) fn prepare(stored: &mut Vec<u8>, source: &Queue, target: Option<&Queue>) -> Earlier {
     let target = target.filter(|target| target.schemas().active().is_some());
     let attempts = Fields::of(stored).header(ATTEMPTS).map(|count| count.parse().unwrap_or(0));

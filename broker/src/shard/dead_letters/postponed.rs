@@ -1,7 +1,6 @@
-//! Dead letters that wait: for room on the disk, or for the next batch when many messages expire at
-//! once.
+//! Dead letters that wait for disk space, or for the next batch when many messages expire at once.
 //!
-//! Their messages stay in their queues, and no consumer of the group gets them. See
+//! Their messages stay in their queues, but are not delivered to the group. See
 //! `dispatch/lease/postponed.rs` in the core.
 
 use std::collections::VecDeque;
@@ -15,19 +14,19 @@ use crate::limits::MOVED_BYTES;
 use crate::shard::Shard;
 use crate::store::Write;
 
-/// About what the headers of a dead letter take besides its error.
+/// The approximate size of a dead letter's headers, excluding its error.
 const HEADER_BYTES: usize = 512;
 
-/// Memory for dead letters that wait. Beyond it their leases stay, so that their consumers get no
-/// further messages.
+/// The memory limit for postponed dead letters. Beyond it they keep their leases, so that their
+/// consumers receive no further messages.
 const MEMORY_BYTES_MAX: usize = 16 << 20;
 
-/// The dead letters that wait, the oldest first.
+/// The postponed dead letters, oldest first.
 #[derive(Default)]
 pub(in crate::shard) struct Postponed {
     line: VecDeque<DeadLetter>,
     memory_bytes: usize,
-    /// About the bytes of the dead letters that the next commit writes.
+    /// The approximate size of the dead letters that the next commit writes.
     pub(in crate::shard) admitted_bytes: usize,
 }
 
@@ -51,9 +50,10 @@ pub(in crate::shard) fn not_written_yet() -> wire::Error {
 }
 
 impl Shard {
-    /// Adds a dead letter to the batch, or lets it wait.
+    /// Adds a dead letter to the batch, or postpones it.
     pub(in crate::shard) fn propose_dead_letter(&mut self, now: Millis, dead_letter: DeadLetter) {
-        // A consumer may wait for the commit. Nobody waits for what the broker has found by itself.
+        // A consumer may be waiting for the commit of its reject or nack. Nobody waits for the dead
+        // letters that the broker creates by itself.
         let is_awaited = matches!(dead_letter.reason, Reason::Rejected | Reason::MaxDeliveries);
         let is_its_turn = is_awaited
             || self.leader.postponed.line.is_empty()
@@ -78,12 +78,12 @@ impl Shard {
         self.log.propose(now, Proposal::DeadLetter(Box::new(dead_letter)));
     }
 
-    /// Whether dead letters wait and have room.
+    /// Whether there are postponed dead letters, and disk space to write them.
     pub(in crate::shard) fn may_resume_dead_letters(&self) -> bool {
         !self.leader.postponed.line.is_empty() && self.has_room_for(Write::DeadLetter)
     }
 
-    /// Adds dead letters that wait to the batch, as many as one turn takes.
+    /// Adds postponed dead letters to the batch, up to the limit of one turn.
     pub(in crate::shard) fn resume_dead_letters(&mut self, now: Millis) {
         for _ in 0..MESSAGES_PER_ENTRY_MAX {
             if !self.may_resume_dead_letters()
@@ -111,7 +111,8 @@ impl Shard {
                 .is_some_and(|queue| queue.messages().has(dead_letter.seq))
     }
 
-    /// How many dead letters wait for room. More messages may have expired meanwhile.
+    /// Returns the number of dead letters that wait for disk space. More messages may have expired
+    /// meanwhile.
     pub(in crate::shard) fn dead_letters_without_room(&self) -> u64 {
         if self.has_room_for(Write::DeadLetter) {
             return 0;

@@ -1,6 +1,6 @@
-//! Subscriptions and leases: CONSUME, CREDIT, UNSUBSCRIBE and settlements. The core's dispatch
-//! decides who gets which message. Pulls are in `fetch.rs`, subscriptions without a group in
-//! `read.rs`.
+//! Subscriptions: CONSUME, CREDIT and UNSUBSCRIBE. The core's dispatch decides who gets which
+//! message. Settlements are in `settle.rs`, pulls in `fetch.rs`, and subscriptions without a group
+//! in `read.rs`.
 
 use prost::Message;
 use qwerq_core::dispatch::{Bounds, GroupKey, SharedLimit, Subscribe};
@@ -25,7 +25,7 @@ use crate::token::Right;
 
 pub(super) const PREFETCH_DEFAULT: u32 = 32;
 
-/// Groups that the refusal of a consumer names.
+/// The maximum number of groups to list in an error.
 const GROUPS_NAMED_MAX: usize = 20;
 
 impl Shard {
@@ -66,7 +66,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Answers a CONSUME of any role.
+    /// Queues the CONSUME_ACK for a CONSUME of any role.
     pub(super) fn ack_consume(
         &mut self,
         requester: Requester,
@@ -89,8 +89,8 @@ impl Shard {
         wire::ConsumeAck { contract_unknown, ..ack }
     }
 
-    /// Sends the CONSUME_ACK of a subscription that has waited for its group to sort. No other
-    /// frame of it may leave before.
+    /// Sends a CONSUME_ACK that was deferred while the group was sorting. It must precede all other
+    /// frames of the subscription.
     pub(super) fn send_deferred_ack(&mut self, key: SubscriptionKey) {
         if let Some((requester, ack, _)) = self.leader.frames.unanswered.remove(&key) {
             self.send(key.session, |out| {
@@ -181,8 +181,8 @@ impl Shard {
         Ok(opened.map(|()| ack).map_err(|rejection| reply::refusal(&rejection)))
     }
 
-    /// The queue that somebody consumes. If it is new, the request has waited for it
-    /// (`publish/new_queues.rs`).
+    /// Looks up the queue that a consumer names. If the queue is new, the request has already
+    /// waited for its creation (`publish/new_queues.rs`).
     pub(super) fn queue_to_consume(
         &self,
         requester: Requester,
@@ -197,8 +197,8 @@ impl Shard {
         self.state.queue(queue).is_some_and(|queue| queue.options.mode == Mode::Stream)
     }
 
-    /// The group that a consumer joins. On a queue, no name is the default group. If it is new,
-    /// `new_groups.rs` has created it.
+    /// Looks up the group that a consumer joins. On a queue, an empty name means the default group.
+    /// If the group is new, `new_groups.rs` has already created it.
     pub(super) fn consumer_group(
         &self,
         session: SessionId,
@@ -228,8 +228,8 @@ impl Shard {
         group_of(&self.state, &queue.name, name).map(|(_, group)| GroupKey { queue: id, group })
     }
 
-    /// The first groups of a queue, for an error. A token that is limited to groups sees only its
-    /// own. `None`: there is none to name.
+    /// Formats the first groups of a queue for an error, or returns `None` if there are none to
+    /// list. A token that is limited to groups sees only its own.
     fn groups_in_words(&self, session: SessionId, queue: &Queue) -> Option<String> {
         let all = queue.groups();
         let limited = self
@@ -286,7 +286,7 @@ impl Shard {
         );
     }
 
-    /// ACK, NACK, REJECT, RELEASE and EXTEND_VISIBILITY.
+    /// Handles ACK, NACK, REJECT, RELEASE and EXTEND_VISIBILITY.
     pub(in crate::shard) fn settle(
         &mut self,
         requester: Requester,
@@ -299,7 +299,7 @@ impl Shard {
             return self.ack_with_result(now, requester, settle, result);
         }
 
-        // Each dead letter gets a copy.
+        // Truncate the texts, because each dead letter gets a copy.
         let reason =
             &settle.reason[..settle.reason.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)];
         let stack = &settle.stack[..settle.stack.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)];
@@ -322,7 +322,7 @@ impl Shard {
                         id,
                         settle.delay_ms,
                     );
-                    // It goes straight into the batch, because nothing counts it as a failure.
+                    // A snooze bypasses `propose`, which would count it as a failure.
                     return snoozed
                         .map(|proposal| self.log.propose(now, proposal))
                         .map_err(|rejection| reply::refusal(&rejection));
@@ -417,7 +417,7 @@ impl Shard {
         }
     }
 
-    /// Tells consumers, waiting fetches and readers whose group or queue is gone.
+    /// Notifies the consumers, waiting fetches and readers whose group or queue was deleted.
     pub(in crate::shard) fn end_subscriptions(&mut self) {
         for key in self.leader.dispatch.take_ended() {
             let reason = ErrorCode::GroupNotFound.with("the group or its queue was deleted");

@@ -1,9 +1,9 @@
 //! Keeps the recent failed attempts of unsettled messages in the leader's memory: time, consumer,
 //! cause and error.
 //!
-//! At the memory limit, the queue that uses most drops the attempts of its newest messages, because
-//! the oldest are the ones that block others. A queue without failures costs one lookup per entry.
-//! `inspect/messages.rs` reports them.
+//! At the memory limit, the queue that uses the most memory drops the attempts of its newest
+//! messages, because the oldest messages are the ones that block others. A queue without failures
+//! costs one lookup per entry. `inspect/messages.rs` reports the attempts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,23 +14,23 @@ use qwerq_proto::{Excerpt, wire};
 
 use crate::shard::Shard;
 
-/// Failed attempts that one message keeps.
+/// The maximum number of failed attempts kept per message.
 const PER_MESSAGE_MAX: usize = 10;
 
-/// The memory of all failed attempts.
+/// The memory limit for all failed attempts.
 const BYTES_MAX: usize = 8 << 20;
 
-/// About what an attempt takes besides its texts, with its share of the tree.
+/// The approximate size of an attempt without its texts, including its share of the tree.
 const ATTEMPT_BYTES: usize = 256;
 
-/// Bytes of a consumer's reason that are kept.
+/// The maximum length of a consumer's reason, in bytes.
 const ERROR_BYTES_MAX: usize = 512;
 
 /// The failed attempts of all queues.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct FailedAttempts {
     queues: BTreeMap<QueueId, OfQueue>,
-    /// The same queues by their bytes.
+    /// The same queues, sorted by memory use.
     by_size: BTreeSet<(usize, QueueId)>,
     bytes: usize,
 }
@@ -69,7 +69,7 @@ impl OfQueue {
 }
 
 impl FailedAttempts {
-    /// The failed attempts of a message, the oldest first.
+    /// Returns the failed attempts of a message, oldest first.
     pub(in crate::shard) fn of(&self, key: GroupKey, seq: Seq) -> &[wire::FailedAttempt] {
         self.queues
             .get(&key.queue)
@@ -90,7 +90,7 @@ impl FailedAttempts {
         }
     }
 
-    /// Changes the attempts of a queue, if it has any, and keeps the sums right.
+    /// Modifies the attempts of a queue, if it has any, and updates the memory totals.
     fn change(&mut self, id: QueueId, change: impl FnOnce(&mut OfQueue)) {
         let Some(queue) = self.queues.get_mut(&id) else { return };
         let before = queue.bytes;
@@ -107,8 +107,8 @@ impl FailedAttempts {
         }
     }
 
-    /// Forgets the messages that an entry has settled or removed. A group that is moved forgets
-    /// all, as it forgets their numbers.
+    /// Forgets the messages that an entry has settled or removed. A seek forgets all attempts of
+    /// its group, because it also resets their counts.
     pub(in crate::shard) fn applied(&mut self, state: &State, applied: &Applied) {
         if self.queues.is_empty() {
             return;
@@ -156,8 +156,8 @@ impl FailedAttempts {
 }
 
 impl Shard {
-    /// Keeps the failed attempt that a proposal ends, if its message is tried again. `error` is the
-    /// consumer's reason.
+    /// Records the failed attempt that a proposal ends, if its message will be retried. `error` is
+    /// the consumer's reason.
     #[inline]
     pub(in crate::shard) fn note_failure(&mut self, proposal: &Proposal, error: &str) {
         if let Proposal::AttemptEnded { group, ended } = proposal {
@@ -170,8 +170,8 @@ impl Shard {
         }
     }
 
-    /// Keeps the running attempt of a message as a failed one. Its lease lasts until its end is
-    /// durable, so it still names the consumer.
+    /// Records the current attempt of a message as failed. The lease lasts until its end is
+    /// durable, so it still identifies the consumer.
     pub(in crate::shard) fn note_attempt(
         &mut self,
         key: GroupKey,

@@ -1,6 +1,6 @@
-//! FETCH and CANCEL. A fetch is a pull of the core that is answered once. If a message is ready,
-//! the reply keeps its place among the others. Otherwise the fetch waits until a message comes, its
-//! time is up, or the client cancels it.
+//! FETCH and CANCEL. A fetch is a pull in the core that is answered once. If a message is ready,
+//! the reply keeps its place among the others. Otherwise the fetch waits until a message arrives,
+//! it times out, or the client cancels it.
 //!
 //! The core decides which message a pull gets. `mod.rs` encodes the delivery.
 
@@ -20,32 +20,32 @@ use crate::shard::clients::seen::MadeFor;
 use crate::shard::connections::reply::{self, Reply};
 use crate::shard::{Command, Fault, Shard, WithReceipts};
 
-/// Most messages that one FETCH may ask for.
+/// The maximum number of messages that one FETCH may request.
 const FETCH_MAX: u32 = 65_536;
 
-/// Fetches of one connection that may wait at once.
+/// The maximum number of waiting fetches per connection.
 const WAITING_MAX: usize = 1_024;
 
 /// How long a fetch without a wait time still waits if its client has not read earlier replies.
 const BEHIND_WAIT_MS: Millis = 5_000;
 
-/// When such a client may try again if the fetch cannot wait.
+/// The retry delay for a fetch that is refused because it cannot wait.
 const BEHIND_RETRY_MS: u64 = 100;
 
-/// The field of `Fetched` that messages are.
+/// The field number of `Fetched.messages`.
 pub(super) const FETCHED_MESSAGES: u8 = 1;
 
-/// A FETCH that may be answered: its queue and group exist.
+/// A validated FETCH whose queue and group exist.
 #[derive(Debug)]
 pub(in crate::shard) struct Fetch {
     requester: Requester,
     subscribe: Subscribe,
     detached: bool,
     receipts: Option<WithReceipts>,
-    /// Until when it waits; `None`: it does not.
+    /// The deadline, or `None` if the fetch does not wait.
     until: Option<Millis>,
-    /// The end of the queue at its first try. It waits until its group's filter has come that far,
-    /// and no longer.
+    /// The end of the queue at the first try. The fetch waits for its group's filter only up to
+    /// this position.
     end: Option<Seq>,
 }
 
@@ -59,22 +59,23 @@ impl Fetch {
 struct LongPoll {
     requester: Requester,
     until: Millis,
-    /// What this turn's deliveries have brought it, as a FETCHED.
+    /// The FETCHED payload with this turn's deliveries.
     fetched: Deliveries,
-    /// If it has receipts: its group and this turn's deliveries, instead of that.
+    /// For a fetch with receipts, its group and this turn's deliveries, which are encoded later.
     for_receipts: Option<(GroupKey, Vec<Delivery>)>,
 }
 
 /// The fetches that wait.
 #[derive(Default)]
 pub(in crate::shard) struct Fetches {
-    /// Counts the fetches. It numbers their subscriptions.
+    /// The number of fetches so far, which is used to number their subscriptions.
     begun: u64,
     waiting: BTreeMap<SubscriptionKey, LongPoll>,
     deadlines: BTreeSet<(Millis, SubscriptionKey)>,
-    /// Those that have got something this turn.
+    /// The fetches that received a message in this turn.
     filled: Vec<SubscriptionKey>,
-    /// For the next turn, since this one has answered much, or their group is sorting or filtering.
+    /// The fetches left for the next turn, because this turn has reached its reply limit or their
+    /// group is sorting or filtering.
     postponed: Vec<Fetch>,
     pub(super) leased: LeasedAnswers,
 }
@@ -90,7 +91,7 @@ impl Fetches {
         !self.postponed.is_empty() || !self.leased.is_empty()
     }
 
-    /// What the last turn has left.
+    /// Takes the fetches that the last turn postponed.
     pub(in crate::shard) fn take_postponed(&mut self) -> impl Iterator<Item = Reply> + use<> {
         std::mem::take(&mut self.postponed).into_iter().map(Reply::Fetch)
     }
@@ -131,8 +132,8 @@ impl Fetches {
         Some(waiting)
     }
 
-    /// Keeps a delivery to a waiting fetch with receipts until that is answered. Returns whether it
-    /// is one.
+    /// Keeps a delivery for a waiting fetch with receipts until that fetch is answered. Returns
+    /// `false` if the fetch has no receipts.
     pub(super) fn keep_for_receipt(&mut self, delivery: &Delivery) -> bool {
         let Some((_, kept)) = self
             .waiting
@@ -148,7 +149,7 @@ impl Fetches {
         true
     }
 
-    /// Adds a delivery to the answer of a fetch that waits.
+    /// Adds a delivery to the reply of a waiting fetch.
     pub(super) fn put(&mut self, delivery: &Delivery, stored: &[u8]) {
         let waiting = self
             .waiting
@@ -262,7 +263,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Answers a fetch in its place among the replies, or lets it wait.
+    /// Answers a fetch in its place among the replies, or makes it wait.
     pub(in crate::shard) fn begin_fetch(&mut self, mut fetch: Fetch) -> Result<(), Fault> {
         let can_wait = fetch.requester.request_id.is_some();
         if self.leader.large_replies.are_enough() && can_wait {
@@ -307,7 +308,7 @@ impl Shard {
         }
         let now = self.clock.now();
         if is_behind {
-            // It gets something when its client has caught up.
+            // The fetch receives messages once its client has caught up.
             self.leader.dispatch.throttle(requester.session);
             self.leader.fetches.wait(key, &fetch, until.unwrap_or(now + BEHIND_WAIT_MS));
             return Ok(());
@@ -378,12 +379,13 @@ impl Shard {
         self.track(now, requester.session, fetched);
     }
 
-    /// Answers the fetches that this turn's deliveries have brought something.
+    /// Answers the waiting fetches that received messages in this turn.
     pub(super) fn answer_fetches(&mut self, now: Millis) -> Result<(), Fault> {
         for key in std::mem::take(&mut self.leader.fetches.filled) {
             let Some(mut waiting) = self.leader.fetches.take(key) else { continue };
             if let Some((group, mut deliveries)) = waiting.for_receipts {
-                // While other fetches wait too, it was not asked again for the rest of its run.
+                // If other fetches were waiting too, dispatch has not delivered the rest of this
+                // one's run yet.
                 let given = deliveries.len();
                 deliveries.extend(std::iter::from_fn(|| {
                     self.leader.dispatch.pull(&self.state, now, key)
@@ -398,14 +400,14 @@ impl Shard {
         Ok(())
     }
 
-    /// Answers the fetches whose time is up.
+    /// Answers the fetches that have timed out.
     pub(in crate::shard) fn expire_fetches(&mut self, now: Millis) {
         while let Some(&(_, key)) =
             self.leader.fetches.deadlines.first().filter(|(until, _)| *until <= now)
         {
             let waiting = self.leader.fetches.take(key).expect("a deadline is a waiting fetch's");
             if self.leader.dispatch.is_sorting(&self.state, now, key) {
-                // Nobody knows yet whether there is a message.
+                // It is not yet known whether a message is ready.
                 self.leader.fetches.put_back(key, LongPoll { until: now + 1, ..waiting });
             } else {
                 self.end_fetch(now, key, waiting.requester, &Deliveries::default());
@@ -413,7 +415,7 @@ impl Shard {
         }
     }
 
-    /// Ends a fetch that waits with an error; its pull is gone, or goes now.
+    /// Ends a waiting fetch with an error, and closes its pull if that is still open.
     pub(super) fn fail_fetch(&mut self, key: SubscriptionKey, error: &wire::Error) {
         if let Some(LongPoll { requester, .. }) = self.leader.fetches.take(key) {
             self.leader.dispatch.close_pull(key);
@@ -423,7 +425,7 @@ impl Shard {
         }
     }
 
-    /// CANCEL, as far as fetches go.
+    /// Handles a CANCEL that refers to a fetch.
     pub(in crate::shard) fn cancel(&mut self, session: SessionId, cancel: wire::Cancel) {
         let is_match = |requester: &Requester| {
             requester.session == session && requester.request_id == Some(cancel.request_id)

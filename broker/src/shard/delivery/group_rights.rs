@@ -12,7 +12,7 @@ use crate::shard::{Shard, denied_to};
 use crate::token::{Principal, Right};
 
 impl Shard {
-    /// The token of a connection, if one of its rights is limited to groups.
+    /// Returns the identity of a connection if one of its permissions is limited to groups.
     pub(super) fn limited_token(&self, session: SessionId) -> Option<&Principal> {
         self.sessions
             .get(session)

@@ -1,8 +1,8 @@
-//! Deliveries: what dispatch hands out becomes MESSAGE frames. A stored message is copied into the
-//! frame as it is.
+//! Deliveries: turns the decisions of dispatch into MESSAGE frames. A stored message is copied into
+//! the frame unchanged.
 //!
-//! The core's dispatch decides who gets which message. `consume.rs` has subscriptions and
-//! settlements, `fetch.rs` single requests for messages, `receipts.rs` those of front ends,
+//! The core's dispatch decides who gets which message. `consume.rs` has subscriptions, `settle.rs`
+//! settlements, `fetch.rs` single requests for messages, `receipts.rs` the fetches of front ends,
 //! `read.rs` subscriptions without a group, and `serve.rs` those of responders. `transit.rs` keeps
 //! leases alive until their messages arrive, and `recalls.rs` takes messages back. `drain.rs` and
 //! `claims.rs` carry running jobs over a restart.
@@ -37,27 +37,28 @@ use super::{Fault, Shard};
 use crate::limits::{ALLOWANCE_BYTES, DELIVER_BYTES};
 use crate::session::Requester;
 
-/// Messages that one turn delivers at most.
+/// The maximum number of messages delivered to consumers in one turn.
 const DELIVERIES_PER_TURN: usize = 4_096;
 
-/// Messages that one turn gives readers at most.
+/// The maximum number of messages sent to readers in one turn.
 const READINGS_PER_TURN: usize = 1_024;
 
-/// Bytes after which a turn delivers no more, and gives readers no more: to copy much of them takes
-/// long, and others wait.
+/// The maximum bytes per turn for consumers, and again for readers. Copying more would keep other
+/// clients waiting.
 const BYTES_PER_TURN: usize = 4 << 20;
 
-/// So many scattered messages are read together, if none has more than so many bytes.
+/// The maximum number of scattered messages to read together, and the size of a message that ends
+/// such a read early.
 const SCATTERED_MAX: usize = 64;
 const SCATTERED_BYTES_MAX: u32 = 4 << 10;
 
-/// Frames whose memory is kept for the next ones.
+/// The maximum number of frame buffers kept for reuse.
 const SPARE_FRAMES_MAX: usize = 64;
 
-/// The field of `Deliver` that messages are.
+/// The field number of `Deliver.messages`.
 const DELIVER_MESSAGES: u8 = 2;
 
-/// The field of `Deliver` that asks for reports, and the bytes that it takes.
+/// The field number of `Deliver.report_begun`, and its encoded size.
 const DELIVER_REPORT_BEGUN: u8 = 4;
 const REPORT_BEGUN_BYTES: usize = 2;
 
@@ -77,14 +78,16 @@ pub(super) struct DeliverFrames {
     frames: FxHashMap<SubscriptionKey, Deliveries>,
     order: Vec<SubscriptionKey>,
     spare: Vec<Deliveries>,
-    /// Queues with a new subscription. They wait for no prefetch: a client that does not wait
-    /// expects its first messages with CONSUME_ACK. The request has waited for them instead
-    /// (`storage/cold_reads.rs`).
+    /// The queues with a new subscription. Their deliveries do not wait for a prefetch, because a
+    /// client that does not wait expects its first messages with CONSUME_ACK. The request has
+    /// waited for the disk instead (`storage/cold_reads.rs`).
     pub(super) subscribed: FxHashSet<QueueId>,
-    /// For the same reason CONSUME_ACK waits while the group sorts its backlog into lanes, or its
-    /// filter has found no match in that backlog, which ends at this position.
+    /// Deferred CONSUME_ACKs, each with the end of the backlog at the time of the request. For the
+    /// same reason, CONSUME_ACK waits while the group sorts that backlog into lanes, or its filter
+    /// has not yet found a match in it.
     unanswered: BTreeMap<SubscriptionKey, (Requester, wire::ConsumeAck, Seq)>,
-    /// The last turn stopped at a limit, or found a damaged message. The next one follows at once.
+    /// Whether the last turn stopped at a limit or found a damaged message. If so, the next turn
+    /// follows at once.
     pub(super) has_more: bool,
 }
 
@@ -176,7 +179,7 @@ impl Shard {
 
         self.leader.frames.order = order;
         self.leader.frames.order.clear();
-        // These may name messages of this turn.
+        // These notices may refer to messages of this turn.
         self.send_notices();
         self.report_to_tails();
         let has_found_damage = !self.payloads.damages.is_empty();
@@ -195,8 +198,8 @@ impl Shard {
             || self.leader.dispatch.is_filtering(&self.state, now, key, end)
     }
 
-    /// Takes deliveries whose messages are far from each other in the store, as with many lanes,
-    /// and reads them together. Returns their bytes.
+    /// Reads and encodes deliveries whose messages are far apart in the store, as with many lanes.
+    /// Returns their total size.
     fn put_scattered(
         &mut self,
         now: Millis,
@@ -206,7 +209,8 @@ impl Shard {
         deliveries.drain(..).map(|delivery| self.put_delivery(now, &delivery)).sum()
     }
 
-    /// Returns the message's bytes; none for a fetch, whose answer is made whole.
+    /// Adds a delivery to its subscription's frame or to the reply of its fetch. Returns the bytes
+    /// added, or 0 for a fetch, whose reply does not count against the turn's limit.
     fn put_delivery(&mut self, now: Millis, delivery: &Delivery) -> Result<usize, Fault> {
         if self.traces.are_on() {
             let traces = &mut self.traces;
@@ -240,8 +244,8 @@ impl Shard {
         )
     }
 
-    /// Adds a message to a subscription's frame, and sends the frame when it is large. Returns the
-    /// message's bytes.
+    /// Adds a message to a subscription's frame, and sends the frame once it is large. Returns the
+    /// bytes added.
     fn put_message(
         &mut self,
         now: Millis,
@@ -282,7 +286,7 @@ impl Shard {
     }
 
     fn send_frame(&mut self, now: Millis, key: SubscriptionKey, mut frame: Deliveries) {
-        // A frame that was just begun names the subscription only.
+        // Skip a frame that contains only the subscription number.
         if frame.bytes.len() > 1 + varint_len(key.number) {
             self.send_deferred_ack(key);
             if self.leader.dispatch.wants_reports(key) {

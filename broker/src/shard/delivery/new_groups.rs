@@ -1,8 +1,8 @@
-//! Creates the groups that CONSUME, FETCH and GROUP_CREATE name. Requests that follow each other
-//! share one commit, so a thousand new groups cost other clients one sync, not a thousand.
+//! Creates the groups that CONSUME, FETCH and GROUP_CREATE name. Consecutive requests share one
+//! commit, so a thousand new groups cost other clients one sync, not a thousand.
 //!
-//! It answers no request. `publish/new_queues.rs` lets the requests wait until the turn's batch is
-//! committed, and then carries them out.
+//! This module sends no replies. `publish/new_queues.rs` makes the requests wait until the turn's
+//! batch is committed, and then runs them.
 
 use qwerq_core::options::Groups;
 use qwerq_core::{Body, Queue};
@@ -17,15 +17,15 @@ use crate::shard::lookup::{check_name, start_of};
 use crate::shard::waiting::Queued;
 use crate::shard::{Command, Fault, Shard};
 
-/// What a request names.
+/// The queue and group that a request names.
 struct Named<'a> {
     queue: &'a str,
-    /// Empty: the default group.
+    /// An empty name means the default group.
     group: &'a str,
     start_at: Option<&'a wire::StartAt>,
 }
 
-/// What a valid request needs before it can be carried out.
+/// A queue or group that must be created before a valid request can run.
 pub(in crate::shard) enum Missing<'a> {
     /// The queue of this name.
     Queue(&'a str),
@@ -58,8 +58,8 @@ fn named(command: &Command) -> Option<Named<'_>> {
 }
 
 impl Shard {
-    /// The queue or the group that the broker must create for a command. `None`: there is none, or
-    /// the command is refused anyway.
+    /// Returns the queue or group that the broker must create for a command. Returns `None` if
+    /// nothing is missing, or if the command will be refused anyway.
     pub(in crate::shard) fn missing<'a>(&'a self, command: &'a Command) -> Option<Missing<'a>> {
         let Named { queue, group, start_at } = named(command)?;
         let is_consumer = !matches!(command, Command::Operation(..));
@@ -100,8 +100,8 @@ impl Shard {
         (is_valid && self.sessions.get(command.session()?).is_some()).then_some(missing)
     }
 
-    /// Creates the groups of the first of these commands, as long as they cannot affect each other.
-    /// Returns how many commands can run now: 0 if the first one needs no new group.
+    /// Creates the groups for the longest prefix of `commands` that cannot affect each other.
+    /// Returns the number of commands that can run now, or 0 if the first one needs no new group.
     pub(in crate::shard) fn create_groups(
         &mut self,
         commands: &mut [Queued],
@@ -114,7 +114,7 @@ impl Shard {
             return Ok(0);
         }
 
-        // A group that starts at the end starts behind what was published before it.
+        // A group that starts at the end must start after all earlier publishes.
         self.commit()?;
         let mut prepared = 0;
         let mut made = 0;
@@ -162,7 +162,7 @@ impl Shard {
 
             let mut body =
                 self.state.create_group(queue.id, name, start_of(queue, &self.clock, start_at));
-            // Each entry names its group's id, as that of a new queue does.
+            // The state does not include the batch's earlier groups yet, so skip their ids.
             if let Body::GroupCreated { group, .. } = &mut body {
                 group.0 += made;
             }

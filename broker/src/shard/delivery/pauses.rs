@@ -17,7 +17,8 @@ const TURN_INTERVAL: Duration = Duration::from_millis(PAUSE_MIN_MS / 2);
 pub(in crate::shard) struct PauseDetector {
     /// `None` before the first turn as the leader, which may already have restored leases.
     ran_at: Option<Millis>,
-    /// Whether there were leases at the end of the last turn. An idle shard may wait for long.
+    /// Whether there were leases at the end of the last turn. A shard without leases may sleep for
+    /// a long time.
     is_armed: bool,
 }
 
@@ -44,7 +45,7 @@ impl Shard {
         }
     }
 
-    /// Ends a turn.
+    /// Records, at the end of a turn, whether there are leases that a pause would affect.
     pub(in crate::shard) fn arm_pause_detector(&mut self) {
         self.leader.pauses.is_armed = self.leader.dispatch.in_flight() > 0;
     }

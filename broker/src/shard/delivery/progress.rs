@@ -16,7 +16,7 @@ use crate::shard::connections::reply;
 pub(in crate::shard) const UNUSED_KEPT: usize = 256;
 
 impl Shard {
-    /// The connection has cut the text to its limit.
+    /// Handles PROGRESS. The connection has already truncated the text.
     pub(in crate::shard) fn progress(&mut self, requester: Requester, progress: &wire::Progress) {
         let outcome = self.message_leased_to(requester, Opcode::Progress, &progress.lease_id);
         if let Ok((id, message)) = &outcome {
@@ -50,7 +50,7 @@ pub(in crate::shard) struct Report {
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Reports {
     by_lease: FxHashMap<u64, Report>,
-    /// How many were in use at the last sweep.
+    /// The number of reports that were still current at the last sweep.
     used: usize,
 }
 
@@ -78,7 +78,7 @@ impl Reports {
         }
     }
 
-    /// The percent and the text that the holder of a message has reported.
+    /// Returns the percentage and text that the holder of a message has reported.
     pub(in crate::shard) fn of(&self, holding: &Holding) -> Option<(u32, &str)> {
         self.by_lease.get(&holding.lease).map(|report| (report.percent, &*report.text))
     }

@@ -12,7 +12,7 @@ use crate::shard::lookup::{queue_of, start_of};
 use crate::shard::{Fault, Shard};
 
 impl Shard {
-    /// Follows the end of a queue or stream that exists.
+    /// Opens a tail, which follows the end of an existing queue or stream.
     pub(super) fn open_tail(
         &mut self,
         key: SubscriptionKey,
@@ -38,7 +38,7 @@ impl Shard {
         Ok(self.filter_tail(key, consume).and_then(|()| self.begin_reading(key, id, end, consume)))
     }
 
-    /// Reads a stream from where the client says, by default from its end.
+    /// Opens a reader at the requested position of a stream, by default at its end.
     pub(super) fn open_reader(
         &mut self,
         key: SubscriptionKey,

@@ -10,11 +10,12 @@ use qwerq_proto::{Opcode, encode_frame, wire};
 
 use crate::shard::Shard;
 
-/// Most leases of one frame.
+/// The maximum number of leases in one RECALL frame.
 const LEASES_MAX: usize = 65_536;
 
 impl Shard {
-    /// Asks a client for messages that wait in it, if another consumer is idle.
+    /// Asks a client to return prefetched messages that it has not started, if another consumer is
+    /// idle.
     pub(super) fn recall(&mut self, now: Millis, session: SessionId, waiting: &[Bytes]) {
         let waiting: Vec<_> =
             waiting.iter().filter_map(|bytes| LeaseId::from_bytes(bytes)).collect();

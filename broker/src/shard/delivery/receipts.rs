@@ -1,13 +1,13 @@
-//! Receipts for front ends: the shard signs one for each delivery, and checks it when it comes
-//! back.
+//! Receipts for front ends: the shard signs one for each delivery, and verifies it when it is
+//! presented.
 //!
-//! The key is an option of the queue, so it survives a restart, all nodes have it, and a later
-//! queue of that name has another one. The core decides what a receipt can still do
+//! The signing key is an option of the queue, so it survives a restart, all nodes have it, and a
+//! later queue of the same name has a different one. The core decides what a receipt can still do
 //! (`dispatch/lease/receipts.rs`).
 //!
-//! The lease of such a delivery is written before its answer leaves. A cluster also waits for its
-//! quorum. A broker that runs alone does not wait for the sync, which would take a third of its
-//! rate (docs/adr/protocols/0060).
+//! The lease of such a delivery is written before its reply is sent. A cluster also waits for its
+//! quorum. A single broker does not wait for the sync, which would cost a third of its throughput
+//! (docs/adr/protocols/0060).
 
 use prost::Message;
 use qwerq_core::dispatch::{GroupKey, Receipt, Redeemed, Redemption, Standing};
@@ -28,12 +28,13 @@ use crate::shard::connections::reply::{self, Reply};
 use crate::shard::lookup::queue_of;
 use crate::shard::{Fault, Shard, WithReceipts};
 
-/// The outcomes in the reply to a [`Redeem`], which has one byte for each receipt: its position
-/// here.
+/// The outcomes of a [`Redeem`]. Its reply has one byte per receipt, which is an index into this
+/// array.
 pub(crate) const REDEEMED: [Redeemed; 5] =
     [Redeemed::Done, Redeemed::Gone, Redeemed::Superseded, Redeemed::Late, Redeemed::Invalid];
 
-/// The bytes of group, position, time of arrival, attempt, epoch and lease, each big-endian.
+/// The sizes of a receipt's big-endian fields: group, position, arrival time, attempt, epoch and
+/// lease.
 const PART_BYTES: [usize; 6] = [4, 8, 6, 4, 8, 8];
 
 const CONTENT_BYTES: usize = 38;
@@ -41,14 +42,14 @@ const CONTENT_BYTES: usize = 38;
 /// A guess costs a request, so 80 bits are plenty.
 const SIGNATURE_BYTES: usize = 10;
 
-/// The answers of fetches with receipts that wait until their leases are written.
+/// The replies to fetches with receipts, which wait until their leases are written.
 #[derive(Default)]
 pub(in crate::shard) struct LeasedAnswers {
-    /// The receipts of the answer that is being made.
+    /// The receipts of the reply that is being built.
     receipts: Vec<Receipt>,
-    /// Answers whose leases are in no batch yet.
+    /// Replies whose leases are not in a batch yet.
     new: Vec<(Answer, Vec<Receipt>)>,
-    /// Answers whose leases the next turn writes.
+    /// Replies whose leases the next turn writes.
     in_batch: Vec<Answer>,
 }
 
@@ -62,7 +63,7 @@ impl LeasedAnswers {
         self.new.is_empty() && self.in_batch.is_empty()
     }
 
-    /// Keeps the FETCHED that was just made, if it has receipts. Says whether it has.
+    /// Holds the FETCHED that was just built, if it has receipts. Returns whether it was held.
     pub(super) fn hold(&mut self, requester: Requester, fetched: &[u8]) -> bool {
         if self.receipts.is_empty() {
             return false;
@@ -78,8 +79,8 @@ impl LeasedAnswers {
 }
 
 impl Shard {
-    /// Ends a turn: writes the leases of its fetches with receipts, or adds them to the next batch,
-    /// and sends the answers that may leave.
+    /// Writes the leases of this turn's fetches with receipts, or adds them to the next batch, and
+    /// sends the replies whose leases are written.
     pub(in crate::shard) fn store_leases(&mut self) -> Result<(), Fault> {
         if self.leader.fetches.leased.is_empty() {
             return Ok(());
@@ -126,8 +127,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Adds leases to the batch, unless a node of the cluster cannot read them. Then a failover
-    /// ends them. Says whether it has added them.
+    /// Adds leases to the batch, and returns whether it did. It does not if a node of the cluster
+    /// cannot read them, in which case a failover ends them.
     fn propose_leases(&mut self, now: Millis, leased: Proposal, session: SessionId) -> bool {
         if self.state.format() < Format::V0_1_1
             && self.formats(session.into()).check(Format::V0_1_1, "a stored lease").is_err()
@@ -138,7 +139,7 @@ impl Shard {
         true
     }
 
-    /// Gives a queue its key, unless it has one, and then fetches.
+    /// Handles a fetch with receipts. Creates the queue's signing key first if it has none.
     pub(in crate::shard) fn receive_with_receipts(
         &mut self,
         requester: Requester,
@@ -231,8 +232,8 @@ impl Shard {
         for (receipt, redemption) in receipts {
             let outcome = match receipt {
                 Some(receipt) => {
-                    // No lease keeps such a message from other consumers, so no delivery may come
-                    // before the commit.
+                    // No lease hides such a message from other consumers, so commit before the next
+                    // delivery.
                     let standing = self.leader.dispatch.standing(&self.state, &receipt);
                     if standing == Standing::Failing
                         || (matches!(standing, Standing::Ended | Standing::DeadLettered)
@@ -293,8 +294,8 @@ impl Shard {
     }
 }
 
-/// The content has a fixed length, so the hash of key and content cannot be extended to another
-/// content.
+/// Signs a receipt's content. The content has a fixed length, which rules out length extension
+/// attacks on the hash.
 fn signature(key: &[u8; 16], content: &[u8]) -> impl AsRef<[u8]> + use<> {
     Sha256::new().chain_update(key).chain_update(content).finalize()
 }
@@ -332,8 +333,8 @@ fn verified(key: &[u8; 16], queue: QueueId, bytes: &[u8]) -> Option<Receipt> {
     })
 }
 
-/// A receipt of this queue, unless it is one of another group than the caller has the right for.
-/// Its group may be deleted.
+/// Verifies a receipt of this queue. Returns `None` if it is invalid, or belongs to a group other
+/// than `group`, for which the caller has permission. Its group may have been deleted.
 fn read(queue: &Queue, group: &str, bytes: &[u8]) -> Option<Receipt> {
     let receipt = verified(queue.options.receipt_key.as_ref()?, queue.id, bytes)?;
     queue.groups().get(&receipt.group.group).is_none_or(|its| its.name == group).then_some(receipt)

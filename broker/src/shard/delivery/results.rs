@@ -1,5 +1,5 @@
-//! An ACK with a result. The record of its message keeps a valid result. A wrong one makes a dead
-//! letter at once, because a retry would do the work again.
+//! ACKs with a result. A valid result is kept in the message's record. An invalid one dead-letters
+//! the message at once, because a retry would repeat the work.
 //!
 //! Only the shard knows the queue of a lease, so it validates the result. `records/` writes the
 //! record.
@@ -102,7 +102,7 @@ impl Shard {
         }
     }
 
-    /// The lease with these bytes and its message, if the requester may settle it.
+    /// Parses a lease id, and returns it with its message if the requester may settle it.
     pub(super) fn message_leased_to(
         &self,
         requester: Requester,
@@ -130,7 +130,7 @@ impl Shard {
     ) -> Result<(), wire::Error> {
         let (id, (key, _)) = self.message_leased_to(requester, Opcode::Ack, lease_id)?;
         let queue = self.state.queue(key.queue).expect("a leased message's queue exists");
-        // A dead letter cannot become one again, and its queue keeps no records.
+        // A dead letter cannot be dead-lettered again, and its queue keeps no records.
         let checked = match settle.reason.as_str() {
             _ if queue.is_dlq() => Ok(0),
             "" => self.check_result(requester, queue, &settle.contract, result),
@@ -169,7 +169,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Makes the dead letter, and returns what the consumer is told.
+    /// Dead-letters a message whose result is invalid, and returns the error for the consumer.
     fn reject_result(
         &mut self,
         now: Millis,
@@ -197,8 +197,8 @@ impl Shard {
             .detail("side", "result")
     }
 
-    /// The version of the contract that accepts a result. 0: none describes it, which only a strict
-    /// queue refuses.
+    /// Validates a result, and returns the contract version that accepted it. Returns 0 if no
+    /// version has a result type, which only a strict queue refuses.
     fn check_result(
         &self,
         requester: Requester,

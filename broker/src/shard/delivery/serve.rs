@@ -39,7 +39,7 @@ impl Shard {
             wire::ConsumeAck { subscription: consume.subscription, ..wire::ConsumeAck::default() };
         self.ack_consume(requester, consume, ack);
 
-        // CONSUME_ACK must leave before the first call does.
+        // CONSUME_ACK must be sent before the first call.
         self.commit()?;
         self.parts.calls.serve(key, bounds, consume);
         Ok(())

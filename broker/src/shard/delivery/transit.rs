@@ -1,10 +1,10 @@
-//! Deliveries in transit: their leases begin anew as long as the connection makes progress towards
+//! Deliveries in transit. Their leases are renewed as long as the connection makes progress towards
 //! them.
 //!
-//! There are two signs of progress. The peer's TCP acknowledges more bytes, which covers the outbox
-//! and the send buffer. Or the client names a lease of a frame for the first time, which also
-//! covers the buffers of proxies. Without progress a lease expires as usual. The reasons are in
-//! docs/adr/delivery/0037-leases-of-prefetched-messages.md.
+//! There are two signs of progress. The peer's TCP stack acknowledges more bytes, which covers the
+//! outbox and the send buffer. Or the client refers to a lease of a frame for the first time, which
+//! also covers the buffers of proxies. Without progress a lease expires as usual. The reasons are
+//! in docs/adr/delivery/0037-leases-of-prefetched-messages.md.
 
 use std::collections::VecDeque;
 
@@ -17,15 +17,15 @@ use crate::shard::Shard;
 /// How often the shard checks the progress of a connection that has deliveries in transit.
 const CHECK_MS: Millis = 100;
 
-/// Bytes of deliveries that a connection gets before the shard follows them. Any link carries so
-/// few in time.
+/// The bytes of deliveries that a connection receives before the shard tracks them. Any link
+/// carries this much in time.
 const UNTRACKED_BYTES_MAX: usize = 16 << 10;
 
 /// The connections whose progress is to be checked.
 #[derive(Default)]
 pub(in crate::shard) struct Transits {
     sessions: Vec<SessionId>,
-    /// When; `None`: there are none.
+    /// The time of the next check, or `None` if there is no connection to check.
     pub(in crate::shard) next_check: Option<Millis>,
 }
 
@@ -35,23 +35,23 @@ pub(in crate::shard) struct Transit {
     /// In the order in which they were sent.
     frames: VecDeque<Frame>,
     untracked_bytes: usize,
-    /// What the peer had received at the last check, counted like [`Frame::end`].
+    /// The bytes that the peer had received at the last check, counted like [`Frame::end`].
     received: u64,
-    /// The client has named a lease of a further frame since the last check.
+    /// Whether the client has referred to a lease of a later frame since the last check.
     has_advanced: bool,
-    /// The connection is in [`Transits`].
+    /// Whether the connection is listed in [`Transits`].
     is_listed: bool,
 }
 
 /// A MESSAGE or FETCHED frame.
 struct Frame {
-    /// Where it ends among all bytes of its outbox.
+    /// The offset of its end in the outbox's byte stream.
     end: u64,
     /// The counters of its leases, ascending. A check removes those that have ended.
     leases: Vec<u64>,
-    /// The highest counter that it had.
+    /// The highest lease counter that the frame originally contained.
     last: u64,
-    /// When its leases last began.
+    /// When its leases began or were last renewed.
     begun: Millis,
 }
 
@@ -65,8 +65,8 @@ impl Transits {
 }
 
 impl Transit {
-    /// Renews the leases that the connection has come closer to. Returns whether it must be checked
-    /// again.
+    /// Renews the leases of the frames in transit if the connection has made progress. Returns
+    /// whether it must be checked again.
     fn check(&mut self, dispatch: &mut Dispatch, now: Millis, received: u64) -> bool {
         let before = self.received;
         let has_advanced = std::mem::take(&mut self.has_advanced);
@@ -82,7 +82,8 @@ impl Transit {
         self.is_listed
     }
 
-    /// The client has the lease with this counter, and so all frames before it.
+    /// Records that the client has received the lease with this counter, and therefore all earlier
+    /// frames.
     fn arrived(&mut self, dispatch: &mut Dispatch, now: Millis, counter: u64) {
         while let Some(mut frame) = self.frames.pop_front_if(|frame| {
             frame.last <= counter || frame.leases.binary_search(&counter).is_ok()
@@ -129,8 +130,8 @@ impl Shard {
         self.leader.transits.list(now, id, transit);
     }
 
-    /// Records that a client has named these leases. Call it before they are extended, so that the
-    /// client's own length holds.
+    /// Records that a client has referred to these leases. Call it before extending them, so that
+    /// the duration which the client asked for prevails.
     pub(super) fn leases_named(&mut self, now: Millis, id: SessionId, lease_ids: &[Bytes]) {
         let Some(transit) = self
             .sessions
@@ -149,7 +150,7 @@ impl Shard {
             return;
         };
 
-        // A lease of an earlier run of the broker says nothing about this connection.
+        // A lease from before a restart shows no progress of this connection.
         if self.leader.dispatch.queue_of(newest).is_some() {
             transit.arrived(&mut self.leader.dispatch, now, newest.counter);
         }

@@ -1,11 +1,12 @@
-//! Overlapped commits. While batches wait for the disk or for a quorum, the shard admits and sends
-//! the next ones, delivers, and sends replies that do not depend on them. If commits are fast and a
-//! batch is small, its turn waits for it, which costs less (docs/adr/broker/0007).
+//! Overlapped commits. While batches wait for the disk or for a quorum, the shard admits and
+//! submits the next ones, delivers messages, and sends replies that do not depend on them. If
+//! commits are fast and a batch is small, its turn waits for it, which is cheaper
+//! (docs/adr/broker/0007).
 //!
-//! A batch is applied and answered when it and all earlier batches are committed. So nothing that a
-//! client has seen can be lost. Until then, `Pending` counts the messages of all of them for
+//! A batch is applied and answered once it and all earlier batches are committed, so nothing that a
+//! client has seen can be lost. Until then, `Pending` counts the messages of all batches for
 //! admission. Only new and due messages, cancels and settlements overlap; [`Shard::commit`] waits
-//! for all batches. The cluster's part is in `replication/`.
+//! for all batches. `replication/` has the code for clusters.
 
 use std::collections::VecDeque;
 use std::io;
@@ -30,58 +31,59 @@ use crate::shard::replication::CommittedAt;
 use crate::shard::waiting::Reason;
 use crate::shard::{Fault, Shard};
 
-/// Batches in flight at once.
+/// The maximum number of batches in flight.
 const IN_FLIGHT_MAX: usize = 16;
 
-/// The same on a fast disk. More would only mean smaller batches and more syncs.
+/// The maximum on a fast disk, where more would only mean smaller batches and more syncs.
 const IN_FLIGHT_FAST_MAX: usize = 2;
 
-/// Messages and settlements from which a batch is synced by another thread on a fast disk. For
-/// fewer, the two thread switches take longer than the work that the shard could do meanwhile.
+/// The minimum number of messages and settlements for which another thread syncs a batch on a fast
+/// disk. For fewer, the two thread switches take longer than the work that the shard could do
+/// meanwhile.
 const WORK_MIN: u64 = 16;
 
-/// The same while all clients wait for each commit, so that the shard would have nothing to do
-/// meanwhile.
+/// The minimum in lockstep, when all clients wait for each commit and the shard would have nothing
+/// to do meanwhile.
 const WORK_MIN_IN_LOCKSTEP: u64 = 256;
 
-/// So many turns in a row that began on an idle broker show that.
+/// The number of consecutive turns that must begin on an idle broker to indicate lockstep.
 const LOCKSTEP_TURNS: u32 = 4;
 
-/// Bytes of a batch that count as one more message.
+/// The number of bytes in a batch that count as the work of one message.
 const WORK_BYTES: usize = 4 << 10;
 
-/// The time slice of the threads that sync. It is short, so that they get a busy core as soon as
-/// the disk answers.
+/// The time slice of the sync threads. It is short, so that they are scheduled on a busy core as
+/// soon as the disk has finished.
 const SYNC_SLICE: Duration = Duration::from_micros(100);
 
-/// Batches leave at least the usual commit time divided by this apart, so that the next one never
-/// waits for the oldest.
+/// Batches are submitted at least the mean commit time divided by this value apart, so that the
+/// next batch never waits for the oldest.
 const SPACING: u32 = 16;
 
-/// The largest spacing.
+/// The maximum spacing between batches.
 const SPACING_MAX: Duration = Duration::from_millis(1);
 
-/// New messages that a batch has before it leaves although more have arrived.
+/// The minimum number of new messages for which a batch is submitted although more have arrived.
 const MESSAGES_MIN: u64 = 64;
 
 /// The same limit for fast commits and for a cluster: half of a client's default window.
 const HALF_WINDOW: u64 = 512;
 
-/// An extra fast commit is worth it if the turn has worked for the usual commit time divided by
-/// this.
+/// An extra fast commit pays off once the turn has worked for the mean commit time divided by this
+/// value.
 const WORKED_PART: u32 = 6;
 
-/// All commits overlap when they usually take longer than this.
+/// All commits overlap when the mean commit time exceeds this.
 const SLOW: Duration = Duration::from_micros(2_000);
 
-/// Small ones stop overlapping when they usually take less than this.
+/// Small commits stop overlapping when the mean commit time falls below this.
 const FAST: Duration = Duration::from_micros(1_000);
 
 /// Batches in flight.
 pub(in crate::shard) struct Pipeline {
-    /// The oldest first.
+    /// Sorted from oldest to newest.
     in_flight: VecDeque<InFlight>,
-    /// How many are committed, which is the number of the oldest in flight.
+    /// The number of committed batches, which is also the number of the oldest batch in flight.
     arrived: u64,
     /// The threads start with the first overlapped commit.
     syncers: Option<Syncers>,
@@ -89,11 +91,11 @@ pub(in crate::shard) struct Pipeline {
     mean_commit: Duration,
     /// Whether commits count as slow, so that all of them overlap.
     is_slow: bool,
-    /// Turns in a row whose first request came when nothing else was left to do.
+    /// The number of consecutive turns whose first request arrived while the shard was idle.
     idle_turns: u32,
-    /// A test may force one way.
+    /// Lets a test force inline or overlapped commits.
     commits: Commits,
-    /// The last turn ended its batch before it had taken all that may have arrived.
+    /// Whether the last turn ended its batch while more commands may have been waiting.
     pub(in crate::shard) was_cut_short: bool,
 }
 
@@ -103,24 +105,24 @@ struct InFlight {
     batch: Batch,
 }
 
-/// What is done with a batch once it is committed.
+/// The entries to apply and the replies to send once a batch is committed.
 struct Batch {
     entries: Vec<Logged>,
-    /// New messages in it.
+    /// The number of new messages.
     messages: u64,
-    /// It moves delayed messages that are due.
+    /// Whether it moves delayed messages that are due.
     moves_due: bool,
-    /// What waits for it, and what its connections asked after that.
+    /// The replies that wait for the batch, and later replies to the same connections.
     replies: Vec<Reply>,
     acks: Vec<Span>,
     started: Instant,
 }
 
-/// Where a batch in flight goes.
+/// The destination of a batch in flight.
 enum Target {
-    /// It is written, and its sync has ended or not.
+    /// Written to the journal. `synced` is set once its sync has finished.
     Disk { appended: Appended, synced: Option<PipelinedSyncDone> },
-    /// It is proposed to the cluster.
+    /// Proposed to the cluster.
     Quorum { serial: u64, proposal: Bytes },
 }
 
@@ -132,13 +134,13 @@ impl InFlight {
 
 /// Threads that sync batches.
 struct Syncers {
-    /// One for each thread. Batches go to them in turn.
+    /// One sender per thread. Batches are assigned round-robin.
     jobs: Vec<Sender<(u64, AheadOnDisk)>>,
     outcomes: Receiver<(u64, Result<PipelinedSyncDone, JournalError>)>,
 }
 
 impl Syncers {
-    /// Starts them. Each outcome wakes the shard.
+    /// Starts the threads. Each finished sync wakes the shard.
     fn start(back: &Sender<Command>) -> io::Result<Syncers> {
         let (done, outcomes) = channel();
         let mut jobs = Vec::new();
@@ -178,7 +180,7 @@ impl Pipeline {
         }
     }
 
-    /// Whether a batch with so many messages and settlements is worth a thread switch.
+    /// Whether a batch with `work` messages and settlements justifies a thread switch.
     fn is_worth_a_thread(&self, work: u64) -> bool {
         let least = if self.idle_turns >= LOCKSTEP_TURNS { WORK_MIN_IN_LOCKSTEP } else { WORK_MIN };
         self.commits == Commits::Automatic && (work >= least || !self.is_empty())
@@ -195,8 +197,8 @@ impl Pipeline {
         self.in_flight.len() >= if self.is_slow { IN_FLIGHT_MAX } else { IN_FLIGHT_FAST_MAX }
     }
 
-    /// Whether due messages are on their way into their queues. The state has them as delayed until
-    /// then.
+    /// Whether a batch in flight moves due messages. The state lists them as delayed until it is
+    /// applied.
     pub(in crate::shard) fn moves_due(&self) -> bool {
         self.in_flight.iter().any(|in_flight| in_flight.batch.moves_due)
     }
@@ -213,7 +215,7 @@ impl Pipeline {
         }
     }
 
-    /// How far apart batches leave.
+    /// Returns the minimum time between two batches.
     fn spacing(&self) -> Duration {
         (self.mean_commit / SPACING).min(SPACING_MAX)
     }
@@ -230,7 +232,7 @@ impl Pipeline {
         if self.is_slow {
             return messages >= MESSAGES_MIN && worked >= self.spacing();
         }
-        // Where the turn waits for each commit there are only two parts, however much has arrived.
+        // If the turn waits for each commit, it splits the commands into two batches at most.
         let is_worth_a_sync = if self.is_empty() {
             !self.was_cut_short && worked >= self.mean_commit / WORKED_PART
         } else {
@@ -239,18 +241,18 @@ impl Pipeline {
         Pipeline::has_half_a_window(messages, batch_interval) && is_worth_a_sync
     }
 
-    /// Whether a batch has so many messages that a client can prepare the other half of its window
-    /// meanwhile. A batch interval asks for few syncs, and keeps the batch whole.
+    /// Whether a batch is large enough that a client can prepare the other half of its window
+    /// during the commit. A batch interval asks for few syncs, so it keeps the batch whole.
     pub(in crate::shard) fn has_half_a_window(messages: u64, batch_interval: Duration) -> bool {
         batch_interval.is_zero() && messages >= HALF_WINDOW
     }
 
-    /// How much longer the next batch collects. Without this, many small batches would fill the
-    /// pipeline, and the next one would wait.
+    /// Returns how much longer the next batch should collect commands. Otherwise many small batches
+    /// would fill the pipeline, and the next one would have to wait.
     pub(in crate::shard) fn until_next(&self) -> Duration {
         let last = self.in_flight.back().filter(|last| matches!(last.target, Target::Disk { .. }));
         if !self.is_slow {
-            // The end of a sync wakes the shard before that.
+            // The next finished sync wakes the shard earlier.
             return if last.is_some() && self.is_full() { SLOW } else { Duration::ZERO };
         }
         last.map_or(Duration::ZERO, |last| {
@@ -258,12 +260,12 @@ impl Pipeline {
         })
     }
 
-    /// The answers that wait for each batch.
+    /// Returns the replies that wait for each batch in flight.
     pub(in crate::shard) fn replies(&mut self) -> impl Iterator<Item = &mut Vec<Reply>> {
         self.in_flight.iter_mut().map(|in_flight| &mut in_flight.batch.replies)
     }
 
-    /// The number of the oldest proposal, and since when it is in flight.
+    /// Returns the serial number and start time of the oldest proposal in flight.
     pub(in crate::shard) fn oldest_proposal(&self) -> Option<(u64, Instant)> {
         self.in_flight.front().and_then(|oldest| match oldest.target {
             Target::Quorum { serial, .. } => Some((serial, oldest.batch.started)),
@@ -271,7 +273,7 @@ impl Pipeline {
         })
     }
 
-    /// Records how a sync ended; they end in any order.
+    /// Records the outcome of a sync. Syncs finish in any order.
     fn note(
         &mut self,
         (number, outcome): (u64, Result<PipelinedSyncDone, JournalError>),
@@ -372,7 +374,7 @@ impl Shard {
             && self.leader.first_seqs.is_empty()
             && !self.leader.waiting.has(Reason::Creation)
             && self.payloads.damages.is_empty()
-            // A checkpoint holds all that is written.
+            // A checkpoint must include everything that has been written.
             && !self.checkpoints.is_due()
             && self.log.may_overlap()
     }
@@ -444,7 +446,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Applies and answers the batches that are synced.
+    /// Applies the batches that have been synced, and sends their replies.
     pub(in crate::shard) fn take_synced(&mut self) -> Result<(), Fault> {
         if self.leader.pipeline.is_empty() || self.in_cluster.is_some() {
             return Ok(());
@@ -452,7 +454,7 @@ impl Shard {
         self.leader.pipeline.poll_syncs(false)?;
         while self.leader.pipeline.in_flight.front().is_some_and(InFlight::is_synced) {
             self.arrived_on_disk()?;
-            // Its clients prepare their next messages while the turn goes on.
+            // The batch's clients can prepare their next messages while the turn continues.
             self.sessions.flush();
         }
         Ok(())
@@ -485,7 +487,7 @@ impl Shard {
         self.arrive(appended, batch)
     }
 
-    /// The cluster has committed the oldest proposal.
+    /// Completes the oldest proposal, which the cluster has committed.
     pub(in crate::shard) fn arrived_at_quorum(&mut self, place: CommittedAt) -> Result<(), Fault> {
         let InFlight { target, batch } =
             self.leader.pipeline.in_flight.pop_front().expect("one has come back");
@@ -493,7 +495,7 @@ impl Shard {
         self.arrive(place.of(proposal), batch)
     }
 
-    /// Applies a batch that is committed, and answers what waited for it.
+    /// Applies a committed batch, and sends the replies that waited for it.
     fn arrive(&mut self, appended: Appended, batch: Batch) -> Result<(), Fault> {
         assert!(
             self.leader.first_seqs.is_empty(),

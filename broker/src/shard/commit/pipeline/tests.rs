@@ -1,5 +1,4 @@
-//! The pipelined commit over syncs that end when a test says so, and over a disk that loses its
-//! power.
+//! Tests of the pipelined commit, with syncs that the test completes and with simulated power loss.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -20,7 +19,7 @@ use crate::shard::tests::{CLIENT, Stepped};
 /// Longer than a test takes.
 const LONG: Duration = Duration::from_secs(60 * 60 * 24);
 
-/// The syncs of a shard, in place of its threads.
+/// Replaces the sync threads of a shard.
 struct Syncs {
     jobs: Receiver<(u64, AheadOnDisk)>,
     done: Sender<(u64, Result<PipelinedSyncDone, JournalError>)>,
@@ -37,7 +36,7 @@ impl Syncs {
         Syncs { jobs: inbox, done, waiting: Vec::new() }
     }
 
-    /// Runs one of those that wait.
+    /// Runs the pending sync at index `at`.
     fn run(&mut self, at: usize) {
         self.waiting.extend(self.jobs.try_iter());
         let (number, sync) = self.waiting.remove(at);
@@ -45,7 +44,7 @@ impl Syncs {
     }
 }
 
-/// Has a shard take its disk for a slow one.
+/// Makes a shard treat its disk as slow.
 fn slow_down(shard: &mut Shard) {
     shard.leader.pipeline.mean_commit = LONG;
     shard.leader.pipeline.is_slow = true;
@@ -76,10 +75,10 @@ fn ack(leases: Vec<Bytes>) -> Command {
     )
 }
 
-/// A shard with the queue `orders`, whose disk is fast so far.
+/// Starts a shard with the queue `orders` and a disk that counts as fast.
 async fn start(data: &Path) -> Stepped {
     let mut stepped = Stepped::start_durable(data);
-    // The real disk may be slow, and the shard must not learn that.
+    // The real disk may be slow, which must not affect the shard's estimate.
     stepped.shard.leader.pipeline = Pipeline::new(Commits::Inline);
     stepped.publish(0, "orders", item("first"));
     stepped.send(consume());
@@ -89,7 +88,7 @@ async fn start(data: &Path) -> Stepped {
     stepped
 }
 
-/// The frames that the client has got, if any.
+/// Returns the frames that the client has received, if any.
 async fn heard(stepped: &Stepped) -> Vec<qwerq_proto::Frame> {
     if stepped.is_silent() { Vec::new() } else { stepped.frames().await }
 }
@@ -256,7 +255,7 @@ async fn a_message_that_comes_again_while_the_first_is_under_way_is_answered_wit
     assert_eq!(results, [(Some(1), false), (Some(1), true), (Some(1), true)]);
 }
 
-/// The deliveries among frames.
+/// Returns the deliveries in `frames`.
 fn deliveries(frames: &[qwerq_proto::Frame]) -> Vec<wire::Delivered> {
     let frames = frames.iter().filter(|frame| frame.opcode == Opcode::Message as u8);
     frames
@@ -457,14 +456,14 @@ async fn a_sync_that_fails_ends_the_shard_and_answers_nobody() {
     assert!(stepped.is_silent());
 }
 
-/// What a client knows of its messages, by their payloads.
+/// A client's knowledge of its messages, which are identified by payload.
 #[derive(Default)]
 struct Known {
     published: BTreeSet<String>,
     delivered: BTreeSet<String>,
-    /// It has sent their acks.
+    /// The messages whose acks it has sent.
     acked: BTreeSet<String>,
-    /// It has heard that the acks count.
+    /// The messages whose acks were confirmed.
     settled: BTreeSet<String>,
 }
 
@@ -497,7 +496,7 @@ async fn work(stepped: &mut Stepped, rng: &mut Rng, known: &mut Known, life: u32
     let mut acking = std::collections::VecDeque::new();
     let mut leases = Vec::new();
     loop {
-        // Its syncs are quick, so that batches leave one after the other.
+        // The simulated syncs are fast, so force the batches to overlap.
         stepped.shard.leader.pipeline.is_slow = true;
         for _ in 0..rng.below(4) {
             let payload = format!("{life}/{}", asked.len());
@@ -552,7 +551,7 @@ async fn work(stepped: &mut Stepped, rng: &mut Rng, known: &mut Known, life: u32
     }
 }
 
-/// Holds what a start has found against what was said before.
+/// Checks the state after a restart against the replies that the client received before it.
 fn check(shard: &mut Shard, known: &Known, seed: u64) {
     let queue = shard.state.queue_named("orders").expect("it was made");
     let id = queue.id;
